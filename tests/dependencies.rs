@@ -16,7 +16,7 @@ fn every_dependency_has_a_licence_that_is_allowed() {
     let packages = packages();
     let refused: Vec<_> = packages
         .iter()
-        .filter(|package| !Expression::new(&package.licence).holds(&is_allowed))
+        .filter(|package| !Expression::new(&package.licence).evaluate(&is_allowed))
         .map(|package| format!("{}: {}", package.name, package.licence))
         .collect();
     assert!(
@@ -64,13 +64,17 @@ fn ring_is_wrapped_and_others_are_not() {
 
 #[test]
 fn licence_or_needs_one_and_licence_and_needs_all() {
-    let allowed = |one: &str| one == "MIT" || one == "ISC" || one == "A WITH B";
-    let holds = |text| Expression::new(text).holds(&allowed);
-    assert!(holds("MIT") && holds("GPL-3.0 OR MIT") && holds("GPL-3.0/MIT"));
-    assert!(holds("MIT AND (GPL-3.0 OR ISC)") && holds("A WITH B OR GPL-3.0"));
-    assert!(!holds("MIT AND GPL-3.0") && !holds("(MIT OR ISC) AND GPL-3.0") && !holds(""));
+    let allowed = |licence: &str| licence == "MIT" || licence == "ISC" || licence == "A WITH B";
+    let is_allowed = |text| Expression::new(text).evaluate(&allowed);
+    assert!(is_allowed("MIT") && is_allowed("GPL-3.0 OR MIT") && is_allowed("GPL-3.0/MIT"));
+    assert!(is_allowed("MIT AND (GPL-3.0 OR ISC)") && is_allowed("A WITH B OR GPL-3.0"));
     assert!(
-        holds("GPL-3.0 AND GPL-2.0 OR MIT"),
+        !is_allowed("MIT AND GPL-3.0")
+            && !is_allowed("(MIT OR ISC) AND GPL-3.0")
+            && !is_allowed("")
+    );
+    assert!(
+        is_allowed("GPL-3.0 AND GPL-2.0 OR MIT"),
         "AND binds closer than OR"
     );
 }
@@ -166,32 +170,32 @@ impl Expression {
     }
 
     /// Whether the allowed licences satisfy it.
-    fn holds(mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let holds = self.either(allowed);
-        holds && self.words.is_empty()
+    fn evaluate(mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
+        let evaluate = self.eval_or(allowed);
+        evaluate && self.words.is_empty()
     }
 
-    fn either(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let mut holds = self.all(allowed);
+    fn eval_or(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
+        let mut evaluate = self.eval_and(allowed);
         while self.take("OR") {
             // Do not short-circuit: the right side must be parsed in any case.
-            holds |= self.all(allowed);
+            evaluate |= self.eval_and(allowed);
         }
-        holds
+        evaluate
     }
 
-    fn all(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let mut holds = self.one(allowed);
+    fn eval_and(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
+        let mut evaluate = self.eval_term(allowed);
         while self.take("AND") {
-            holds &= self.one(allowed);
+            evaluate &= self.eval_term(allowed);
         }
-        holds
+        evaluate
     }
 
-    fn one(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
+    fn eval_term(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
         if self.take("(") {
-            let holds = self.either(allowed);
-            return self.take(")") && holds;
+            let evaluate = self.eval_or(allowed);
+            return self.take(")") && evaluate;
         }
         let mut licence = self.words.pop().unwrap_or_default();
         if self.take("WITH") {
@@ -201,10 +205,10 @@ impl Expression {
     }
 
     fn take(&mut self, word: &str) -> bool {
-        let there = self.words.last().is_some_and(|last| last == word);
-        if there {
+        let is_next = self.words.last().is_some_and(|last| last == word);
+        if is_next {
             self.words.pop();
         }
-        there
+        is_next
     }
 }

@@ -270,7 +270,7 @@ fn no_type_of_openraft_is_in_a_public_signature_of_the_raft_crate() {
 #[test]
 fn every_module_has_a_comment() {
     let root = root();
-    let silent: Vec<String> = ["src", "raft/src", "net/src"]
+    let undocumented: Vec<String> = ["src", "raft/src", "net/src"]
         .iter()
         .flat_map(|folder| rust_files(&root.join(folder)))
         .filter(|file| {
@@ -281,9 +281,9 @@ fn every_module_has_a_comment() {
         .map(|file| file.display().to_string())
         .collect();
     assert!(
-        silent.is_empty(),
+        undocumented.is_empty(),
         "no //! at the top of:\n{}",
-        silent.join("\n")
+        undocumented.join("\n")
     );
 }
 

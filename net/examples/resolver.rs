@@ -23,15 +23,15 @@ const TASKS: u32 = 10;
 const BATCH: usize = 32;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [address, what] = &words[..] else {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [address, mode] = &args[..] else {
         return Err("usage: resolver ADDRESS SERVICES|echo".into());
     };
     let address: Ipv4Addr = address.parse()?;
-    if what == "echo" {
+    if mode == "echo" {
         return echo(&UdpSocket::bind((address, LISTEN_PORT))?);
     }
-    let table = table(address, what.parse()?);
+    let table = table(address, mode.parse()?);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

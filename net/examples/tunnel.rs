@@ -14,15 +14,15 @@ use net::tunnel::{DesiredTunnel, KernelTunnel, PrivateKey, Tunnel, TunnelPeer};
 const PORT: u16 = 2378;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let (number, in_user_space) = match &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let (number, in_user_space) = match &args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [number @ ("1" | "2"), "kernel"] => (number.parse()?, false),
         [number @ ("1" | "2"), "user-space"] => (number.parse()?, true),
         _ => return Err("usage: tunnel 1|2 kernel|user-space".into()),
     };
-    let want = want(number, 3 - number, in_user_space)?;
+    let desired_tunnel = desired_tunnel(number, 3 - number, in_user_space)?;
     let runtime = tokio::runtime::Runtime::new()?;
-    let _tunnel = runtime.block_on(start(&want))?;
+    let _tunnel = runtime.block_on(start(&desired_tunnel))?;
     println!("ready");
     loop {
         std::thread::park();
@@ -30,17 +30,21 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Starts the tunnel and returns the handle that keeps it running. The kernel tunnel needs none.
-async fn start(want: &DesiredTunnel) -> Result<Option<Tunnel>, Box<dyn Error>> {
-    if want.in_user_space {
-        return Ok(Some(Tunnel::start(want).await?));
+async fn start(desired_tunnel: &DesiredTunnel) -> Result<Option<Tunnel>, Box<dyn Error>> {
+    if desired_tunnel.in_user_space {
+        return Ok(Some(Tunnel::start(desired_tunnel).await?));
     }
     let kernel = KernelTunnel::open().await?;
     let mut kernel = kernel.ok_or("this kernel has no WireGuard")?;
-    kernel.put(want).await?;
+    kernel.put(desired_tunnel).await?;
     Ok(None)
 }
 
-fn want(own: u8, other: u8, in_user_space: bool) -> Result<DesiredTunnel, Box<dyn Error>> {
+fn desired_tunnel(
+    own: u8,
+    other: u8,
+    in_user_space: bool,
+) -> Result<DesiredTunnel, Box<dyn Error>> {
     let key = |number: u8| format!("{number:064x}").parse::<PrivateKey>();
     let inner = |number| Ipv4Addr::new(240, 83, 0, number);
     Ok(DesiredTunnel {

@@ -77,9 +77,9 @@ impl Fence {
     }
 }
 
-async fn guard(mut wants: watch::Receiver<DesiredFence>) {
+async fn guard(mut updates: watch::Receiver<DesiredFence>) {
     loop {
-        let desired = wants.borrow_and_update().clone();
+        let desired = updates.borrow_and_update().clone();
         let mut left = desired.until.left(Moment::now());
         if left.is_zero() {
             let containers = desired.containers;
@@ -93,7 +93,7 @@ async fn guard(mut wants: watch::Receiver<DesiredFence>) {
             left = CHECK_INTERVAL;
         }
         tokio::select! {
-            changed = wants.changed() => if changed.is_err() { return },
+            changed = updates.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(left.min(CHECK_INTERVAL)) => {}
         }
     }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn permission_expires_at_its_deadline() {
+    fn lease_expires_at_its_deadline() {
         let now = Moment::now();
         let until = now.after(Duration::from_secs(3));
         assert_eq!(until.left(now), Duration::from_secs(3));

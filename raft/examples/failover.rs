@@ -44,9 +44,9 @@ impl Machine for Counter {
 
 /// An in-memory transport between the running members.
 #[derive(Clone, Default)]
-struct Switch(Arc<Mutex<BTreeMap<MemberId, Raft>>>);
+struct MemoryTransport(Arc<Mutex<BTreeMap<MemberId, Raft>>>);
 
-impl Switch {
+impl MemoryTransport {
     fn get(&self, id: MemberId) -> Option<Raft> {
         let members = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         members.get(&id).cloned()
@@ -61,7 +61,7 @@ impl Switch {
     }
 }
 
-impl Transport for Switch {
+impl Transport for MemoryTransport {
     fn call(
         &self,
         to: &Member,
@@ -77,14 +77,19 @@ impl Transport for Switch {
                 return Err(TransportError::TimedOut);
             };
             let serving = raft.serve(request);
-            let answer = tokio::time::timeout(deadline, serving).await;
-            answer.map_err(|_| TransportError::TimedOut)
+            let response = tokio::time::timeout(deadline, serving).await;
+            response.map_err(|_| TransportError::TimedOut)
         }
         .boxed()
     }
 }
 
-async fn start(switch: &Switch, dir: &Path, id: MemberId, timing: Timing) -> Result<Raft, Failure> {
+async fn start(
+    transport: &MemoryTransport,
+    dir: &Path,
+    id: MemberId,
+    timing: Timing,
+) -> Result<Raft, Failure> {
     let config = Config {
         id,
         dir: dir.join(id.to_string()),
@@ -94,8 +99,8 @@ async fn start(switch: &Switch, dir: &Path, id: MemberId, timing: Timing) -> Res
         segment_bytes: 16 << 20,
         sealing: None,
     };
-    let raft = Raft::start(config, Counter(0), Arc::new(switch.clone())).await?;
-    switch.set(id, Some(raft.clone()));
+    let raft = Raft::start(config, Counter(0), Arc::new(transport.clone())).await?;
+    transport.set(id, Some(raft.clone()));
     Ok(raft)
 }
 
@@ -108,10 +113,12 @@ fn member(id: MemberId) -> Member {
 }
 
 /// Waits for a leader that accepts writes and returns it.
-async fn leader(switch: &Switch) -> Raft {
+async fn leader(transport: &MemoryTransport) -> Raft {
     loop {
         for id in 1..=3 {
-            let Some(raft) = switch.get(id) else { continue };
+            let Some(raft) = transport.get(id) else {
+                continue;
+            };
             if raft.status().is_leader() && raft.propose(value()).await.is_ok() {
                 return raft;
             }
@@ -162,24 +169,24 @@ fn cpu_time() -> Result<u64, Failure> {
 }
 
 async fn failovers(
-    switch: &Switch,
+    transport: &MemoryTransport,
     dir: &Path,
     timing: Timing,
     rounds: u32,
 ) -> Result<Vec<Duration>, Failure> {
     let mut gaps = Vec::new();
     for round in 0..rounds {
-        let old = leader(switch).await;
+        let old = leader(transport).await;
         let id = old.status().id;
         // Crash at a different point of the heartbeat interval in each round.
         tokio::time::sleep(timing.election_max * 2 + timing.heartbeat * (round % 10) / 10).await;
-        switch.set(id, None);
+        transport.set(id, None);
         let crash = Instant::now();
         old.abort();
         drop(old);
-        leader(switch).await;
+        leader(transport).await;
         gaps.push(crash.elapsed());
-        start(switch, dir, id, timing).await?;
+        start(transport, dir, id, timing).await?;
     }
     gaps.sort_unstable();
     Ok(gaps)
@@ -202,11 +209,11 @@ async fn main() -> Result<(), Failure> {
     let rounds = numbers.get(3).map_or(60, |rounds| *rounds as u32);
     println!("{timing:?}");
     let dir = tempfile::tempdir()?;
-    let switch = Switch::default();
-    let first = start(&switch, dir.path(), 1, timing).await?;
+    let transport = MemoryTransport::default();
+    let first = start(&transport, dir.path(), 1, timing).await?;
     first.initialize(member(1)).await?;
     for id in 2..=3 {
-        start(&switch, dir.path(), id, timing).await?;
+        start(&transport, dir.path(), id, timing).await?;
         first
             .add_member(member(id), Duration::from_secs(10))
             .await?;
@@ -222,10 +229,10 @@ async fn main() -> Result<(), Failure> {
     println!("idle: {share:.2} % of a CPU per member");
     println!(
         "unnecessary elections: {}",
-        leader(&switch).await.status().term - term
+        leader(&transport).await.status().term - term
     );
     drop(first);
-    let gaps = failovers(&switch, dir.path(), timing, rounds).await?;
+    let gaps = failovers(&transport, dir.path(), timing, rounds).await?;
     let at = |share: f64| gaps[((gaps.len() - 1) as f64 * share) as usize];
     println!(
         "failover, crash to next acknowledged write, {rounds} times: p50 {:?} p90 {:?} p99 {:?} max {:?}",

@@ -59,8 +59,9 @@ impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for FreshStoreBuilder {
         let (log, _) = Log::open(&log_dir, 1, Some(&sealing)).unwrap();
         let snapshots = Arc::new(SnapshotStore::open(&snapshot_dir, 0, Some(&sealing)).unwrap());
         let (applied, _) = watch::channel(0);
-        let (engine, driver) = driver::connect(Box::new(CountingMachine(0)), snapshots, applied);
-        Worker::start("machine", move || engine.run()).unwrap();
+        let (machine_worker, driver) =
+            driver::connect(Box::new(CountingMachine(0)), snapshots, applied);
+        Worker::start("machine", move || machine_worker.run()).unwrap();
         Ok((dir, log, driver))
     }
 }

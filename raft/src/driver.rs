@@ -42,13 +42,13 @@ enum Job {
 
 /// The worker that owns the state machine and executes the jobs from `Driver`. Runs on its own
 /// thread until the `Driver` is dropped.
-pub(crate) struct Engine {
+pub(crate) struct MachineWorker {
     machine: Box<dyn Machine>,
     jobs: mpsc::Receiver<Job>,
     applied: watch::Sender<u64>,
 }
 
-/// The adapter that openraft calls as its state machine. Sends the work to `Engine` as jobs.
+/// The adapter that openraft calls as its state machine. Sends the work to `MachineWorker` as jobs.
 #[derive(Debug)]
 pub(crate) struct Driver {
     jobs: mpsc::Sender<Job>,
@@ -86,9 +86,9 @@ pub(crate) fn connect(
     machine: Box<dyn Machine>,
     snapshots: Arc<SnapshotStore>,
     applied: watch::Sender<u64>,
-) -> (Engine, Driver) {
+) -> (MachineWorker, Driver) {
     let (jobs, receiver) = mpsc::channel(4);
-    let engine = Engine {
+    let machine_worker = MachineWorker {
         machine,
         jobs: receiver,
         applied,
@@ -100,10 +100,10 @@ pub(crate) fn connect(
         membership: StoredMembership::default(),
         growth: Arc::default(),
     };
-    (engine, driver)
+    (machine_worker, driver)
 }
 
-impl Engine {
+impl MachineWorker {
     pub(crate) async fn run(mut self) {
         while let Some(job) = self.jobs.recv().await {
             match job {
@@ -255,8 +255,8 @@ impl RaftStateMachine<TypeConfig> for Driver {
         })
         .await??;
         let snapshots = self.snapshots.clone();
-        let described = meta.clone();
-        blocking(move || snapshots.adopt(&described, &snapshot)).await??;
+        let meta_copy = meta.clone();
+        blocking(move || snapshots.adopt(&meta_copy, &snapshot)).await??;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         *self.growth.lock().expect("lock poisoned") = LogGrowth::default();

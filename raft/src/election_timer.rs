@@ -83,9 +83,9 @@ impl ElectionTimer {
     /// it.
     fn may_campaign(&self, status: &Status) -> bool {
         let metrics = self.consensus.server_metrics();
-        let decided = metrics.borrow_watched().committed_membership_config.clone();
+        let committed = metrics.borrow_watched().committed_membership_config.clone();
         has_vote(self.id, &status.members)
-            || decided.membership().voter_ids().any(|id| id == self.id)
+            || committed.membership().voter_ids().any(|id| id == self.id)
     }
 
     /// Waits up to `election_max` for the election's result, then campaigns again. Other members'
@@ -135,7 +135,8 @@ impl ElectionTimer {
             // A late wake-up means that this host was paused or short of CPU. Postpone the
             // election, because the leader's messages may still be unread, and the leader may have
             // been paused too.
-            self.contact().hold(clock::now() + timing.heartbeat);
+            self.contact()
+                .postpone_campaign(clock::now() + timing.heartbeat);
         }
         Some(())
     }
@@ -159,11 +160,11 @@ impl ElectionTimer {
                 ?silence,
                 "no contact with a leader and pre-vote succeeded; starting an election"
             );
-            let asked = self.consensus.trigger().elect(false).await;
+            let pending = self.consensus.trigger().elect(false).await;
             // Accept leaders' messages again. From here on, openraft checks them against the new
             // term.
             self.contact().is_ignoring_leader = false;
-            asked.ok()?;
+            pending.ok()?;
             // Wait for the term to increase. openraft may take a while to start the election, and
             // triggering it again would increment the term again.
             let begun = self.status.wait_for(|now| now.term > status.term);
@@ -193,33 +194,34 @@ impl ElectionTimer {
                 tokio::time::sleep(pause).await;
                 let timing = timing.for_peer(member.id);
                 let ask = RequestBody::PreVote(request);
-                let answer = network.ask(&member, CallKind::Vote, ask, timing.election_max);
-                let would = matches!(answer.await, Ok(Response::Vote(vote)) if vote.vote_granted);
+                let response = network.ask(&member, CallKind::Vote, ask, timing.election_max);
+                let is_granted =
+                    matches!(response.await, Ok(Response::Vote(vote)) if vote.vote_granted);
                 (
                     member,
-                    would,
+                    is_granted,
                     (pause * 2).clamp(timing.lease / 16, timing.election_max),
                 )
             }
         };
-        let mut asked: FuturesUnordered<_> = others
+        let mut pending: FuturesUnordered<_> = others
             .map(|member| ask(member.clone(), Duration::ZERO))
             .collect();
         let own = usize::from(has_vote(self.id, &status.members));
         let mut missing = status.members.len() / 2 + 1 - own;
         while missing > 0 {
-            let (member, would, pause) = tokio::select! {
+            let (member, is_granted, pause) = tokio::select! {
                 biased;
                 changed = self.status.changed() => return changed.ok().map(|()| false),
-                Some(answer) = asked.next() => answer,
+                Some(response) = pending.next() => response,
             };
             if !self.contact().may_continue(began) {
                 return Some(false);
             }
-            if would {
+            if is_granted {
                 missing -= 1;
             } else {
-                asked.push(ask(member, pause))
+                pending.push(ask(member, pause))
             }
         }
         Some(true)

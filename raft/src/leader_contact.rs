@@ -155,7 +155,7 @@ impl LeaderContact {
     }
 
     /// Returns when this member starts an election if no leader's message arrives first, or `None`
-    /// if it must not campaign. `turn` is the number of members that campaign before this one,
+    /// if it must not campaign. `rank` is the number of members that campaign before this one,
     /// which staggers the candidates. A sole voter (`is_alone`) waits only for the previous
     /// leader's lease to expire.
     pub(crate) fn election_deadline(
@@ -184,15 +184,15 @@ impl LeaderContact {
             }
             _ => timing.election_max,
         };
-        let in_turn = last_contact + time_limit + timing.lease / 16 * rank;
-        Some(in_turn.max(self.no_campaign_before))
+        let staggered = last_contact + time_limit + timing.lease / 16 * rank;
+        Some(staggered.max(self.no_campaign_before))
     }
 
     pub(crate) fn request_campaign(&mut self) {
         self.is_campaign_requested = true;
     }
 
-    pub(crate) fn hold(&mut self, until: Instant) {
+    pub(crate) fn postpone_campaign(&mut self, until: Instant) {
         self.no_campaign_before = self.no_campaign_before.max(until);
     }
 
@@ -201,7 +201,7 @@ impl LeaderContact {
     /// (`goes_first`), so that exactly one of the two continues.
     pub(crate) fn yield_to_candidate(&mut self, goes_first: bool, until: Instant) {
         if goes_first || !self.is_campaigning {
-            self.hold(until);
+            self.postpone_campaign(until);
         }
     }
 
@@ -217,7 +217,7 @@ impl LeaderContact {
     /// Ends the campaign and postpones the next one until `until`.
     pub(crate) fn end_campaign(&mut self, until: Instant) {
         self.is_campaigning = false;
-        self.hold(until);
+        self.postpone_campaign(until);
     }
 
     /// Returns whether a campaign that started at `since` should continue.
@@ -276,7 +276,7 @@ mod tests {
     fn premature_election_lengthens_the_next_timeout() {
         // Leader 2 succeeds leader 1. A deposed leader's message arrives after `after` heartbeats
         // of leader 2.
-        let election_timeout_after = |who, after| {
+        let election_timeout_after = |rejected, after| {
             let mut now = Instant::now();
             let mut contact = LeaderContact::new(now, TIMING.election_max);
             for leader in [1, 2] {
@@ -284,7 +284,7 @@ mod tests {
                     now += TIMING.heartbeat;
                     receive_heartbeat(&mut contact, leader, now);
                     if (leader, beat) == (2, after) {
-                        contact.on_message_rejected(who, now);
+                        contact.on_message_rejected(rejected, now);
                     }
                 }
             }

@@ -143,10 +143,10 @@ impl Network {
             let to = status.member(to.id).unwrap_or(to);
             self.transport.call(to, kind, request, deadline)
         };
-        let answer = call.await?;
-        match codec::decode(&answer)? {
+        let response = call.await?;
+        match codec::decode(&response)? {
             Response::Refused(refusal) => Err(CallError::Refused(refusal)),
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 
@@ -330,7 +330,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self
+        let response = self
             .ask(
                 CallKind::Other,
                 RequestBody::Transfer(request),
@@ -338,7 +338,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             )
             .await
             .map_err(unreachable)?;
-        match answer {
+        match response {
             Response::Transfer { accepted, reason } => {
                 if !accepted {
                     tracing::warn!(to = self.to.id, reason, "a leader transfer was refused");

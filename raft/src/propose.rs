@@ -29,7 +29,7 @@ use crate::types::{Consensus, Data, TypeConfig};
 pub const MAX_PROPOSAL_BYTES: usize = 8 << 20;
 
 /// Capacity of the proposal queue.
-const QUEUE: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 
 /// Maximum number of proposals, and of bytes, in one batch.
 const BATCH: usize = 1024;
@@ -76,7 +76,7 @@ struct Proposal {
 /// The task that drains the queue.
 pub(crate) struct ProposeTask {
     queue: burst_queue::Receiver<Proposal>,
-    lane: BatchContext,
+    batch_context: BatchContext,
     /// While true, no batch is submitted, because leadership is being transferred.
     paused: watch::Receiver<bool>,
     in_flight: Arc<Semaphore>,
@@ -97,14 +97,14 @@ impl Proposer {
         status: watch::Receiver<Status>,
         paused: watch::Receiver<bool>,
     ) -> (Self, ProposeTask) {
-        let (queue, receiver) = burst_queue::channel(QUEUE);
+        let (queue, receiver) = burst_queue::channel(QUEUE_CAPACITY);
         let proposer = Self {
             queue,
             timing: timing.clone(),
         };
         let task = ProposeTask {
             queue: receiver,
-            lane: BatchContext {
+            batch_context: BatchContext {
                 consensus,
                 timing,
                 status,
@@ -157,16 +157,19 @@ impl ProposeTask {
             let Ok(permit) = self.in_flight.clone().acquire_many_owned(units).await else {
                 return;
             };
-            let Ok(results) = self.lane.submit(&batch).await else {
+            let Ok(results) = self.batch_context.submit(&batch).await else {
                 for proposal in batch {
                     proposal.respond(Err(ProposeError::Stopped));
                 }
                 continue;
             };
-            let carried =
-                TypeConfig::spawn(self.lane.clone().deliver_results(batch, results, permit));
+            let delivery = TypeConfig::spawn(
+                self.batch_context
+                    .clone()
+                    .deliver_results(batch, results, permit),
+            );
             // The batch's task keeps running after the timeout.
-            let _ = tokio::time::timeout(MAX_BATCH_DELAY, carried).await;
+            let _ = tokio::time::timeout(MAX_BATCH_DELAY, delivery).await;
         }
     }
 }
@@ -199,7 +202,7 @@ impl BatchContext {
         self,
         mut batch: Vec<Proposal>,
         mut results: Option<Results>,
-        _room: OwnedSemaphorePermit,
+        _permit: OwnedSemaphorePermit,
     ) {
         let began = Instant::now();
         loop {

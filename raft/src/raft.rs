@@ -53,7 +53,7 @@ impl Raft {
     ) -> Result<Self, StartError> {
         let config = config.on_disk();
         let (stop, stop_requested) = watch::channel(Stop::No);
-        let (stopped_now, stopped) = watch::channel(false);
+        let (stopped_tx, stopped) = watch::channel(false);
         let (started, outcome) = oneshot::channel();
         let dir = config.dir.clone();
         runner::start(
@@ -62,7 +62,7 @@ impl Raft {
             transport,
             started,
             stop_requested,
-            stopped_now,
+            stopped_tx,
         )
         .map_err(at(&dir))?;
         let parts = outcome
@@ -115,8 +115,8 @@ impl Raft {
     /// Handles a request that another member sent through its [`Transport`], and returns the
     /// response.
     pub async fn serve(&self, request: Bytes) -> Bytes {
-        let answer = self.inner.parts.server.serve(request);
-        self.while_running(answer)
+        let response = self.inner.parts.server.serve(request);
+        self.while_running(response)
             .await
             .unwrap_or_else(serve::refuse_as_stopped)
     }
@@ -169,11 +169,11 @@ impl Raft {
     /// Awaits a request to this member's threads, or returns `None` if they exit first. A closed
     /// channel does not reliably signal their exit: a message sent while the receiver is being
     /// dropped may stay queued and never get a reply.
-    async fn while_running<T>(&self, question: impl Future<Output = T>) -> Option<T> {
+    async fn while_running<T>(&self, request: impl Future<Output = T>) -> Option<T> {
         let mut stopped = self.inner.stopped.clone();
         tokio::select! {
             biased;
-            answer = question => Some(answer),
+            response = request => Some(response),
             _ = stopped.wait_for(|stopped| *stopped) => None,
         }
     }
@@ -335,11 +335,11 @@ impl fmt::Debug for Raft {
 }
 
 impl Inner {
-    fn request_stop(&self, how: Stop) {
+    fn request_stop(&self, mode: Stop) {
         self.stop.send_if_modified(|stop| {
             let first = *stop == Stop::No;
             if first {
-                *stop = how;
+                *stop = mode;
             }
             first
         });

@@ -101,11 +101,11 @@ impl Reader {
 
     async fn request_read_index(&self, leader: &Member) -> Result<u64, ReadError> {
         let deadline = self.timing.for_peer(leader.id).bulk_deadline();
-        let answer = self
+        let response = self
             .network
             .ask(leader, CallKind::Other, RequestBody::ReadIndex, deadline)
             .await;
-        match answer {
+        match response {
             Ok(Response::ReadIndex(index)) => Ok(index),
             Err(CallError::Refused(Refusal::NotLeader { leader })) => {
                 Err(ReadError::NotLeader { leader })

@@ -146,8 +146,8 @@ async fn run_member(
     if started.send(Ok(parts)).is_err() {
         return Some(threads);
     }
-    let how = stop.wait_for(|stop| *stop != Stop::No).await;
-    if how.is_ok_and(|how| *how == Stop::Gracefully)
+    let mode = stop.wait_for(|stop| *stop != Stop::No).await;
+    if mode.is_ok_and(|mode| *mode == Stop::Gracefully)
         && let Err(error) = consensus.shutdown().await
     {
         tracing::warn!(%error, "Raft did not shut down cleanly");
@@ -173,11 +173,11 @@ async fn build(
         None => clock::now(),
     };
     let snapshots = Arc::new(SnapshotStore::open(&dir.snapshots(), log_begins, sealing)?);
-    let (applied_now, applied) = watch::channel(0);
-    let (engine, driver) = driver::connect(machine, snapshots.clone(), applied_now);
+    let (applied_tx, applied) = watch::channel(0);
+    let (machine_worker, driver) = driver::connect(machine, snapshots.clone(), applied_tx);
     let machine_thread =
-        Worker::start("raft-machine", move || engine.run()).map_err(at(&config.dir))?;
-    let (status_now, status) = watch::channel(Status::unknown(config.id));
+        Worker::start("raft-machine", move || machine_worker.run()).map_err(at(&config.dir))?;
+    let (status_tx, status) = watch::channel(Status::unknown(config.id));
     let timing = AdaptiveTiming::new(config.timing, log_thread.flush_times());
     let log_space = log.space();
     let growth = driver.growth();
@@ -186,7 +186,7 @@ async fn build(
     let consensus = Consensus::new(config.id, Arc::new(settings), network.clone(), log, driver)
         .await
         .map_err(|fatal| StartError::Stopped(fatal.to_string()))?;
-    TypeConfig::spawn(publish_status(consensus.clone(), status_now));
+    TypeConfig::spawn(publish_status(consensus.clone(), status_tx));
     TypeConfig::spawn(timing::probe_peers(
         timing.clone(),
         network.clone(),

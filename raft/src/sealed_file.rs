@@ -98,20 +98,20 @@ impl SealedFile {
     /// Reads up to `limit` bytes of plaintext from `offset`.
     pub(crate) fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let wanted = left.min(limit);
+        let length = left.min(limit);
         if self.id.is_none() {
-            let mut bytes = vec![0; wanted];
+            let mut bytes = vec![0; length];
             self.file.read_exact_at(&mut bytes, offset)?;
             return Ok(bytes);
         }
-        let mut bytes = Vec::with_capacity(wanted);
-        while bytes.len() < wanted {
+        let mut bytes = Vec::with_capacity(length);
+        while bytes.len() < length {
             let at = offset + bytes.len() as u64;
             let block = self.block(at / BLOCK_BYTES as u64)?.bytes;
             let skipped = (at % BLOCK_BYTES as u64) as usize;
             let found = block.get(skipped..).filter(|found| !found.is_empty());
             let found = found.ok_or_else(|| invalid("truncated block"))?;
-            let taken = found.len().min(wanted - bytes.len());
+            let taken = found.len().min(length - bytes.len());
             bytes.extend_from_slice(&found[..taken]);
         }
         Ok(bytes)

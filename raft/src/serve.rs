@@ -18,7 +18,7 @@ use crate::error::ReadError;
 use crate::leader_contact::LeaderContact;
 use crate::member::MemberId;
 use crate::read::Reader;
-use crate::snapshot::{Received, SnapshotStore};
+use crate::snapshot::{IncomingFile, SnapshotStore};
 use crate::threads;
 use crate::timing::AdaptiveTiming;
 use crate::types::{Consensus, LogId, TypeConfig};
@@ -43,7 +43,7 @@ pub(crate) struct Server {
 pub(crate) struct Incoming {
     from: MemberId,
     transfer: u64,
-    file: Received,
+    file: IncomingFile,
     /// Number of bytes received.
     bytes: u64,
 }
@@ -67,7 +67,7 @@ impl Drop for PendingResponseGuard<'_> {
 impl Server {
     /// Handles one request. Malformed requests get a refusal.
     pub(crate) async fn serve(&self, request: Bytes) -> Bytes {
-        let answer = match codec::decode::<Request>(&request) {
+        let response = match codec::decode::<Request>(&request) {
             Ok(request) if request.to != self.id => {
                 Response::Refused(Refusal::WrongMember(self.id))
             }
@@ -75,7 +75,7 @@ impl Server {
             Err(CodecError::Version(version)) => Response::Refused(Refusal::Version(version)),
             Err(CodecError::Malformed(_)) => Response::Refused(Refusal::Malformed),
         };
-        codec::encode(&answer).unwrap_or_default()
+        codec::encode(&response).unwrap_or_default()
     }
 
     async fn answer(&self, request: Request) -> Result<Response, Refusal> {
@@ -94,9 +94,9 @@ impl Server {
                 Ok(Response::Append(response))
             }
             RequestBody::Vote(vote) => Ok(Response::Vote(self.vote(request.from, vote).await?)),
-            RequestBody::PreVote(vote) => {
-                Ok(Response::Vote(self.would_vote(request.from, vote).await?))
-            }
+            RequestBody::PreVote(vote) => Ok(Response::Vote(
+                self.handle_pre_vote(request.from, vote).await?,
+            )),
             RequestBody::Transfer(transfer) => {
                 let response = consensus
                     .handle_transfer_leader(transfer)
@@ -158,8 +158,8 @@ impl Server {
         from: MemberId,
         mut request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, Refusal> {
-        let asked = clock::now();
-        let is_wanted = request.leadership_transfer;
+        let received_at = clock::now();
+        let is_transfer = request.leadership_transfer;
         self.check_may_vote(&request)?;
         request.leadership_transfer = true;
         let response = self.consensus.vote(request).await.map_err(refusal)?;
@@ -168,7 +168,7 @@ impl Server {
             // A leader's message that arrived meanwhile may have been acknowledged before the vote
             // was cast, which renews that leader's lease. Do not report the vote to the candidate
             // in that case.
-            if !is_wanted && !contact.is_silent_since(asked) {
+            if !is_transfer && !contact.is_silent_since(received_at) {
                 return Err(Refusal::NotNow);
             }
             contact.yield_to_candidate(from > self.id, clock::now() + self.timing.current().lease);
@@ -178,7 +178,7 @@ impl Server {
 
     /// Handles a pre-vote. Terms are ignored, because a candidate that is behind learns the current
     /// term when it requests real votes.
-    async fn would_vote(
+    async fn handle_pre_vote(
         &self,
         from: MemberId,
         request: VoteRequest<TypeConfig>,
@@ -219,9 +219,9 @@ impl Server {
         let timing = self.timing.current();
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
-        let answered = metrics.last_quorum_acked.as_ref();
+        let last_ack = metrics.last_quorum_acked.as_ref();
         metrics.state == ServerState::Leader
-            && match answered {
+            && match last_ack {
                 Some(at) => at.elapsed() < timing.lease,
                 None => contact.may_be_newly_elected(now, &timing),
             }

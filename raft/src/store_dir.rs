@@ -68,9 +68,9 @@ pub(crate) fn at(path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> StartError
 fn lock(root: &DiskPath) -> Result<Arc<dyn DiskFile>, StartError> {
     let path = root.join("LOCK");
     let file = path.open(Open::Any).map_err(at(&path))?;
-    let give_up = Instant::now() + LOCK_TIMEOUT;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     while !file.try_lock().map_err(at(&path))? {
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             return Err(StartError::InUse {
                 dir: root.as_path().to_owned(),
             });
@@ -86,7 +86,7 @@ fn check_format(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), St
     let text = match path.read() {
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return begin(root, id, is_sealed);
+            return initialize(root, id, is_sealed);
         }
         Err(source) => return Err(at(&path)(source)),
     };
@@ -117,7 +117,7 @@ fn check_format(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), St
     Ok(())
 }
 
-fn begin(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartError> {
+fn initialize(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartError> {
     let path = root.join("FORMAT");
     for part in ["log", "snapshots"] {
         if root.join(part).exists().map_err(at(root))? {

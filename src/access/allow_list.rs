@@ -36,7 +36,7 @@ pub(crate) fn check_nested(
     check: impl FnMut(&str, &mut Value) -> Option<Verdict>,
 ) -> Verdict {
     let Some(fields) = value.as_object_mut() else {
-        return unless_trivial(value, "expected an object");
+        return require_trivial(value, "expected an object");
     };
     let mut reasons = Vec::new();
     check_keys(fields, "", &mut reasons, check);
@@ -56,7 +56,7 @@ pub(crate) type Verdict = Result<(), String>;
 pub(crate) struct Reasons(Vec<String>);
 
 impl Reasons {
-    pub(crate) fn note(&mut self, location: &str, verdict: Verdict) {
+    pub(crate) fn record(&mut self, location: &str, verdict: Verdict) {
         if let Err(reason) = verdict {
             self.0.push(format!("{location}: {reason}"));
         }
@@ -65,7 +65,7 @@ impl Reasons {
     /// Adds the reasons for a part of the spec.
     pub(crate) fn nest(&mut self, part: &str, reasons: Self) {
         for reason in reasons.0 {
-            self.note(part, Err(reason));
+            self.record(part, Err(reason));
         }
     }
 
@@ -74,13 +74,13 @@ impl Reasons {
         if self.0.is_empty() {
             Ok(())
         } else {
-            Err(Denied::unless_admin(self.0.join("; ")))
+            Err(Denied::admin_required(self.0.join("; ")))
         }
     }
 }
 
 /// Denies anything but a zero value.
-pub(crate) fn unless_trivial(value: &Value, reason: &str) -> Verdict {
+pub(crate) fn require_trivial(value: &Value, reason: &str) -> Verdict {
     if is_trivial(value) {
         Ok(())
     } else {
@@ -92,7 +92,7 @@ pub(crate) fn unless_trivial(value: &Value, reason: &str) -> Verdict {
 pub(crate) fn one_of(value: &Value, allowed: &[&str], reason: &str) -> Verdict {
     match value.as_str() {
         Some(text) if allowed.contains(&text) => Ok(()),
-        _ => unless_trivial(value, reason),
+        _ => require_trivial(value, reason),
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::volume_name::NamePattern;
 
-use crate::allow_list::{Verdict, check_nested, texts, unless_trivial};
+use crate::allow_list::{Verdict, check_nested, require_trivial, texts};
 use crate::host_config::{host_config, network};
 use crate::{Denied, Policy, mount, policy};
 
@@ -90,7 +90,7 @@ pub fn process_list<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<
 pub fn exec(body: &mut Value) -> Result<(), Denied> {
     denied(check_nested(body, |key, value| {
         Some(match key {
-            "Privileged" => unless_trivial(value, "it grants root access to the node"),
+            "Privileged" => require_trivial(value, "it grants root access to the node"),
             "AttachStderr" | "AttachStdin" | "AttachStdout" | "Cmd" | "ConsoleSize" | "Detach"
             | "DetachKeys" | "Env" | "Tty" | "User" | "WorkingDir" => Ok(()),
             _ => return None,
@@ -143,7 +143,7 @@ pub fn query<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), Denied>
 }
 
 fn denied(verdict: Verdict) -> Result<(), Denied> {
-    verdict.map_err(Denied::unless_admin)
+    verdict.map_err(Denied::admin_required)
 }
 
 /// Rejects the reserved labels by which agents identify task containers.
@@ -309,14 +309,18 @@ mod tests {
             let error = evaluate(dangerous.clone()).unwrap_err().why;
             assert!(error.contains(reason), "{dangerous}: {error}");
         }
-        let elsewhere = json!({"Image": "a", "hostconfig": {"Privileged": true}});
-        let error = new_container(&mut elsewhere.clone(), &[]).unwrap_err().why;
+        let lowercase_key = json!({"Image": "a", "hostconfig": {"Privileged": true}});
+        let error = new_container(&mut lowercase_key.clone(), &[])
+            .unwrap_err()
+            .why;
         assert!(
             error.contains("hostconfig is not on the allow list"),
             "{error}"
         );
-        let feigned = json!({"Labels": {"com.docker.swarm.task.id": "a"}});
-        let error = new_container(&mut feigned.clone(), &[]).unwrap_err().why;
+        let forged_label = json!({"Labels": {"com.docker.swarm.task.id": "a"}});
+        let error = new_container(&mut forged_label.clone(), &[])
+            .unwrap_err()
+            .why;
         assert!(error.contains("is reserved"), "{error}");
         let host = json!({"NetworkingConfig": {"EndpointsConfig": {"host": {}}}});
         let error = new_container(&mut host.clone(), &[]).unwrap_err().why;

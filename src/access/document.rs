@@ -14,7 +14,7 @@ use crate::rbac::{self, Attributes, Rbac, Subject};
 use crate::{Denied, Policy};
 
 /// The fields of roles and bindings that determine rights.
-const GRANTING: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
+const GRANT_FIELDS: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
 
 impl Policy<'_> {
     fn rbac(&self) -> &Rbac {
@@ -91,7 +91,7 @@ impl Policy<'_> {
         if *key != token_key_document() && (self.account.is_some() || is_allowed(&self.subject())) {
             Ok(())
         } else {
-            Err(Denied::unless_admin(format!("only admins write {key}")))
+            Err(Denied::admin_required(format!("only admins write {key}")))
         }
     }
 
@@ -106,7 +106,7 @@ impl Policy<'_> {
         let subject = self.subject();
         let check = |object: &Value| {
             let verdict = rbac.check_write(&subject, &key.resource, object);
-            verdict.map_err(Denied::unless_admin)
+            verdict.map_err(Denied::admin_required)
         };
         // Otherwise an operator could take an account's rights away, and then control its workloads.
         let is_effective = |it: &&Value| it.get("roleRef").is_none() || rbac.has_role_of(it);
@@ -114,7 +114,7 @@ impl Policy<'_> {
             check(stored).map_err(|it| it.about(format_args!("{key} is reserved for admins")))?;
         }
         let is_unchanged = |new: &&Value| {
-            stored.is_some_and(|stored| GRANTING.iter().all(|it| stored.get(it) == new.get(it)))
+            stored.is_some_and(|stored| GRANT_FIELDS.iter().all(|it| stored.get(it) == new.get(it)))
                 && stored.map(|it| &it["metadata"]["labels"]) == Some(&new["metadata"]["labels"])
         };
         new.filter(|it| !is_unchanged(it)).map_or(Ok(()), check)

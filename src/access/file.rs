@@ -15,7 +15,7 @@ impl Policy<'_> {
                 Some(_) => "it is used by a webhook".to_owned(),
                 None => format!("it is used by webhook {}", webhook.name),
             };
-            return Err(Denied::unless_admin(why));
+            return Err(Denied::admin_required(why));
         }
         self.file_users(&self.state.secret_users(name), self.state.uses_secret(name))
     }

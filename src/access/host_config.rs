@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::allow_list::{Verdict, check_nested, one_of, texts, unless_trivial};
+use crate::allow_list::{Verdict, check_nested, one_of, require_trivial, texts};
 use crate::logging::{log_driver, log_options};
 use crate::{Policy, mount};
 
@@ -39,10 +39,10 @@ pub(crate) fn host_config(value: &mut Value, policy: &Policy<'_>) -> Verdict {
 
 fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
     Some(match key {
-        "Privileged" => unless_trivial(value, "it grants root access to the node"),
+        "Privileged" => require_trivial(value, "it grants root access to the node"),
         "CapAdd" => capabilities(&texts(value)),
         "SecurityOpt" => security_options(&texts(value)),
-        "PidMode" | "UTSMode" | "UsernsMode" => unless_trivial(
+        "PidMode" | "UTSMode" | "UsernsMode" => require_trivial(
             value,
             "it shares a namespace with the host or another container",
         ),
@@ -56,9 +56,9 @@ fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
         "Binds" => all(&texts(value), |bind| mount::bind(bind, policy.mounts)),
         "Mounts" => all_values(value, |it| mount::mount(it, policy.mounts)),
         "VolumeDriver" => mount::driver(value),
-        "VolumesFrom" => unless_trivial(value, "the other container may mount host paths"),
+        "VolumesFrom" => require_trivial(value, "the other container may mount host paths"),
         "Devices" | "DeviceCgroupRules" => {
-            unless_trivial(value, "it grants access to host devices")
+            require_trivial(value, "it grants access to host devices")
         }
         "DeviceRequests" => all_values(value, gpus),
         "Runtime" => one_of(
@@ -67,10 +67,10 @@ fn entry(key: &str, value: &mut Value, policy: &Policy<'_>) -> Option<Verdict> {
             "a custom runtime has full access to the node",
         ),
         "Cgroup" | "CgroupParent" | "Annotations" => {
-            unless_trivial(value, "it can bypass the container's resource limits")
+            require_trivial(value, "it can bypass the container's resource limits")
         }
-        "MaskedPaths" => hides(value, MASKED),
-        "ReadonlyPaths" => hides(value, READ_ONLY),
+        "MaskedPaths" => covers_default_paths(value, MASKED),
+        "ReadonlyPaths" => covers_default_paths(value, READ_ONLY),
         "LogConfig" => check_nested(value, |key, value| match key {
             "Type" => Some(log_driver(value.as_str().unwrap_or_default())),
             "Config" => Some(log_options(value, policy.log_destinations)),
@@ -190,17 +190,17 @@ pub(crate) fn gpus(request: &mut Value) -> Verdict {
     check_nested(request, |key, value| {
         Some(match key {
             "Driver" => one_of(value, &["nvidia"], "it can expose any host device"),
-            "Options" => unless_trivial(value, "it can expose any host device"),
+            "Options" => require_trivial(value, "it can expose any host device"),
             "Capabilities" | "Count" | "DeviceIDs" => Ok(()),
             _ => return None,
         })
     })
 }
 
-fn hides(value: &Value, defaults: &[&str]) -> Verdict {
+fn covers_default_paths(value: &Value, defaults: &[&str]) -> Verdict {
     let hidden = texts(value);
-    let hides = |path: &&str| hidden.iter().any(|it| it == path);
-    if value.is_null() || defaults.iter().all(hides) {
+    let covers_default_paths = |path: &&str| hidden.iter().any(|it| it == path);
+    if value.is_null() || defaults.iter().all(covers_default_paths) {
         Ok(())
     } else {
         Err("it exposes protected paths in the host's /proc and /sys".to_owned())
@@ -214,6 +214,6 @@ fn all<T>(items: &[T], check: impl Fn(&T) -> Verdict) -> Verdict {
 fn all_values(value: &mut Value, check: impl Fn(&mut Value) -> Verdict) -> Verdict {
     match value {
         Value::Array(items) => items.iter_mut().try_for_each(check),
-        other => unless_trivial(other, "expected an array"),
+        other => require_trivial(other, "expected an array"),
     }
 }

@@ -14,7 +14,7 @@ pub fn import_source<'a>(sources: impl IntoIterator<Item = &'a str>) -> Result<(
     if sources.into_iter().all(|it| matches!(it, "" | "-")) {
         Ok(())
     } else {
-        Err(Denied::unless_admin(
+        Err(Denied::admin_required(
             "the node would download the image from a URL; upload the archive instead",
         ))
     }
@@ -25,11 +25,14 @@ impl Policy<'_> {
     pub fn change_image(&self, reference: &str) -> Result<(), Denied> {
         // Engines ignore a prefix such as `docker.io/` here.
         if reference.contains(SANDBOX_REPOSITORY) {
-            return Err(Denied::unless_admin(format!(
+            return Err(Denied::admin_required(format!(
                 "image {reference} is reserved for the sandbox containers of tasks"
             )));
         }
-        self.image_users(|used| is_same(used, reference), "is used by a service")
+        self.image_users(
+            |used| is_same_image(used, reference),
+            "is used by a service",
+        )
     }
 
     /// Authorizes loading an archive of images, which can contain any tag.
@@ -69,7 +72,7 @@ fn may_have_sandbox(spec: &ServiceSpec) -> bool {
 }
 
 /// Returns whether `reference` is the tag of the image `used`, its digest or a prefix of its digest.
-fn is_same(used: &str, reference: &str) -> bool {
+fn is_same_image(used: &str, reference: &str) -> bool {
     let has_digest = used.contains('@') || is_id(used);
     let is_same_digest = has_digest && hex(used).starts_with(hex(reference));
     is_same_digest || tag(used).is_some_and(|used| Some(used) == tag(reference))

@@ -54,7 +54,7 @@ pub struct Denied {
 }
 
 impl Denied {
-    fn unless_admin(why: impl Into<String>) -> Self {
+    fn admin_required(why: impl Into<String>) -> Self {
         Self {
             needs: ClientRole::Admin,
             why: why.into(),

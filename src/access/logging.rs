@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::allow_list::{Verdict, unless_trivial};
+use crate::allow_list::{Verdict, require_trivial};
 
 pub(crate) fn log_driver(name: &str) -> Verdict {
     match name {
@@ -16,7 +16,7 @@ pub(crate) fn log_driver(name: &str) -> Verdict {
 /// the engine's default driver, which can be any.
 pub(crate) fn log_options(options: &Value, destinations: &[String]) -> Verdict {
     let Some(options) = options.as_object() else {
-        return unless_trivial(options, "expected an object");
+        return require_trivial(options, "expected an object");
     };
     options
         .iter()
@@ -34,7 +34,7 @@ pub(crate) fn log_options(options: &Value, destinations: &[String]) -> Verdict {
 
 fn destination(value: &Value, allowed: &[String]) -> Verdict {
     let Some(address) = value.as_str().filter(|address| !address.is_empty()) else {
-        return unless_trivial(value, "expected a log address");
+        return require_trivial(value, "expected a log address");
     };
     if allowed.iter().any(|it| it == address) {
         return Ok(());

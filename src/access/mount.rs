@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::allow_list::{Verdict, check_nested, one_of, unless_trivial};
+use crate::allow_list::{Verdict, check_nested, one_of, require_trivial};
 
-const PROPAGATES: &str = "mounts would propagate between the container and the host";
+const PROPAGATION_REASON: &str = "mounts would propagate between the container and the host";
 
 /// Checks an entry of `Mounts` of a service or container. `allowed` lists the host paths that
 /// operators may mount.
@@ -35,7 +35,7 @@ pub(crate) fn bind(bind: &str, allowed: &[String]) -> Verdict {
     source(from, "", allowed)?;
     let mut options = rest.split([':', ',']).skip(1);
     if options.any(|it| matches!(it, "shared" | "rshared" | "slave" | "rslave")) {
-        Err(PROPAGATES.to_owned())
+        Err(PROPAGATION_REASON.to_owned())
     } else {
         Ok(())
     }
@@ -52,7 +52,7 @@ fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
 
 fn bind_option(key: &str, value: &mut Value) -> Option<Verdict> {
     Some(match key {
-        "Propagation" => one_of(value, &["private", "rprivate"], PROPAGATES),
+        "Propagation" => one_of(value, &["private", "rprivate"], PROPAGATION_REASON),
         "NonRecursive" | "CreateMountpoint" | "ReadOnlyNonRecursive" | "ReadOnlyForceRecursive" => {
             Ok(())
         }
@@ -82,5 +82,5 @@ pub(crate) fn driver(name: &Value) -> Verdict {
 
 /// Denies driver options, with which the local driver can mount any path or device.
 pub(crate) fn driver_options(options: &Value) -> Verdict {
-    unless_trivial(options, "driver options can mount any host path")
+    require_trivial(options, "driver options can mount any host path")
 }

@@ -17,7 +17,7 @@ pub(crate) fn node_update(node: &Node, after: &NodeSpec, state: &State) -> Verdi
     } = after;
     let changes = |label: &str| node.spec.labels.get(label) != labels.get(label);
     let selects = |label: &str| format!("the label {label} determines which nodes become managers");
-    let is_automatic = state.autopilot().is_some();
+    let has_autopilot = state.autopilot().is_some();
     let activates =
         *availability == Availability::Active && node.spec.availability != Availability::Active;
     if *role != node.spec.role {
@@ -27,9 +27,9 @@ pub(crate) fn node_update(node: &Node, after: &NodeSpec, state: &State) -> Verdi
     } else if changes(Autopilot::LABEL) {
         // Even without the autopilot, because the label takes effect when an admin enables it.
         Err(selects(Autopilot::LABEL))
-    } else if is_automatic && changes(Autopilot::ZONE) {
+    } else if has_autopilot && changes(Autopilot::ZONE) {
         Err(selects(Autopilot::ZONE))
-    } else if is_automatic && activates && would_spread_managers(node, state) {
+    } else if has_autopilot && activates && would_spread_managers(node, state) {
         Err(
             "the node would be promoted once it is active, to spread the managers over zones"
                 .to_owned(),
@@ -59,9 +59,9 @@ fn would_spread_managers(node: &Node, state: &State) -> bool {
     }
     let managers: usize = zones.values().map(|zone| zone.0).sum();
     let tolerated = managers.saturating_sub(1) / 2;
-    let places: usize = zones.values().map(|zone| zone.1.min(tolerated)).sum();
+    let capacity: usize = zones.values().map(|zone| zone.1.min(tolerated)).sum();
     let own = zones.get(Autopilot::zone(&node.spec.labels));
     zones.values().any(|zone| zone.0 > tolerated)
-        && places >= managers
+        && capacity >= managers
         && own.is_some_and(|zone| zone.0 < tolerated)
 }

@@ -18,11 +18,11 @@ use crate::{Denied, Policy};
 /// regardless of its API route.
 pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> {
     match role {
-        _ if is_internal(op) => Err(Denied::unless_admin(
+        _ if is_internal(op) => Err(Denied::admin_required(
             "only a manager's daemon makes this change",
         )),
         ClientRole::Admin => Ok(()),
-        ClientRole::Operator => of_operator(op, &Policy::new(state)),
+        ClientRole::Operator => authorize_operator(op, &Policy::new(state)),
         ClientRole::Viewer => Err(Denied {
             needs: ClientRole::Operator,
             why: "it changes the cluster".to_owned(),
@@ -34,7 +34,7 @@ pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> 
 /// cluster's.
 pub fn namespaced_proposal(roles: &NamespaceRoles, op: &Op, state: &State) -> Result<(), Denied> {
     if roles.0.values().any(|role| *role >= ClientRole::Operator) && !is_internal(op) {
-        of_operator(op, &Policy::new(state).limited_to(Some(roles)))
+        authorize_operator(op, &Policy::new(state).limited_to(Some(roles)))
     } else {
         proposal(ClientRole::Viewer, op, state)
     }
@@ -52,7 +52,7 @@ pub fn account_proposal(
     if is_internal(op) {
         proposal(ClientRole::Operator, op, state)
     } else {
-        of_operator(op, &policy.acting_as(Some(account)))
+        authorize_operator(op, &policy.acting_as(Some(account)))
     }
 }
 
@@ -67,7 +67,7 @@ fn is_internal(op: &Op) -> bool {
     }
 }
 
-fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
+fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
     let state = policy.state;
     // An operation on a missing object or revision passes, and `apply` rejects it.
     let affected_services = || {
@@ -118,7 +118,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::UpdateConfig { .. }
         | Op::RenewConfig { .. }
         | Op::RemoveConfig { .. } => {
-            own_file(op, policy)?;
+            check_file_namespace(op, policy)?;
             let name = state.affected_config(op);
             name.map_or(Ok(()), |name| policy.config(name))
         }
@@ -126,7 +126,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::UpdateSecret { .. }
         | Op::RenewSecret { .. }
         | Op::RemoveSecret { .. } => {
-            own_file(op, policy)?;
+            check_file_namespace(op, policy)?;
             let name = state.affected_secret(op);
             name.map_or(Ok(()), |name| policy.secret(name))
         }
@@ -137,13 +137,13 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         Op::RemoveSelectorService { name } => existing_selector_service(name, policy),
         // A policy selects only tasks of its own namespace, and its peers grant nothing there.
         Op::WriteNetworkPolicy { spec, .. } => {
-            labelled("network policy", &spec.name, &spec.labels, policy)
+            check_labelled_object("network policy", &spec.name, &spec.labels, policy)
         }
         Op::RemoveNetworkPolicy { name } => policy.own("network policy", name).map(drop),
         Op::UpdateNode { id, spec, .. } => {
             policy.cluster_wide("changing a node")?;
             state.node(*id).map_or(Ok(()), |node| {
-                node_update(node, spec, state).map_err(Denied::unless_admin)
+                node_update(node, spec, state).map_err(Denied::admin_required)
             })
         }
         Op::CreateNetwork { spec, .. } => network(spec, policy),
@@ -151,13 +151,13 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             policy.own("network", it.name())?;
             ingress(&it.spec, policy)
         }),
-        Op::CreateLocalNetwork { .. } | Op::RemoveNetwork { .. } => Err(Denied::unless_admin(
+        Op::CreateLocalNetwork { .. } | Op::RemoveNetwork { .. } => Err(Denied::admin_required(
             "a node-local network connects containers to the networks of the hosts",
         )),
-        Op::Conditional { op, .. } => of_operator(op, policy),
+        Op::Conditional { op, .. } => authorize_operator(op, policy),
         Op::WriteDocuments(write) => {
             (write.changes.iter()).try_for_each(|change| policy.document(change))?;
-            (write.effects.iter()).try_for_each(|effect| of_operator(effect, policy))
+            (write.effects.iter()).try_for_each(|effect| authorize_operator(effect, policy))
         }
         Op::DeleteTask {
             task,
@@ -207,7 +207,7 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::RemoveSession { .. }
         | Op::CreateWebhook { .. }
         | Op::RemoveWebhook { .. }
-        | Op::NoteDeliveries(_) => Err(Denied::unless_admin(
+        | Op::NoteDeliveries(_) => Err(Denied::admin_required(
             "it changes the cluster's configuration",
         )),
     };
@@ -216,20 +216,25 @@ fn of_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
 }
 
 /// Checks the namespace of an object that refers to nothing but its stack.
-fn labelled(kind: &str, name: &str, labels: &Labels, policy: &Policy<'_>) -> Result<(), Denied> {
+fn check_labelled_object(
+    kind: &str,
+    name: &str,
+    labels: &Labels,
+    policy: &Policy<'_>,
+) -> Result<(), Denied> {
     let references = policy.own(kind, name)?;
     references.map_or(Ok(()), |it| it.labels(labels))
 }
 
 /// Checks the namespace of a secret or config, as it is and as it will be.
-fn own_file(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
+fn check_file_namespace(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
     let state = policy.state;
     let (kind, stored) = match op {
         Op::CreateConfig { spec, .. } => {
-            return labelled("config", &spec.name, &spec.labels, policy);
+            return check_labelled_object("config", &spec.name, &spec.labels, policy);
         }
         Op::CreateSecret { spec, .. } => {
-            return labelled("secret", &spec.name, &spec.labels, policy);
+            return check_labelled_object("secret", &spec.name, &spec.labels, policy);
         }
         Op::UpdateConfig { .. } | Op::RenewConfig { .. } | Op::RemoveConfig { .. } => {
             ("config", state.affected_config(op))
@@ -242,11 +247,13 @@ fn own_file(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         _ => &Labels::new(),
     };
     // `apply` rejects a change of the name.
-    stored.map_or(Ok(()), |name| labelled(kind, name, labels, policy))
+    stored.map_or(Ok(()), |name| {
+        check_labelled_object(kind, name, labels, policy)
+    })
 }
 
 fn network(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
-    labelled("network", &spec.name, &spec.labels, policy)?;
+    check_labelled_object("network", &spec.name, &spec.labels, policy)?;
     ingress(spec, policy)
 }
 
@@ -262,7 +269,7 @@ fn selector_service(spec: &SelectorServiceSpec, policy: &Policy<'_>) -> Result<(
     let references = policy.own("selector service", &spec.name)?;
     references.map_or(Ok(()), |it| it.selector_service(spec))?;
     if spec.api_server {
-        Err(Denied::unless_admin(
+        Err(Denied::admin_required(
             "all pods reach the Kubernetes API through it",
         ))
     } else {
@@ -310,7 +317,7 @@ mod tests {
 
     /// Checks whether an operator may renew the script of a service that had these two specs in
     /// turn.
-    fn renews([first, then]: [ServiceSpec; 2]) -> Result<(), Denied> {
+    fn authorize_renewal([first, then]: [ServiceSpec; 2]) -> Result<(), Denied> {
         let mut state = State::default();
         let init = begun_by(add_node(1, Role::Manager));
         apply(&mut state, Op::InitCluster(Box::new(init)));
@@ -347,13 +354,19 @@ mod tests {
 
     #[test]
     fn operator_cannot_renew_files_of_privileged_containers() {
-        assert_eq!(renews([web(true, false), web(true, false)]), Ok(()));
-        assert_eq!(renews([web(true, false), web(false, true)]), Ok(()));
+        assert_eq!(
+            authorize_renewal([web(true, false), web(true, false)]),
+            Ok(())
+        );
+        assert_eq!(
+            authorize_renewal([web(true, false), web(false, true)]),
+            Ok(())
+        );
         for specs in [
             [web(false, false), web(true, true)],
             [web(true, true), web(false, false)],
         ] {
-            let denied = renews(specs).unwrap_err();
+            let denied = authorize_renewal(specs).unwrap_err();
             assert!(
                 denied.why.starts_with("it is used by service web"),
                 "{denied}"

@@ -11,7 +11,7 @@ use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
 use swarmr_state::objects::service::Rollout;
 use swarmr_state::{Job, Service};
 
-use crate::allow_list::{Reasons, Verdict, unless_trivial};
+use crate::allow_list::{Reasons, Verdict, require_trivial};
 use crate::host_config::{capabilities, gpus, host_config, network};
 use crate::logging::{log_driver, log_options};
 use crate::mount::mount;
@@ -75,15 +75,15 @@ fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {
     if let Some(own) = swarmr {
         extension(own, policy, &mut reasons);
     }
-    reasons.note("ServiceAccount", policy.service_account(spec));
+    reasons.record("ServiceAccount", policy.service_account(spec));
     for attachment in spec.networks() {
         // Cluster networks appear here by ID, so only the host network needs checking.
         if attachment.target == "host" {
-            reasons.note("network", network(&attachment.target));
+            reasons.record("network", network(&attachment.target));
         }
     }
     for mount in spec.named_volumes() {
-        reasons.note("Mounts", policy.mount_volume(&NamePattern::of(mount, spec)));
+        reasons.record("Mounts", policy.mount_volume(&NamePattern::of(mount, spec)));
     }
     reasons
 }
@@ -103,9 +103,9 @@ fn task(spec: &TaskSpec, policy: &Policy<'_>, reasons: &mut Reasons) {
     } = spec;
     container(container_spec, policy.mounts, reasons);
     if let Some(logs) = logs {
-        reasons.note("LogDriver", log_driver(&logs.name));
+        reasons.record("LogDriver", log_driver(&logs.name));
         let options = to_json(&logs.options);
-        reasons.note("LogDriver", log_options(&options, policy.log_destinations));
+        reasons.record("LogDriver", log_options(&options, policy.log_destinations));
     }
 }
 
@@ -141,16 +141,16 @@ fn container(spec: &ContainerSpec, allowed: &[String], reasons: &mut Reasons) {
         oom_score_adj: _,
     } = spec;
     for one in mounts {
-        reasons.note("Mounts", mount(&mut to_json(one), allowed));
+        reasons.record("Mounts", mount(&mut to_json(one), allowed));
     }
-    reasons.note("CapabilityAdd", capabilities(capability_add));
+    reasons.record("CapabilityAdd", capabilities(capability_add));
     let privileges = spec.written_privileges().as_object();
     for (key, value) in privileges.into_iter().flatten() {
         let has_mode = matches!(key.as_str(), "Seccomp" | "AppArmor");
         let is_default = has_mode && value["Mode"] == "default";
         if key != "NoNewPrivileges" && !is_default {
-            let verdict = unless_trivial(value, "it changes the container's security profile");
-            reasons.note(&format!("Privileges.{key}"), verdict);
+            let verdict = require_trivial(value, "it changes the container's security profile");
+            reasons.record(&format!("Privileges.{key}"), verdict);
         }
     }
 }
@@ -202,17 +202,17 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         let location = format!("container {}", other.name);
         reasons.nest(&location, task_container(other, policy));
     }
-    reasons.note(
+    reasons.record(
         "Devices",
-        unless_trivial(&to_json(devices), "it grants access to host devices"),
+        require_trivial(&to_json(devices), "it grants access to host devices"),
     );
     for request in device_requests {
-        reasons.note("DeviceRequests", gpus(&mut to_json(request)));
+        reasons.record("DeviceRequests", gpus(&mut to_json(request)));
     }
     if let Some(host) = host {
-        reasons.note("HostConfig", host_config(&mut to_json(host), policy));
+        reasons.record("HostConfig", host_config(&mut to_json(host), policy));
     }
-    reasons.note("Swarmr", unknown(other));
+    reasons.record("Swarmr", unknown(other));
 }
 
 fn task_container(own: &TaskContainer, policy: &Policy<'_>) -> Reasons {
@@ -230,9 +230,9 @@ fn task_container(own: &TaskContainer, policy: &Policy<'_>) -> Reasons {
     container(container_spec, policy.mounts, &mut reasons);
     container_options(options, &mut reasons);
     if let Some(host) = host {
-        reasons.note("HostConfig", host_config(&mut to_json(host), policy));
+        reasons.record("HostConfig", host_config(&mut to_json(host), policy));
     }
-    reasons.note("Containers", unknown(other));
+    reasons.record("Containers", unknown(other));
     reasons
 }
 
@@ -255,11 +255,11 @@ fn container_options(options: &ContainerOptions, reasons: &mut Reasons) {
         stdin_once: _,
         variables: _,
     } = options;
-    reasons.note("Options", unknown(other));
+    reasons.record("Options", unknown(other));
 }
 
 fn unknown(keys: &impl Serialize) -> Verdict {
-    unless_trivial(&to_json(keys), "not on the allow list")
+    require_trivial(&to_json(keys), "not on the allow list")
 }
 
 /// Serializes a value as the API does. A serialization error becomes a string, which the checks

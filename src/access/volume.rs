@@ -26,7 +26,7 @@ impl<'a> Policy<'a> {
     pub(crate) fn mount_volume(&self, name: &NamePattern) -> Verdict {
         let mut volumes = self.host_volumes.get_or_init(|| self.collect()).iter();
         match volumes.find(|volume| volume.pattern.overlaps(name)) {
-            Some(volume) => Err(self.exposes(volume.name, &volume.path)),
+            Some(volume) => Err(self.host_path_denial(volume.name, &volume.path)),
             None => Ok(()),
         }
     }
@@ -65,7 +65,9 @@ impl<'a> Policy<'a> {
         let text = |key: &str| inspected[key].as_str().unwrap_or_default();
         let options = serde_json::from_value(inspected["Options"].clone()).unwrap_or_default();
         match host_path(text("Driver"), &options).filter(|path| !self.may_mount(path)) {
-            Some(path) => Err(Denied::unless_admin(self.exposes(text("Name"), path))),
+            Some(path) => Err(Denied::admin_required(
+                self.host_path_denial(text("Name"), path),
+            )),
             None => Ok(()),
         }
     }
@@ -77,7 +79,7 @@ impl<'a> Policy<'a> {
             self.cluster_wide("access to an anonymous volume")?;
         }
         self.mount_volume(&NamePattern::Exact(name.to_owned()))
-            .map_err(Denied::unless_admin)
+            .map_err(Denied::admin_required)
     }
 
     /// Authorizes creating or removing a volume, or pausing the containers that mount it.
@@ -113,7 +115,7 @@ impl<'a> Policy<'a> {
         })
     }
 
-    fn exposes(&self, name: &str, path: &str) -> String {
+    fn host_path_denial(&self, name: &str, path: &str) -> String {
         match self.namespaces {
             // The volume's template can be that of a service in another namespace.
             Some(_) => "the volume binds a host path".to_owned(),

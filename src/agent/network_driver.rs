@@ -25,8 +25,8 @@ use tokio::sync::watch;
 #[async_trait]
 pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// Applies the desired state. After it returns `Ok`, new connections and DNS answers follow
-    /// `wants`, except for the returned problems.
-    async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError>;
+    /// `desired`, except for the returned problems.
+    async fn apply(&self, desired: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError>;
 
     /// Compares the desired state with the kernel immediately and repairs any drift, as is needed
     /// after an engine restart.
@@ -144,7 +144,7 @@ impl FakeNetworkDriver {
 
 #[async_trait]
 impl NetworkDriver for FakeNetworkDriver {
-    async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
+    async fn apply(&self, desired: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
         // This cannot fail, because `self` owns the sender.
         let _ = self.is_busy.subscribe().wait_for(|is_busy| !is_busy).await;
         let mut state = self.state();
@@ -152,7 +152,7 @@ impl NetworkDriver for FakeNetworkDriver {
             return Err(NetworkError("simulated failure".to_owned()));
         }
         state.applies += 1;
-        state.applied = Some(wants);
+        state.applied = Some(desired);
         Ok(Vec::new())
     }
 

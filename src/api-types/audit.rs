@@ -116,24 +116,24 @@ pub fn operation(audit_log: &AuditLog, id: OperationId, now: Timestamp) -> Opera
         return finished_operation(AuditRecord::from(&entry.record));
     }
     let created_at = id.made_at();
-    let forgotten = audit_log.forgotten();
+    let pruned_until = audit_log.forgotten();
     let is_recent =
         created_at.is_some_and(|at| now < at + MAX_IN_FLIGHT && at < now + MAX_CLOCK_SKEW);
-    let is_known = |forgotten: Timestamp| {
-        created_at.is_some_and(|at| at > forgotten + MAX_CLOCK_SKEW && at <= now)
+    let is_known = |pruned_until: Timestamp| {
+        created_at.is_some_and(|at| at > pruned_until + MAX_CLOCK_SKEW && at <= now)
     };
-    let (outcome, message) = match forgotten {
+    let (outcome, message) = match pruned_until {
         _ if is_recent => (
             Outcome::Pending,
             format!(
                 "not applied yet; it can be in flight for up to {MAX_IN_FLIGHT} after it was sent"
             ),
         ),
-        Some(forgotten) if !is_known(forgotten) => (
+        Some(pruned_until) if !is_known(pruned_until) => (
             Outcome::Unknown,
             format!(
                 "too old or never applied: it is not among the changes recorded since {}",
-                forgotten.whole_seconds()
+                pruned_until.whole_seconds()
             ),
         ),
         // An operation ID derived from the client's own idempotency key contains no timestamp.

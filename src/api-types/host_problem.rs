@@ -119,7 +119,7 @@ pub fn network_remarks(node: &Node) -> Vec<HostProblem> {
                otherwise see the node's log: journalctl -u swarmr",
     });
     let all = [conflict, fault].into_iter();
-    all.filter(|remark| !remark.what.is_empty())
+    all.filter(|problem| !problem.what.is_empty())
         .chain(proxy)
         .collect()
 }

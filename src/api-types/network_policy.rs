@@ -32,8 +32,8 @@ pub fn render_all<'a>(
     for service in state.services() {
         for policy in state.policies_of(service.id) {
             let name = &policy.spec.name;
-            if let Some(shown) = rendered.iter_mut().find(|it| it.spec.name == *name) {
-                shown.services.push(service.name().to_owned());
+            if let Some(rendered_policy) = rendered.iter_mut().find(|it| it.spec.name == *name) {
+                rendered_policy.services.push(service.name().to_owned());
             }
         }
     }

@@ -317,7 +317,7 @@ fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
         .filter(|task| !task.has_ended())
         // A node that is down, or whose engine is, does not report that its tasks have stopped.
         .filter(|task| task.is_wanted() || !node.has_lost(task.id) || state.may_run_unseen(task))
-        .map(|task| leaving(task, state))
+        .map(|task| draining_task(task, state))
         .collect();
     tasks.sort_by(|left, right| left.name.cmp(&right.name));
     Drain {
@@ -340,11 +340,11 @@ pub fn is_blocked(task: &swarmr_state::Task, blocker: &DrainBlocker, state: &Sta
     }
 }
 
-fn leaving(task: &swarmr_state::Task, state: &State) -> DrainingTask {
+fn draining_task(task: &swarmr_state::Task, state: &State) -> DrainingTask {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     let (reason, blocked) = match task.waiting.as_deref() {
-        Some(Waiting::Leaving(stay)) => (stay.to_string(), is_blocked(task, stay, state)),
+        Some(Waiting::Leaving(blocker)) => (blocker.to_string(), is_blocked(task, blocker, state)),
         Some(waiting) => (waiting.to_string(), matches!(waiting, Waiting::Volume(_))),
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),

@@ -233,14 +233,14 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     }
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
-        let wanted = task.desired == DesiredState::Running;
+        let desired = task.desired == DesiredState::Running;
         let is_node_live = state.is_on_live_node(task);
         counts.running_tasks += u64::from(task.is_serving() && is_node_live);
-        counts.desired_tasks += u64::from(wanted && (task.node.is_none() || is_node_live));
+        counts.desired_tasks += u64::from(desired && (task.node.is_none() || is_node_live));
         let backs_off = matches!(task.waiting.as_deref(), Some(Waiting::CrashLoop(_)))
             || (is_node_live && task_detail::crash_looping(task).next().is_some());
         counts.crash_looping += u64::from(backs_off);
-        let runs = wanted && is_node_live && task.status.state == TaskState::Running;
+        let runs = desired && is_node_live && task.status.state == TaskState::Running;
         counts.not_ready += u64::from(runs && !task.is_ready() && !backs_off);
     }
     let completed = final_tasks(service, state).filter(|it| it.status.state == TaskState::Complete);
@@ -286,7 +286,7 @@ pub fn arrived(service: &swarmr_state::Service, rollout: &Rollout, state: &State
 /// job's desired count is its number of tasks, completed or not.
 fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> ServiceStatus {
     let mut done = BTreeSet::new();
-    let mut wanted = BTreeSet::new();
+    let mut desired = BTreeSet::new();
     let mut counts = ServiceStatus::default();
     for task in state.tasks_of(service.id) {
         counts.running_tasks += u64::from(state.is_serving(task));
@@ -298,13 +298,13 @@ fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> Serv
             done.insert(task.slot);
         }
         if completed || task.is_wanted() {
-            wanted.insert(task.slot);
+            desired.insert(task.slot);
         }
     }
     counts.completed_tasks = done.len() as u64;
     counts.desired_tasks = match &service.spec.mode {
         Mode::ReplicatedJob(job) => job.max_concurrent().min(job.total_completions()),
-        _ => wanted.len() as u64,
+        _ => desired.len() as u64,
     };
     counts
 }

@@ -13,7 +13,7 @@ pub struct Roots {
     older: Option<(u64, TlsInfo)>,
     /// Certificates from before this log index are invalid.
     lost_before: u64,
-    nothing: TlsInfo,
+    empty: TlsInfo,
 }
 
 impl Roots {
@@ -21,7 +21,7 @@ impl Roots {
     /// the old root until the rotation completes, and their certificates move to the new root one
     /// by one.
     pub fn of(cluster: &Cluster) -> Self {
-        let present = TlsInfo::of(&cluster.authority.root_pem);
+        let current = TlsInfo::of(&cluster.authority.root_pem);
         let trusting = |root_pem: &str, issuer: &TlsInfo| TlsInfo {
             trust_root: root_pem.to_owned(),
             ..issuer.clone()
@@ -30,21 +30,21 @@ impl Roots {
             let next = TlsInfo::of(&rotation.next.authority.root_pem);
             return Self {
                 wanted: trusting(&cluster.authority.root_pem, &next),
-                older: Some((rotation.since, present)),
+                older: Some((rotation.since, current)),
                 ..Self::default()
             };
         }
         let previous = cluster.former.as_ref();
         // After an emergency rotation the old root certificate is not kept. Some nodes may still
         // trust it, so show an empty trust root for them.
-        let lost = (cluster.lost_before > 0).then(|| trusting("", &present));
+        let lost = (cluster.lost_before > 0).then(|| trusting("", &current));
         Self {
             older: previous
-                .map(|it| (it.until, trusting(&it.root_pem, &present)))
+                .map(|it| (it.until, trusting(&it.root_pem, &current)))
                 .or(lost.map(|it| (cluster.certificates_since, it))),
-            wanted: present,
+            wanted: current,
             lost_before: cluster.lost_before,
-            nothing: TlsInfo::default(),
+            empty: TlsInfo::default(),
         }
     }
 
@@ -53,7 +53,7 @@ impl Roots {
     pub fn of_node(&self, node: &Node) -> &TlsInfo {
         let certificate = node.description.certificate.as_ref();
         match (&self.older, certificate) {
-            (_, Some(certificate)) if certificate.since < self.lost_before => &self.nothing,
+            (_, Some(certificate)) if certificate.since < self.lost_before => &self.empty,
             (Some((since, older)), Some(certificate))
                 if certificate.since < *since && !node.status.has_left() =>
             {

@@ -37,7 +37,7 @@ impl Client {
     ) -> Result<Streamed, ClientError> {
         if !response.status().is_success() {
             return Err(self
-                .within_deadline(false, self.collect(false, response))
+                .run_with_timeout(false, self.collect(false, response))
                 .await
                 .err()
                 .unwrap_or(ClientError::TimedOut {
@@ -77,11 +77,11 @@ impl Client {
         if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
             request.headers_mut().insert(IDEMPOTENCY_KEY, key);
         }
-        let response = self.within_deadline(writes, self.pass(request)).await?;
+        let response = self.run_with_timeout(writes, self.pass(request)).await?;
         self.collect(writes, response).await
     }
 
-    pub(crate) async fn within_deadline<T>(
+    pub(crate) async fn run_with_timeout<T>(
         &self,
         writes: bool,
         work: impl Future<Output = Result<T, ClientError>>,
@@ -178,7 +178,7 @@ impl Client {
                 let frame = incoming.frame().await.transpose();
                 frame.map_err(|error| self.broken(writes, std::io::Error::other(error)))
             };
-            match self.within_deadline(writes, next).await? {
+            match self.run_with_timeout(writes, next).await? {
                 Some(frame) => {
                     body.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data))
                 }

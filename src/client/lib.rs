@@ -194,7 +194,7 @@ impl Client {
                     () = progress.notified() => Ok(None),
                 }
             };
-            if let Some(response) = self.within_deadline(true, step).await? {
+            if let Some(response) = self.run_with_timeout(true, step).await? {
                 return decode(target, &self.collect(true, response).await?);
             }
         }
@@ -207,9 +207,9 @@ impl Client {
         mut write: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let sent = self.send(Method::POST, target, None);
-        let response = self.within_deadline(false, sent).await?;
+        let response = self.run_with_timeout(false, sent).await?;
         let mut streamed = self.streamed(response).await?;
-        while let Some(chunk) = self.within_deadline(false, streamed.next()).await? {
+        while let Some(chunk) = self.run_with_timeout(false, streamed.next()).await? {
             write(&chunk)?;
         }
         Ok(())
@@ -232,7 +232,7 @@ impl Client {
     /// Starts a streaming `GET`. The deadline covers only the response's headers.
     pub async fn stream(&self, target: &str) -> Result<Streamed, ClientError> {
         let sent = self.send(Method::GET, target, None);
-        self.streamed(self.within_deadline(false, sent).await?)
+        self.streamed(self.run_with_timeout(false, sent).await?)
             .await
     }
 
@@ -255,7 +255,7 @@ impl Client {
     /// Sends a `HEAD` and returns the response's headers.
     pub async fn head(&self, target: &str) -> Result<HeaderMap, ClientError> {
         let sent = self.send(Method::HEAD, target, None);
-        let response = self.within_deadline(false, sent).await?;
+        let response = self.run_with_timeout(false, sent).await?;
         match response.status() {
             status if status.is_success() => Ok(response.headers().clone()),
             status => Err(error_from_response(status, &[])),
@@ -291,6 +291,6 @@ impl Client {
                 .map(TokioIo::new)
                 .map_err(|error| self.broken(true, std::io::Error::other(error)))
         };
-        self.within_deadline(true, upgrading).await
+        self.run_with_timeout(true, upgrading).await
     }
 }

@@ -7,8 +7,8 @@ pub fn target(path: &[&str], query: &[(&str, &str)]) -> String {
         target.push('/');
         percent_encode(part, &mut target);
     }
-    for (place, (key, value)) in query.iter().enumerate() {
-        target.push(if place == 0 { '?' } else { '&' });
+    for (index, (key, value)) in query.iter().enumerate() {
+        target.push(if index == 0 { '?' } else { '&' });
         percent_encode(key, &mut target);
         target.push('=');
         percent_encode(value, &mut target);
@@ -28,12 +28,12 @@ fn percent_encode(text: &str, into: &mut String) {
 }
 
 /// Encodes keys and values as the API's `filters` parameter. Returns `None` if there are none.
-pub fn filters(written: &[(String, String)]) -> Option<String> {
-    if written.is_empty() {
+pub fn filters(pairs: &[(String, String)]) -> Option<String> {
+    if pairs.is_empty() {
         return None;
     }
     let mut all = serde_json::Map::new();
-    for (key, value) in written {
+    for (key, value) in pairs {
         let values = all.entry(key).or_insert_with(|| serde_json::json!({}));
         if let Some(values) = values.as_object_mut() {
             values.insert(value.clone(), true.into());

@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn replicated_writes_support_idempotency_keys() {
-        for (method, target, named) in [
+        for (method, target, expected) in [
             (Method::POST, "/services/web/update?version=3", true),
             (Method::DELETE, "/services/web", true),
             (Method::GET, "/services/web", false),
@@ -90,7 +90,7 @@ mod tests {
         ] {
             assert_eq!(
                 supports_idempotency_key(&method, target),
-                named,
+                expected,
                 "{method} {target}"
             );
         }

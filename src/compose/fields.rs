@@ -299,7 +299,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Warns of unknown keys, in the few maps where Compose ignores them.
-    pub(crate) fn end_with_warnings(self) {
+    pub(crate) fn finish_with_warnings(self) {
         for entry in self.node.as_map().into_iter().flatten() {
             if !entry.key.starts_with("x-") {
                 let message = format!(

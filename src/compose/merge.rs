@@ -59,13 +59,15 @@ pub(crate) fn merge(layers: Vec<Node>, position: &str) -> Option<Node> {
 }
 
 /// Removes the keys whose merged value is tagged `!reset`.
-pub(crate) fn clean(node: &mut Node) {
+pub(crate) fn remove_reset_keys(node: &mut Node) {
     match &mut node.value {
         Value::Map(entries) => {
             entries.retain(|entry| entry.node.merging != Merging::Reset);
-            entries.iter_mut().for_each(|entry| clean(&mut entry.node));
+            entries
+                .iter_mut()
+                .for_each(|entry| remove_reset_keys(&mut entry.node));
         }
-        Value::List(items) => items.iter_mut().for_each(clean),
+        Value::List(items) => items.iter_mut().for_each(remove_reset_keys),
         Value::Null | Value::Text { .. } => {}
     }
 }
@@ -233,29 +235,29 @@ mod tests {
     use super::*;
     use crate::yaml::{read, write};
 
-    fn merged(under: &str, over: &str) -> String {
-        let layers = [under, over].map(|text| read("f", text.as_bytes()).unwrap());
+    fn merged(base: &str, overlay: &str) -> String {
+        let layers = [base, overlay].map(|text| read("f", text.as_bytes()).unwrap());
         let mut tree = merge(layers.into(), "services").unwrap();
-        clean(&mut tree);
+        remove_reset_keys(&mut tree);
         write(&tree)
     }
 
     #[test]
     fn maps_and_lists_are_merged_and_commands_are_replaced() {
-        let under = "s:\n  command: [a, b]\n  dns: [x]\n  ports: [{target: 80, published: 1}]\n  e: {A: 1}\n";
-        let over = "s:\n  command: [c]\n  dns: [y, x]\n  ports: [{target: 80, published: 1, mode: host}, \
+        let base = "s:\n  command: [a, b]\n  dns: [x]\n  ports: [{target: 80, published: 1}]\n  e: {A: 1}\n";
+        let overlay = "s:\n  command: [c]\n  dns: [y, x]\n  ports: [{target: 80, published: 1, mode: host}, \
                     {target: 81}]\n  e: {B: 2}\n  more:\n";
         let expected = "s:\n  command:\n    - c\n  dns:\n    - x\n    - y\n  ports:\n    - target: 80\n      \
                         published: 1\n      mode: host\n    - target: 81\n  e:\n    A: 1\n    B: 2\n  more: null\n";
-        assert_eq!(merged(under, over), expected);
+        assert_eq!(merged(base, overlay), expected);
     }
 
     #[test]
     fn reset_and_override_tags_remove_and_replace_values() {
-        let under = "s:\n  ports: [a, b]\n  dns: [x]\n  user: me\n";
-        let over =
+        let base = "s:\n  ports: [a, b]\n  dns: [x]\n  user: me\n";
+        let overlay =
             "s:\n  ports: !reset []\n  dns: !override [y]\n  user: !reset\n  tty: !reset null\n";
-        assert_eq!(merged(under, over), "s:\n  dns:\n    - y\n");
+        assert_eq!(merged(base, overlay), "s:\n  dns:\n    - y\n");
     }
 
     #[test]
@@ -273,10 +275,10 @@ mod tests {
 
     #[test]
     fn changing_the_log_driver_drops_its_options() {
-        let under = "s:\n  logging: {driver: a, options: {x: 1}}\n";
-        let other = merged(under, "s:\n  logging: {driver: b}\n");
+        let base = "s:\n  logging: {driver: a, options: {x: 1}}\n";
+        let other = merged(base, "s:\n  logging: {driver: b}\n");
         assert_eq!(other, "s:\n  logging:\n    driver: b\n");
-        let same = merged(under, "s:\n  logging: {options: {z: 2}}\n");
+        let same = merged(base, "s:\n  logging: {options: {z: 2}}\n");
         assert!(same.contains("x: 1") && same.contains("z: 2"), "{same}");
     }
 }

@@ -30,12 +30,12 @@ pub struct Expanded {
 }
 
 impl Expanded {
-    pub(crate) fn warn_of_unset(&self, place: &Place, key: &str, findings: &Findings) {
+    pub(crate) fn warn_of_unset(&self, position: &Place, key: &str, findings: &Findings) {
         for name in &self.unset {
             let message = format!(
                 "the variable {name} is not set and expands to nothing; write $$ for a dollar sign"
             );
-            findings.warn(place, key, message);
+            findings.warn(position, key, message);
         }
     }
 }
@@ -150,7 +150,7 @@ impl<'a> Lookup<'a> {
                 output.push('$');
                 rest = after;
             } else if let Some(inside) = rest.strip_prefix('{') {
-                let end = closing(inside).ok_or_else(|| {
+                let end = find_closing_brace(inside).ok_or_else(|| {
                     format!("{text:?}: \"${{\" is not closed; write $$ for a literal dollar sign")
                 })?;
                 output.push_str(&self.braced(&inside[..end], level, unset)?);
@@ -240,33 +240,35 @@ impl<'a> Lookup<'a> {
 pub(crate) fn escape(tree: &mut Node) {
     for entry in tree.as_map_mut().into_iter().flatten() {
         if !is_foreign_extension(&entry.key) {
-            double(&mut entry.node);
+            escape_dollars(&mut entry.node);
         }
     }
 }
 
-fn double(node: &mut Node) {
+fn escape_dollars(node: &mut Node) {
     match &mut node.value {
         Value::Null => {}
         Value::Text { text, .. } => *text = text.replace('$', "$$"),
-        Value::List(items) => items.iter_mut().for_each(double),
-        Value::Map(entries) => entries.iter_mut().for_each(|entry| double(&mut entry.node)),
+        Value::List(items) => items.iter_mut().for_each(escape_dollars),
+        Value::Map(entries) => entries
+            .iter_mut()
+            .for_each(|entry| escape_dollars(&mut entry.node)),
     }
 }
 
 /// Returns the variable name at the start of `text`, which may be empty.
 fn name_of(text: &str) -> &str {
-    let ends = |(place, char): (usize, char)| {
+    let ends = |(position, char): (usize, char)| {
         let fits =
-            char == '_' || char.is_ascii_alphabetic() || (place > 0 && char.is_ascii_digit());
-        (!fits).then_some(place)
+            char == '_' || char.is_ascii_alphabetic() || (position > 0 && char.is_ascii_digit());
+        (!fits).then_some(position)
     };
     let end = text.char_indices().find_map(ends).unwrap_or(text.len());
     &text[..end]
 }
 
 /// Returns the position of the brace that closes the one opened before `text`.
-fn closing(text: &str) -> Option<usize> {
+fn find_closing_brace(text: &str) -> Option<usize> {
     let first = matching_brace(text, false)?;
     // A default may hold a template such as `{{.Node.ID}}`. An unmatched brace is plain text.
     let near = text.floor_char_boundary(first + BRACE_LOOKAHEAD);
@@ -276,14 +278,14 @@ fn closing(text: &str) -> Option<usize> {
 fn matching_brace(text: &str, counts_plain: bool) -> Option<usize> {
     let mut open = 1_usize;
     let mut before = ' ';
-    for (place, char) in text.char_indices() {
+    for (position, char) in text.char_indices() {
         match char {
             '{' if counts_plain || before == '$' => open += 1,
             '}' => open -= 1,
             _ => {}
         }
         if open == 0 {
-            return Some(place);
+            return Some(position);
         }
         before = char;
     }
@@ -369,7 +371,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_strange(text in "[${}:?+A-C \\-ä]{0,24}|\\PC*") {
+        fn expanding_arbitrary_text_does_not_panic(text in "[${}:?+A-C \\-ä]{0,24}|\\PC*") {
             drop(variables().expand(&text));
             if !text.contains('$') {
                 prop_assert_eq!(variables().expand(&text).unwrap().text, text);

@@ -29,7 +29,7 @@ pub fn start(
         control.clone(),
         shutdown.clone(),
     ));
-    let (denials, denied) = mpsc::channel(denials::QUEUE);
+    let (denials, denied) = mpsc::channel(denials::QUEUE_CAPACITY);
     tasks.spawn_critical(denials::commit(denied, control.clone(), shutdown.clone()));
     tasks.spawn_critical(alerts::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));

@@ -317,7 +317,7 @@ impl NodeRequestError {
 }
 
 /// Returns whether this node is the leader.
-pub(crate) fn leads(consensus: &Consensus, standing: &LocalNodeState) -> bool {
+pub(crate) fn is_leader(consensus: &Consensus, standing: &LocalNodeState) -> bool {
     matches!(standing, LocalNodeState::Member { node, .. } if consensus.leader == Some(*node))
 }
 

@@ -130,12 +130,13 @@ async fn serve(
     let (from_tasks, _remounting) = match &options.engine {
         Some(socket) => {
             let absolute = |path| std::path::absolute(path).context("cannot resolve a socket path");
-            let own = absolute(&options.socket)?;
+            let own_socket = absolute(&options.socket)?;
             let socket = absolute(socket)?;
-            let (sockets, from_tasks) = TaskSockets::start(&own, &socket, options.alongside_swarm);
+            let (sockets, from_tasks) =
+                TaskSockets::start(&own_socket, &socket, options.alongside_swarm);
             let sockets = Arc::new(sockets);
             engine.set_task_sockets(sockets.clone());
-            let remounting = tokio::spawn(exit_on_panic(remount::run(socket, own, sockets)));
+            let remounting = tokio::spawn(exit_on_panic(remount::run(socket, own_socket, sockets)));
             (from_tasks, Some(AbortOnDropHandle::new(remounting)))
         }
         None => (mpsc::channel(1).1, None),

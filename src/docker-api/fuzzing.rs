@@ -44,11 +44,11 @@ pub fn body(bytes: &[u8]) -> Option<()> {
         |body, _| swarmr_access::exec(body),
         |body, _| swarmr_access::new_volume(body),
     ];
-    for judge in authorizers {
-        let mut judged = value.clone();
+    for authorize in authorizers {
+        let mut authorized_body = value.clone();
         // Authorization is idempotent: the sanitized body is allowed too.
-        if judge(&mut judged, &[]).is_ok() {
-            assert_eq!(judge(&mut judged, &[]), Ok(()));
+        if authorize(&mut authorized_body, &[]).is_ok() {
+            assert_eq!(authorize(&mut authorized_body, &[]), Ok(()));
         }
     }
     let service = admit::service(value.clone(), None).ok().map(|it| it.spec);

@@ -122,11 +122,11 @@ impl<T, S: Serialize, F: FnMut(T) -> Option<S>> ListEncoder<T, F> {
     /// Encodes one turn's objects. Returns whether the chunk has room for the ones that remain.
     fn encode_some(&mut self) -> serde_json::Result<bool> {
         let turn = self.objects.by_ref().take(OBJECTS_PER_TURN);
-        for shown in turn.filter_map(&mut self.render) {
+        for rendered in turn.filter_map(&mut self.render) {
             if !std::mem::take(&mut self.is_empty) {
                 self.chunk.push(b',');
             }
-            serde_json::to_writer(&mut self.chunk, &shown)?;
+            serde_json::to_writer(&mut self.chunk, &rendered)?;
             if self.chunk.len() >= CHUNK_BYTES {
                 return Ok(false);
             }

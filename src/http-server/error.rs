@@ -301,9 +301,9 @@ impl From<LifecycleError> for ApiError {
             LifecycleError::Unsafe(_) => (StatusCode::SERVICE_UNAVAILABLE, Some(ErrorCode::Unsafe)),
             LifecycleError::Failed(_) => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
-        let mut answer = Self::new(status, error.to_string());
-        answer.body.code = code;
-        answer
+        let mut api_error = Self::new(status, error.to_string());
+        api_error.body.code = code;
+        api_error
     }
 }
 

@@ -29,12 +29,12 @@ impl InFlight {
     /// produced at once, so that it ends as soon as its client disconnects.
     pub fn during(
         self,
-        answer: impl Future<Output = Response<Body>>,
+        response_future: impl Future<Output = Response<Body>>,
     ) -> impl Future<Output = Response<Body>> {
         self.0.store(true, Ordering::Relaxed);
         let handling = Handling(self);
         async move {
-            let response = answer.await;
+            let response = response_future.await;
             if response.extensions().get::<Chunked>().is_none() {
                 return response;
             }

@@ -33,7 +33,12 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// Opens a connection to Docker's API.
     fn connect(&self, caller: &Caller) -> Pipe;
 
-    async fn explain(&self, caller: &Caller, whole: &State, service: &Service) -> Explanation;
+    async fn explain(
+        &self,
+        caller: &Caller,
+        unrestricted: &State,
+        service: &Service,
+    ) -> Explanation;
 
     async fn last_lines(&self, caller: &Caller, query: &LogQuery) -> Vec<LogLine>;
 
@@ -154,24 +159,27 @@ impl InProcessClient {
     /// Explains why a service's tasks are pending, and how it autoscales.
     pub async fn explain(&self, state: &State, service: &Service) -> Explanation {
         // The tasks of other namespaces take room too.
-        let whole = self
+        let unrestricted = self
             .namespaces()
             .map(|_| self.context.control.local_state());
-        let whole = whole.as_deref().unwrap_or(state);
-        let service = whole.service(service.id).map_or(service, AsRef::as_ref);
+        let unrestricted = unrestricted.as_deref().unwrap_or(state);
+        let service = unrestricted
+            .service(service.id)
+            .map_or(service, AsRef::as_ref);
         self.backend
-            .explain(&self.context.caller, whole, service)
+            .explain(&self.context.caller, unrestricted, service)
             .await
     }
 
     /// Returns the last log lines in time order.
-    pub async fn last_lines(&self, want: &LogQuery) -> Vec<LogLine> {
-        self.backend.last_lines(&self.context.caller, want).await
+    pub async fn last_lines(&self, query: &LogQuery) -> Vec<LogLine> {
+        self.backend.last_lines(&self.context.caller, query).await
     }
 
     /// Streams log lines from `since` on.
-    pub fn follow_lines(&self, want: &LogQuery, since: Timestamp) -> BoxStream<'static, LogLine> {
-        self.backend.follow_lines(&self.context.caller, want, since)
+    pub fn follow_lines(&self, query: &LogQuery, since: Timestamp) -> BoxStream<'static, LogLine> {
+        self.backend
+            .follow_lines(&self.context.caller, query, since)
     }
 
     /// Opens the log of one container. Returns `None` if the container no longer exists.

@@ -65,8 +65,8 @@ impl BufferedRequest {
 }
 
 /// Like [`read_within`], for a whole request and with the usual deadline.
-pub async fn read_whole(request: Request<Incoming>, most: usize) -> Result<Bytes, ApiError> {
-    read_within(DEADLINE, Upload::lend(request).0.into_body(), most).await
+pub async fn read_whole(request: Request<Incoming>, max_bytes: usize) -> Result<Bytes, ApiError> {
+    read_within(DEADLINE, Upload::lend(request).0.into_body(), max_bytes).await
 }
 
 /// Drains the body of a request that is answered without it. See [`super::upload`].
@@ -76,9 +76,13 @@ pub async fn discard_body(request: Request<Incoming>, response: &mut HeaderMap) 
     unread.settle(response).await;
 }
 
-/// Reads a body of at most `most` bytes. Fails with 408 after the deadline and 413 if it is larger.
-pub async fn read_within(deadline: Duration, body: Upload, most: usize) -> Result<Bytes, ApiError> {
-    let read = timeout(deadline, read_body(body, most)).await;
+/// Reads a body of at most `max_bytes` bytes. Fails with 408 after the deadline and 413 if it is larger.
+pub async fn read_within(
+    deadline: Duration,
+    body: Upload,
+    max_bytes: usize,
+) -> Result<Bytes, ApiError> {
+    let read = timeout(deadline, read_body(body, max_bytes)).await;
     read.unwrap_or_else(|_| {
         let seconds = deadline.as_secs();
         Err(ApiError::new(
@@ -89,8 +93,8 @@ pub async fn read_within(deadline: Duration, body: Upload, most: usize) -> Resul
 }
 
 /// Reads a body into memory. An oversized body is drained, up to a limit, and then rejected.
-async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
-    let mut kept = BytesMut::new();
+async fn read_body(mut body: Upload, max_bytes: usize) -> Result<Bytes, ApiError> {
+    let mut buffer = BytesMut::new();
     let mut length = 0;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
@@ -100,19 +104,19 @@ async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
             continue;
         };
         length += data.len();
-        if length <= most {
-            kept.extend_from_slice(&data);
-        } else if length > most + MAX_DISCARDED_BYTES {
+        if length <= max_bytes {
+            buffer.extend_from_slice(&data);
+        } else if length > max_bytes + MAX_DISCARDED_BYTES {
             break;
         }
     }
-    if length > most {
+    if length > max_bytes {
         return Err(ApiError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the request body is larger than {most} bytes"),
+            format!("the request body is larger than {max_bytes} bytes"),
         ));
     }
-    Ok(kept.freeze())
+    Ok(buffer.freeze())
 }
 
 /// Delay after a failed accept, which usually means that file descriptors have run out.

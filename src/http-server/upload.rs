@@ -37,7 +37,7 @@ impl Upload {
     /// Returns the request for its handler, and the server's handle for an unread body.
     pub fn lend(request: Request<Incoming>) -> (Request<Self>, Unread) {
         let (return_sender, body) = oneshot::channel();
-        let is_withheld = request.headers().contains_key(EXPECT);
+        let expects_continue = request.headers().contains_key(EXPECT);
         let slot = request.extensions().get::<Slot>().cloned();
         let request = request.map(|body| Self {
             return_sender: (!body.is_end_stream()).then_some(return_sender),
@@ -48,7 +48,7 @@ impl Upload {
             request,
             Unread {
                 body,
-                is_withheld,
+                expects_continue,
                 slot,
             },
         )
@@ -98,24 +98,24 @@ pub struct Unread {
     body: oneshot::Receiver<Incoming>,
     /// Whether the client is waiting for `100 Continue` (RFC 9110, 10.1.1). Reading the body would
     /// send that response.
-    is_withheld: bool,
+    expects_continue: bool,
     slot: Option<Slot>,
 }
 
 impl Unread {
     /// Drains a body that the handler did not read, within limits. If that fails, adds `Connection:
     /// close` to the response's headers (RFC 9112, 9.3).
-    pub async fn settle(mut self, answer: &mut HeaderMap) {
+    pub async fn settle(mut self, response_headers: &mut HeaderMap) {
         let Ok(body) = self.body.try_recv() else {
             return;
         };
         if let Some(slot) = &self.slot {
             slot.set_awaits_body(true);
         }
-        let is_worth_reading = !self.is_withheld && body.size_hint().lower() <= MAX_BYTES as u64;
-        let has_ended = is_worth_reading && timeout(DEADLINE, discard(body)).await == Ok(true);
+        let should_drain = !self.expects_continue && body.size_hint().lower() <= MAX_BYTES as u64;
+        let has_ended = should_drain && timeout(DEADLINE, discard(body)).await == Ok(true);
         if !has_ended {
-            answer.append(CONNECTION, HeaderValue::from_static("close"));
+            response_headers.append(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 }

@@ -342,16 +342,16 @@ mod tests {
     /// Returns a TLS server for `hooks.test` and `localhost`, and its self-signed certificate.
     fn tls_server() -> (TlsAcceptor, String) {
         let names = ["hooks.test".to_owned(), "localhost".to_owned()];
-        let made = rcgen::generate_simple_self_signed(names).unwrap();
-        let key = made.signing_key.serialize_der().try_into().unwrap();
+        let generated = rcgen::generate_simple_self_signed(names).unwrap();
+        let key = generated.signing_key.serialize_der().try_into().unwrap();
         let client = outbound_config_without_roots().unwrap();
         let config = rustls::ServerConfig::builder_with_provider(client.crypto_provider().clone())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key)
+            .with_single_cert(vec![generated.cert.der().clone()], key)
             .unwrap();
-        (Arc::new(config).into(), made.cert.pem())
+        (Arc::new(config).into(), generated.cert.pem())
     }
 
     /// Reads the head of a request, responds, and returns the head.
@@ -542,7 +542,7 @@ mod tests {
         assert_eq!(target.below("/v1/traces").path, "/v1/traces");
         let target: Target = "http://a.example?token=b".parse().unwrap();
         assert_eq!(target.path, "/?token=b");
-        for wrong in [
+        for invalid in [
             "",
             "hooks.example",
             "ftp://a/b",
@@ -553,7 +553,7 @@ mod tests {
             "http://a:99999/",
             "http://a:b/",
         ] {
-            assert_eq!(wrong.parse::<Target>(), Err(NoTarget), "{wrong}");
+            assert_eq!(invalid.parse::<Target>(), Err(NoTarget), "{invalid}");
         }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct WriteQueues(Arc<Mutex<BTreeMap<DocumentKey, (Queue, usize)>>>)
 pub(crate) struct QueueGuard {
     queues: WriteQueues,
     key: DocumentKey,
-    held: Option<OwnedMutexGuard<Streak>>,
+    permit: Option<OwnedMutexGuard<Streak>>,
 }
 
 impl WriteQueues {
@@ -53,10 +53,14 @@ impl WriteQueues {
             queue.clone()
         };
         let queues = self.clone();
-        let held = None;
-        let mut turn = QueueGuard { queues, key, held };
-        let held = timeout_at(deadline, queue.lock_owned()).await.ok()?;
-        let streak = turn.held.insert(held);
+        let permit = None;
+        let mut guard = QueueGuard {
+            queues,
+            key,
+            permit,
+        };
+        let permit = timeout_at(deadline, queue.lock_owned()).await.ok()?;
+        let streak = guard.permit.insert(permit);
         if streak.writes == WRITES_PER_PAUSE {
             if is_shared() {
                 sleep((streak.since.elapsed() / 2).min(PAUSE_MAX)).await;
@@ -65,7 +69,7 @@ impl WriteQueues {
             streak.since = Instant::now();
         }
         streak.writes += 1;
-        Some(turn)
+        Some(guard)
     }
 }
 

@@ -99,9 +99,9 @@ impl<'a> Delta<'a> {
 
     /// Returns the services that changed, or that have one of [`Self::tasks`].
     pub(crate) fn touched_services(&self) -> BTreeSet<ServiceId> {
-        let of_tasks = self.tasks().into_iter().map(|it| it.1.service);
+        let task_services = self.tasks().into_iter().map(|it| it.1.service);
         let services = self.services().into_iter().map(|it| it.1.id);
-        services.chain(of_tasks).collect()
+        services.chain(task_services).collect()
     }
 
     /// Returns the nodes whose name, addresses or liveness changed, which other objects show.
@@ -112,7 +112,7 @@ impl<'a> Delta<'a> {
             if old.map(|it| rendered_fields(it)) != new.map(|it| rendered_fields(it)) {
                 for node in old.into_iter().chain(new) {
                     nodes.insert(node.id);
-                    hostnames.insert(stem(node));
+                    hostnames.insert(normalized_hostname(node));
                 }
             }
         }
@@ -121,7 +121,7 @@ impl<'a> Delta<'a> {
             let same_hostname = self
                 .after
                 .nodes()
-                .filter(|it| hostnames.contains(&stem(it)));
+                .filter(|it| hostnames.contains(&normalized_hostname(it)));
             nodes.extend(same_hostname.map(|it| it.id));
         }
         nodes
@@ -145,7 +145,7 @@ fn rendered_fields(node: &Node) -> impl PartialEq {
     (naming, node.advertised_addresses(), down_since, outage)
 }
 
-fn stem(node: &Node) -> String {
+fn normalized_hostname(node: &Node) -> String {
     letters(&node.description.hostname).collect()
 }
 

@@ -143,8 +143,8 @@ pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
             }
         }
         Kind::PersistentVolumeClaim => {
-            let own = cluster::storage::volume_name(metadata.uid());
-            if k8s::PersistentVolumeClaim::new(object).spec().volume_name() == own {
+            let computed_name = cluster::storage::volume_name(metadata.uid());
+            if k8s::PersistentVolumeClaim::new(object).spec().volume_name() == computed_name {
                 k8s::PersistentVolumeClaim::edit(object)
                     .spec()
                     .volume_name()

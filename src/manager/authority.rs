@@ -37,7 +37,7 @@ pub(crate) struct TokenGrant {
 }
 
 /// Issues a certificate for the key in the request. It is valid from now for the cluster's
-/// configured lifetime, or for `life` if that is shorter. `as_of` is the log index at which the
+/// configured lifetime, or for `lifetime` if that is shorter. `as_of` is the log index at which the
 /// node has `role`, or `None` if it has not been admitted yet.
 pub fn issue(
     cluster: &Cluster,
@@ -51,7 +51,7 @@ pub fn issue(
     issue_for(cluster, csr_pem, node, role, lifetime)
 }
 
-/// Like [`issue`], for exactly `life`.
+/// Like [`issue`], for exactly `lifetime`.
 pub(crate) fn issue_for(
     cluster: &Cluster,
     csr_pem: &str,
@@ -111,31 +111,33 @@ pub(crate) fn validate_token(
     now: Timestamp,
 ) -> anyhow::Result<TokenGrant> {
     let token = Token::parse(text)?;
-    let ours = |text: &str| Token::parse(text).ok();
-    let manager = ours(&cluster.join_tokens.manager);
-    let worker = ours(&cluster.join_tokens.worker);
+    let parsed = |text: &str| Token::parse(text).ok();
+    let manager = parsed(&cluster.join_tokens.manager);
+    let worker = parsed(&cluster.join_tokens.worker);
     // Compare against every token, even after a match, to avoid a timing side channel.
     let is_manager = manager
         .as_ref()
-        .is_some_and(|ours| ours.same_secret(&token));
-    let is_worker = worker.as_ref().is_some_and(|ours| ours.same_secret(&token));
-    let made = cluster.tokens.iter().fold(None, |found, made| {
-        let same = ours(&made.text).is_some_and(|ours| ours.same_secret(&token));
-        if same { Some(made) } else { found }
+        .is_some_and(|parsed| parsed.same_secret(&token));
+    let is_worker = worker
+        .as_ref()
+        .is_some_and(|parsed| parsed.same_secret(&token));
+    let stored_token = cluster.tokens.iter().fold(None, |found, stored_token| {
+        let same = parsed(&stored_token.text).is_some_and(|parsed| parsed.same_secret(&token));
+        if same { Some(stored_token) } else { found }
     });
-    let same_cluster = manager.is_some_and(|ours| ours.digest() == token.digest());
-    let lasting = |role| Ok(TokenGrant { role, token: None });
-    match (same_cluster, is_manager, is_worker, made) {
+    let same_cluster = manager.is_some_and(|parsed| parsed.digest() == token.digest());
+    let permanent_grant = |role| Ok(TokenGrant { role, token: None });
+    match (same_cluster, is_manager, is_worker, stored_token) {
         (false, ..) => Err(anyhow!(
             "the join token belongs to another cluster: \
              get this cluster's token with swarmr join-token worker (or manager) on a manager"
         )),
-        (true, true, ..) => lasting(Role::Manager),
-        (true, false, true, _) => lasting(Role::Worker),
-        (true, false, false, Some(made)) => match made.problem(now) {
+        (true, true, ..) => permanent_grant(Role::Manager),
+        (true, false, true, _) => permanent_grant(Role::Worker),
+        (true, false, false, Some(stored_token)) => match stored_token.problem(now) {
             None => Ok(TokenGrant {
-                role: made.role,
-                token: Some(made.id),
+                role: stored_token.role,
+                token: Some(stored_token.id),
             }),
             Some(problem) => Err(anyhow!(
                 "the join token is no longer valid: {problem}; create a new one with swarmr token create on a manager"

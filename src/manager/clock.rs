@@ -29,9 +29,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Deadline of that request. Half of it bounds the error.
 const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 /// The change of the steady time of boot for which the file is written again.
-const SAVE_ABOVE: Nanos = Nanos::from_millis(250);
+const SAVE_THRESHOLD: Nanos = Nanos::from_millis(250);
 /// The longest time between two readings that still count as simultaneous.
-const SIMULTANEOUS: Nanos = Nanos::from_millis(1);
+const MAX_READING_GAP: Nanos = Nanos::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
@@ -86,7 +86,7 @@ impl ClusterClock {
         };
         // A thread that is suspended between the two readings would see a jump.
         let first = read();
-        if uptime().0 - first.uptime.0 <= SIMULTANEOUS.0 {
+        if uptime().0 - first.uptime.0 <= MAX_READING_GAP.0 {
             first
         } else {
             read()
@@ -105,7 +105,7 @@ pub(crate) async fn follow(store: Store, dir: PathBuf, stop: CancellationToken) 
     let mut statuses = store.raft().watch();
     let mut saved = None;
     let leader_of = |status: &Status| status.leader.as_ref().map(|leader| leader.id);
-    let following = async {
+    let sync_loop = async {
         loop {
             let status = statuses.borrow_and_update().clone();
             let pause = synchronize(&store, &status).await;
@@ -116,7 +116,7 @@ pub(crate) async fn follow(store: Store, dir: PathBuf, stop: CancellationToken) 
             }
         }
     };
-    stop.run_until_cancelled(following).await;
+    stop.run_until_cancelled(sync_loop).await;
 }
 
 /// Takes the steady time from the leader. Returns when to do so again.
@@ -130,10 +130,10 @@ async fn synchronize(store: &Store, status: &Status) -> Duration {
         };
     };
     let request = ControlRequest::SteadyTime;
-    let asked = uptime();
+    let sent_at = uptime();
     match ask(store.pool(), node, addr, &request, SYNC_DEADLINE).await {
         Ok(ControlResponse::SteadyTime(steady)) => {
-            let halfway = Nanos(asked.0.midpoint(uptime().0));
+            let halfway = Nanos(sent_at.0.midpoint(uptime().0));
             store.clock().steady.lock().set(steady, halfway);
             SYNC_EVERY
         }
@@ -146,11 +146,14 @@ async fn synchronize(store: &Store, status: &Status) -> Duration {
 }
 
 async fn save(clock: &ClusterClock, dir: &Path, saved: &mut Option<Timestamp>) {
-    let is_news = |boot: &Timestamp| {
-        saved.is_none_or(|saved| (*boot - saved).0.saturating_abs() > SAVE_ABOVE.0)
+    let has_changed = |boot: &Timestamp| {
+        saved.is_none_or(|saved| (*boot - saved).0.saturating_abs() > SAVE_THRESHOLD.0)
     };
     let boot = clock.steady.lock().boot();
-    let Some((boot, id)) = boot.filter(is_news).and_then(|it| Some((it, boot_id()?))) else {
+    let Some((boot, id)) = boot
+        .filter(has_changed)
+        .and_then(|it| Some((it, boot_id()?)))
+    else {
         return;
     };
     // The file is useless after a reboot, so it needs no fsync.

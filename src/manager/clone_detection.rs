@@ -22,14 +22,14 @@ use crate::returning::is_impostor;
 use crate::session::send_final;
 use crate::store::Store;
 
-/// Deadline for one probe, in addition to its round trips. Together with `PAUSE`, it is shorter than
+/// Deadline for one probe, in addition to its round trips. Together with `PROBE_INTERVAL`, it is shorter than
 /// the time after which the waiting agent gives up on the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A probe takes two round trips to connect and one for its request.
 const PROBE_ROUND_TRIPS: u32 = 3;
 /// Number of unanswered probes after which the caller is accepted as the node.
 const ATTEMPTS: u32 = 5;
-const PAUSE: Duration = Duration::from_millis(200);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The peer that is opening a session.
@@ -119,7 +119,7 @@ async fn is_clone(
         if let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat) {
             let _ = sender.send(Bytes::from(heartbeat)).await;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
         if found.is_some() {
             return true;
         }

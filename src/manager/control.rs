@@ -200,13 +200,16 @@ async fn leave(store: &Store, from: NodeId, force: bool) -> ControlResponse {
             Err(error) => return ControlResponse::Unknown(error.to_string()),
         }
     }
-    let gone = NodeObservation {
+    let observation = NodeObservation {
         node: from,
         state: Some((NodeState::Down, NodeStatus::LEFT.to_owned())),
         description: None,
         addr: None,
     };
-    match store.propose(Op::ObserveNodes(vec![gone]), None).await {
+    match store
+        .propose(Op::ObserveNodes(vec![observation]), None)
+        .await
+    {
         Ok(_) => ControlResponse::Done,
         Err(error) => ControlResponse::Unknown(error.to_string()),
     }
@@ -218,8 +221,8 @@ async fn shut_down(store: &Store, from: NodeId) -> ControlResponse {
         Ok(state) => state,
         Err(error) => return ControlResponse::Refused(error.to_string()),
     };
-    let is_known = state.node(from).is_some_and(|node| node.goes_down());
-    if !is_known {
+    let is_shutting_down = state.node(from).is_some_and(|node| node.goes_down());
+    if !is_shutting_down {
         let op = Op::NodeShutsDown {
             node: from,
             limit: SHUTDOWN_DRAIN_LIMIT,
@@ -232,6 +235,6 @@ async fn shut_down(store: &Store, from: NodeId) -> ControlResponse {
     }
     // No new tasks are scheduled on the node from here on.
     let state = store.state();
-    let left = state.tasks_on(from).filter(|task| !task.has_ended());
-    ControlResponse::TasksLeft(left.count() as u64)
+    let remaining = state.tasks_on(from).filter(|task| !task.has_ended());
+    ControlResponse::TasksLeft(remaining.count() as u64)
 }

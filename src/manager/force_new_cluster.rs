@@ -32,14 +32,14 @@ pub enum Left<'a> {
 /// Writes the log of a group whose only member is `node`, and returns its Raft ID. Blocks on the
 /// disk.
 pub fn begin(
-    left: Left<'_>,
-    into: &Path,
+    source: Left<'_>,
+    target_dir: &Path,
     sealing: Option<&Sealing>,
     node: AddNode,
     now: Timestamp,
 ) -> Result<u64, RecoveryError> {
     let (mut machine, states) = StateMachine::new();
-    let found = match left {
+    let found = match source {
         Left::Log { dir, raft_id } => swarmr_raft::salvage(dir, raft_id, sealing, &mut machine)?,
         Left::Backup { term, state } => {
             let index = state.index();
@@ -76,6 +76,6 @@ pub fn begin(
         Err(error) => return Err(failed(&error)),
     }
     let state = machine.snapshot()().map_err(|error| failed(&error))?;
-    swarmr_raft::create_from_snapshot(into, member, sealing, at, &state)?;
+    swarmr_raft::create_from_snapshot(target_dir, member, sealing, at, &state)?;
     Ok(raft_id)
 }

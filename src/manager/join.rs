@@ -45,25 +45,25 @@ pub(crate) struct Grants {
 }
 
 impl Grants {
-    fn add(&self, node: NodeId, ticket: TokenGrant) -> bool {
+    fn add(&self, node: NodeId, token_grant: TokenGrant) -> bool {
         let mut waiting = self.waiting.lock();
         waiting.retain(|_, (_, since)| since.elapsed() < GRANT_TTL);
         if waiting.len() >= GRANTS_MAX {
             return false;
         }
-        waiting.insert(node, (ticket, Instant::now()));
+        waiting.insert(node, (token_grant, Instant::now()));
         true
     }
 
-    fn ticket(&self, node: NodeId) -> Option<TokenGrant> {
+    fn token_grant(&self, node: NodeId) -> Option<TokenGrant> {
         let waiting = self.waiting.lock();
         waiting
             .get(&node)
             .filter(|(_, since)| since.elapsed() < GRANT_TTL)
-            .map(|(ticket, _)| *ticket)
+            .map(|(token_grant, _)| *token_grant)
     }
 
-    fn used(&self, node: NodeId) {
+    fn remove_grant(&self, node: NodeId) {
         self.waiting.lock().remove(&node);
     }
 }
@@ -115,22 +115,22 @@ async fn grant(
             "this manager has not loaded the cluster state yet".to_owned(),
         );
     };
-    let ticket =
+    let token_grant =
         match authority::validate_token(cluster, &request.token, store.cluster_time(&state)) {
-            Ok(ticket) => ticket,
+            Ok(token_grant) => token_grant,
             Err(why) => {
                 let why = format!("{why:#}");
                 tracing::warn!(from = %peer.addr, why, "join request denied");
                 return JoinReply::Denied(why);
             }
         };
-    let life = Some(FIRST_CERTIFICATE_LIFETIME);
-    let role = (ticket.role, None);
-    match authority::issue(cluster, &request.csr_pem, node, role, life) {
-        Ok(issued) if grants.add(node, ticket) => JoinReply::Granted(Box::new(Grant {
+    let lifetime = Some(FIRST_CERTIFICATE_LIFETIME);
+    let role = (token_grant.role, None);
+    match authority::issue(cluster, &request.csr_pem, node, role, lifetime) {
+        Ok(issued) if grants.add(node, token_grant) => JoinReply::Granted(Box::new(Grant {
             node,
             cluster: cluster.id,
-            role: ticket.role,
+            role: token_grant.role,
             chain_pem: issued.chain_pem,
             roots_pem: issued.roots_pem,
             since: issued.since,
@@ -165,7 +165,8 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         .identity
         .as_ref()
         .and_then(|identity| identity.node_id.parse::<NodeId>().ok());
-    let Some((node, ticket)) = node.and_then(|node| Some((node, grants.ticket(node)?))) else {
+    let Some((node, token_grant)) = node.and_then(|node| Some((node, grants.token_grant(node)?)))
+    else {
         return AdmitReply::Refused(
             "this manager has no pending join for this certificate: join again".to_owned(),
         );
@@ -188,7 +189,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
     }
     let add = AddNode {
         id: node,
-        role: ticket.role,
+        role: token_grant.role,
         availability: request.availability,
         addr: request.addr,
         data_path_addr: request.data_path_addr,
@@ -199,9 +200,9 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         },
     };
     let add = Box::new(add);
-    let (add, token) = match ticket.token {
+    let (add, token) = match token_grant.token {
         Some(token) => (Op::AddNodeByToken { token, node: add }, token.to_string()),
-        None => (Op::AddNode(add), ticket.role.to_string()),
+        None => (Op::AddNode(add), token_grant.role.to_string()),
     };
     let origin = Origin {
         operation: OperationId::fresh(store.now(), rand::random()),
@@ -213,7 +214,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
     match store.propose(add, Some(origin)).await {
         Ok(Reply::Rejected(why)) => AdmitReply::Refused(why.to_string()),
         Ok(_) => {
-            grants.used(node);
+            grants.remove_grant(node);
             AdmitReply::Admitted {
                 managers: store.state().manager_addrs(),
             }

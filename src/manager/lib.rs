@@ -143,7 +143,7 @@ impl Manager {
             sealing: config.sealing.clone(),
         };
         let raft = Raft::start(raft_config, machine, Arc::new(transport)).await?;
-        let (missed, missing) = watch::channel(Missing::default());
+        let (missing_sender, missing) = watch::channel(Missing::default());
         let here = config.node;
         let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
         let tracker = TaskTracker::new();
@@ -158,7 +158,12 @@ impl Manager {
             stop.clone(),
         ));
         let view = membership.view();
-        tracker.spawn_critical(unresponsive::follow(view, clock, missed, stop.clone()));
+        tracker.spawn_critical(unresponsive::follow(
+            view,
+            clock,
+            missing_sender,
+            stop.clone(),
+        ));
         let (lead, leading) = watch::channel(None);
         let loads = Arc::new(LoadReader::new(config.loads.clone(), store.watch()));
         tracker.spawn_critical(follow_leadership(
@@ -277,9 +282,9 @@ impl Manager {
         match (state.cluster(), state.node(me)) {
             (Some(cluster), Some(node)) => {
                 let as_of = Some(state.index());
-                let left = end.duration_since(SystemTime::now()).unwrap_or_default();
-                let life = cluster.certificate_life().to_std().max(left);
-                authority::issue_for(cluster, csr_pem, me, (node.spec.role, as_of), life)
+                let remaining = end.duration_since(SystemTime::now()).unwrap_or_default();
+                let lifetime = cluster.certificate_life().to_std().max(remaining);
+                authority::issue_for(cluster, csr_pem, me, (node.spec.role, as_of), lifetime)
                     .map_err(|error| error.to_string())
             }
             _ => Err("this manager has not loaded the cluster CA".to_owned()),
@@ -289,8 +294,8 @@ impl Manager {
     /// Returns the loops that keep failing, if this manager is the leader.
     pub fn failing_loops(&self) -> Vec<FailingLoop> {
         let leading = self.leading.borrow();
-        let lasting = |it: &LeaderHandle| it.failures.lasting(tokio::time::Instant::now());
-        leading.as_ref().map(lasting).unwrap_or_default()
+        let persistent = |it: &LeaderHandle| it.failures.persistent(tokio::time::Instant::now());
+        leading.as_ref().map(persistent).unwrap_or_default()
     }
 
     /// Returns the voters and learners, as far as this manager knows.
@@ -303,12 +308,12 @@ impl Manager {
     }
 
     /// Handles an authorized request from another node.
-    pub async fn answer(&self, from: NodeId, question: ControlRequest) -> ControlResponse {
-        match question {
+    pub async fn answer(&self, from: NodeId, request: ControlRequest) -> ControlResponse {
+        match request {
             ControlRequest::PrepareMember { .. } => ControlResponse::Prepared {
                 raft_id: self.config.raft_id,
             },
-            question => control::answer(&self.store, from, question).await,
+            request => control::answer(&self.store, from, request).await,
         }
     }
 
@@ -343,46 +348,46 @@ async fn follow_leadership(
     let mut leader = None;
     let mut previous = None;
     loop {
-        let (leads, term, now_led_by) = {
+        let (is_leader, term, new_leader) = {
             let status = status.borrow_and_update();
             let leader = status.leader.as_ref();
             let leader = leader.and_then(|it| it.label.parse::<NodeId>().ok());
             (status.is_leader(), status.term, leader)
         };
-        let before = std::mem::replace(&mut leader, now_led_by);
-        if let Some(gone) = before.filter(|it| *it != store.here() && leader != before) {
-            membership.doubt(gossip::NodeId(gone.bits()));
-            previous = Some(gone);
+        let before = std::mem::replace(&mut leader, new_leader);
+        if let Some(old_leader) = before.filter(|it| *it != store.here() && leader != before) {
+            membership.doubt(gossip::NodeId(old_leader.bits()));
+            previous = Some(old_leader);
         }
         if current
             .as_ref()
-            .is_some_and(|(led, _)| !leads || *led != term)
+            .is_some_and(|(led_term, _)| !is_leader || *led_term != term)
         {
-            if let Some((_, over)) = current.take() {
-                over.cancel();
+            if let Some((_, term_ended)) = current.take() {
+                term_ended.cancel();
             }
             lead.send_replace(None);
         }
-        if leads && current.is_none() {
-            let over = stop.child_token();
+        if is_leader && current.is_none() {
+            let term_ended = stop.child_token();
             let handle = leader::lead(
                 store.clone(),
                 term,
                 loads.clone(),
                 Liveness::new(membership.view(), previous.take()),
                 &tracker,
-                over.clone(),
+                term_ended.clone(),
             );
             lead.send_replace(Some(handle));
-            current = Some((term, over));
+            current = Some((term, term_ended));
         }
         tokio::select! {
             () = stop.cancelled() => break,
             changed = status.changed() => if changed.is_err() { break },
         }
     }
-    if let Some((_, over)) = current {
-        over.cancel();
+    if let Some((_, term_ended)) = current {
+        term_ended.cancel();
     }
     lead.send_replace(None);
 }

@@ -63,8 +63,8 @@ impl LoadReader {
         let responses: Vec<(NodeId, UsageResult)> =
             result.buffer_unordered(MAX_CONCURRENT).collect().await;
         let mut loads = Loads::default();
-        for (node, answer) in responses {
-            match answer {
+        for (node, usage_result) in responses {
+            match usage_result {
                 Ok(load) => drop(loads.nodes.insert(node, load)),
                 Err(why) => drop(loads.missing.insert(node, why)),
             }
@@ -87,7 +87,9 @@ impl LoadReader {
         }
         let loads = self.of(&Vec::from_iter(nodes)).await;
         let tasks = loads.tasks();
-        let mut measured: Measured = tasks.map(|it| (it.task, figures(&it.usage))).collect();
+        let mut measured: Measured = tasks
+            .map(|it| (it.task, scaling_metrics(&it.usage)))
+            .collect();
         let is_partial = proxy_nodes(state).any(|node| loads.missing.contains_key(&node));
         for service in routed {
             // While no proxy reports the service, its connections are the best measure.
@@ -122,22 +124,23 @@ impl LoadReader {
         }
         let last = self.lock_responses().entry(id).or_default().clone();
         let mut last = last.lock().await;
-        if let Some((at, answer)) = &*last
+        if let Some((at, usage_result)) = &*last
             && at.elapsed() < CACHE_TTL
         {
-            return answer.clone();
+            return usage_result.clone();
         }
         let result = timeout(DEADLINE, self.source.load(id, &node.addr)).await;
-        let answer = result.unwrap_or_else(|_| Err(format!("no response within {DEADLINE:?}")));
-        let answer = answer.map(|mut load| {
+        let usage_result =
+            result.unwrap_or_else(|_| Err(format!("no response within {DEADLINE:?}")));
+        let usage_result = usage_result.map(|mut load| {
             // Ignore tasks that belong to other nodes or have exited.
             let is_on_node = |task: &Arc<Task>| task.node == Some(id) && !task.has_ended();
             load.tasks
                 .retain(|load| state.task(load.task).is_some_and(is_on_node));
             Arc::new(load)
         });
-        *last = Some((Instant::now(), answer.clone()));
-        answer
+        *last = Some((Instant::now(), usage_result.clone()));
+        usage_result
     }
 
     fn lock_responses(&self) -> parking_lot::MutexGuard<'_, BTreeMap<NodeId, Arc<CachedUsage>>> {
@@ -152,7 +155,7 @@ fn proxy_nodes(state: &State) -> impl Iterator<Item = NodeId> {
     responsive.map(|node| node.id)
 }
 
-fn figures(usage: &Usage) -> ScalingMetrics {
+fn scaling_metrics(usage: &Usage) -> ScalingMetrics {
     ScalingMetrics {
         cores: usage.cores,
         memory_bytes: usage.memory_bytes,
@@ -180,14 +183,14 @@ mod tests {
     const HERE: NodeId = NodeId::from_bits(1);
     const UNRESPONSIVE: NodeId = NodeId::from_bits(2);
     const DOWN: NodeId = NodeId::from_bits(3);
-    const STRANGE: NodeId = NodeId::from_bits(4);
+    const UNKNOWN_NODE: NodeId = NodeId::from_bits(4);
 
     /// A source that counts requests.
     #[derive(Debug, Default)]
-    struct Nodes(AtomicUsize);
+    struct CountingSource(AtomicUsize);
 
     #[async_trait]
-    impl LoadSource for Nodes {
+    impl LoadSource for CountingSource {
         async fn load(&self, node: NodeId, _addr: &str) -> Result<NodeLoad, String> {
             self.0.fetch_add(1, Ordering::Relaxed);
             tokio::task::yield_now().await;
@@ -229,22 +232,22 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_readers_share_one_query_and_unresponsive_nodes_are_named() {
-        let nodes = Arc::new(Nodes::default());
+        let nodes = Arc::new(CountingSource::default());
         let (_states, state) = watch::channel(Arc::new(state()));
         let reader = LoadReader::new(nodes.clone(), state);
-        let wanted = [HERE, UNRESPONSIVE, DOWN, STRANGE];
-        let looks = (0..20).map(|_| reader.of(&wanted));
-        for loads in futures::future::join_all(looks).await {
+        let expected = [HERE, UNRESPONSIVE, DOWN, UNKNOWN_NODE];
+        let reads = (0..20).map(|_| reader.of(&expected));
+        for loads in futures::future::join_all(reads).await {
             assert_eq!(loads.nodes.keys().collect::<Vec<_>>(), [&HERE]);
             assert_eq!(loads.tasks().count(), 0);
             let missing = loads.missing.iter();
             let missing: Vec<_> = missing.map(|(node, why)| (*node, why.as_str())).collect();
-            let wanted = [
+            let expected = [
                 (UNRESPONSIVE, "it is cut off"),
                 (DOWN, "the node is down"),
-                (STRANGE, "the cluster has no such node"),
+                (UNKNOWN_NODE, "the cluster has no such node"),
             ];
-            assert_eq!(missing, wanted);
+            assert_eq!(missing, expected);
         }
         // One request per reachable node, unless this host stalled and the cache expired.
         let result = nodes.0.load(Ordering::Relaxed);
@@ -253,10 +256,10 @@ mod tests {
 
     /// A source whose nodes all report the same route.
     #[derive(Debug)]
-    struct Proxies(RouteLoad);
+    struct RouteSource(RouteLoad);
 
     #[async_trait]
-    impl LoadSource for Proxies {
+    impl LoadSource for RouteSource {
         async fn load(&self, _node: NodeId, _addr: &str) -> Result<NodeLoad, String> {
             Ok(NodeLoad {
                 routes: vec![self.0.clone()],
@@ -320,7 +323,7 @@ mod tests {
         };
         let state = Arc::new(state);
         let (_states, states) = watch::channel(state.clone());
-        let reader = LoadReader::new(Arc::new(Proxies(route)), states);
+        let reader = LoadReader::new(Arc::new(RouteSource(route)), states);
         let measured = reader.of_tasks(&state, &[service]).await;
         assert_eq!(measured[&task].connections_per_s, Some(60.0));
         let counts = reader.request_counts(&state).await[&task];

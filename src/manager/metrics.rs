@@ -31,9 +31,9 @@ pub(crate) enum Stage {
 }
 
 impl Counters {
-    pub(crate) fn proposed(&self, took: Duration, outcome: &Result<Applied, ProposeError>) {
+    pub(crate) fn proposed(&self, elapsed: Duration, outcome: &Result<Applied, ProposeError>) {
         match outcome {
-            Ok(_) => self.proposals.note(took),
+            Ok(_) => self.proposals.note(elapsed),
             // Not a failure: the proposal is forwarded to the leader.
             Err(ProposeError::NotLeader { .. }) => {}
             Err(_) => {
@@ -42,13 +42,13 @@ impl Counters {
         }
     }
 
-    pub(crate) fn record_stage(&self, stage: Stage, took: Duration) {
+    pub(crate) fn record_stage(&self, stage: Stage, elapsed: Duration) {
         let times = match stage {
             Stage::Plan => &self.planning,
             Stage::Propose => &self.proposing,
             Stage::Assign => &self.assigning,
         };
-        times.note(took);
+        times.note(elapsed);
     }
 
     pub(crate) fn record_changes(&self, taken: u64, skipped: u64) {

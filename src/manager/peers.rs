@@ -59,12 +59,12 @@ pub async fn start_of(
     addr: &str,
     deadline: Duration,
 ) -> Option<u64> {
-    let question = Bytes::from(codec::encode(&ControlRequest::Start).ok()?);
+    let control_request = Bytes::from(codec::encode(&ControlRequest::Start).ok()?);
     let id = node.to_string();
     let response = async {
         let connection = endpoint.connect(addr, &id, CONTROL, deadline).await.ok()?;
-        let answer = call(&connection, question, deadline, ANSWER_BYTES_MAX).await;
-        codec::decode(&answer.ok()?).ok()
+        let reply = call(&connection, control_request, deadline, ANSWER_BYTES_MAX).await;
+        codec::decode(&reply.ok()?).ok()
     };
     match timeout(deadline, response).await {
         Ok(Some(ControlResponse::Start(start))) => Some(start),
@@ -77,19 +77,19 @@ pub async fn ask(
     pool: &Pool,
     node: NodeId,
     addr: &str,
-    question: &ControlRequest,
+    control_request: &ControlRequest,
     deadline: Duration,
 ) -> Result<ControlResponse, PeerCallError> {
-    let request = encode_request(node, addr, question)?;
+    let request = encode_request(node, addr, control_request)?;
     send_encoded(pool, node, addr, request, deadline).await
 }
 
 pub(crate) fn encode_request(
     node: NodeId,
     addr: &str,
-    question: &ControlRequest,
+    control_request: &ControlRequest,
 ) -> Result<Bytes, PeerCallError> {
-    let encoded = codec::encode(question).map(Bytes::from);
+    let encoded = codec::encode(control_request).map(Bytes::from);
     encoded.map_err(|error| PeerCallError::Unreachable {
         node,
         addr: addr.to_owned(),
@@ -117,7 +117,7 @@ pub(crate) async fn send_encoded(
     };
     let id = node.to_string();
     pool.set_address(&id, addr);
-    let answer = pool
+    let reply = pool
         .call(&id, CONTROL, request, deadline, ANSWER_BYTES_MAX)
         .await
         .map_err(|error| {
@@ -128,5 +128,5 @@ pub(crate) async fn send_encoded(
                 silent(why)
             }
         })?;
-    codec::decode(&answer).map_err(|error| silent(format!("cannot decode the response: {error}")))
+    codec::decode(&reply).map_err(|error| silent(format!("cannot decode the response: {error}")))
 }

@@ -49,7 +49,7 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
     };
     let issued = requested_key(&request.csr_pem)
         .map_err(anyhow::Error::from)
-        .and_then(|key| may_return(node, &hexadecimal(&key), store.now()))
+        .and_then(|key| check_renewal(node, &hexadecimal(&key), store.now()))
         .and_then(|()| {
             let role = (node.spec.role, Some(state.index()));
             Ok(authority::issue(
@@ -78,21 +78,21 @@ async fn reissue_certificate(store: &Store, request: &ReturnRequest) -> ReturnRe
 }
 
 /// Checks whether a member with this key may get a new certificate.
-fn may_return(node: &Node, key: &str, now: Timestamp) -> anyhow::Result<()> {
-    let again =
+fn check_renewal(node: &Node, key: &str, now: Timestamp) -> anyhow::Result<()> {
+    let rejoin_hint =
         "run swarmr leave --force on it and swarmr node rm on a manager, then join it again";
     let Some(known) = &node.description.certificate else {
-        bail!("no key is registered for this node: {again}");
+        bail!("no key is registered for this node: {rejoin_hint}");
     };
     if known.key != key {
-        bail!("the key does not match the node's registered key: {again}");
+        bail!("the key does not match the node's registered key: {rejoin_hint}");
     }
     if node.status.has_left() {
-        bail!("this node has left the cluster: {again}");
+        bail!("this node has left the cluster: {rejoin_hint}");
     }
     if now > known.expires_at + RETURN_WITHIN {
         bail!(
-            "its certificate expired at {}, more than 30 days ago: {again}",
+            "its certificate expired at {}, more than 30 days ago: {rejoin_hint}",
             known.expires_at
         );
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_returns_with_its_own_key_and_within_thirty_days() {
+    fn expired_certificate_is_renewed_only_with_same_key_within_thirty_days() {
         let expired = Timestamp(1_000_000_000);
         let known = member(Some(NodeCertificate {
             expires_at: expired,
@@ -165,8 +165,9 @@ mod tests {
             ..NodeCertificate::default()
         }));
         let after = |days: i64| expired + Nanos::from_secs(days * 24 * 3_600);
-        may_return(&known, "aa", after(30)).unwrap();
-        let refused = |node: &Node, key, now| may_return(node, key, now).unwrap_err().to_string();
+        check_renewal(&known, "aa", after(30)).unwrap();
+        let refused =
+            |node: &Node, key, now| check_renewal(node, key, now).unwrap_err().to_string();
         assert!(refused(&known, "aa", after(31)).contains("more than 30 days"));
         assert!(refused(&known, "bb", after(1)).contains("does not match"));
 

@@ -76,14 +76,14 @@ impl Machine for StateMachine {
     fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
         let command = codec::decode::<Command>(data).map_err(|error| {
             let why = in_words(&error);
-            refuse(format!(
+            fatal_error(format!(
                 "cannot decode Raft log entry {index}: {why}: upgrade swarmr on this node"
             ))
         })?;
         let reply = self.state.apply(index, command);
-        self.state.check_level().map_err(refuse)?;
+        self.state.check_level().map_err(fatal_error)?;
         self.record(data.len());
-        codec::encode(&reply).map(Bytes::from).map_err(refuse)
+        codec::encode(&reply).map(Bytes::from).map_err(fatal_error)
     }
 
     fn published(&mut self, _last_index: u64) {
@@ -111,14 +111,14 @@ impl Machine for StateMachine {
 
     fn restore_from(&mut self, _last_index: u64, input: &mut dyn io::Read) -> io::Result<()> {
         let state = State::read_snapshot(input).map_err(io::Error::other)?;
-        state.check_level().map_err(refuse)?;
+        state.check_level().map_err(fatal_error)?;
         self.replace(state);
         Ok(())
     }
 }
 
 /// Logs a fatal error, after which this manager no longer participates.
-fn refuse(why: impl ToString) -> io::Error {
+fn fatal_error(why: impl ToString) -> io::Error {
     let why = why.to_string();
     tracing::error!(why, "fatal error; stopping this manager");
     io::Error::other(why)

@@ -66,13 +66,13 @@ impl Transport for QuicTransport {
                 other => TransportError::Unreachable(in_words(&other)),
             })
         });
-        let stops = |_| {
+        let shutting_down = |_| {
             Err(TransportError::Unreachable(
                 "this node is shutting down".to_owned(),
             ))
         };
         response
-            .map(move |response| response.unwrap_or_else(stops))
+            .map(move |response| response.unwrap_or_else(shutting_down))
             .boxed()
     }
 }
@@ -85,12 +85,12 @@ pub(crate) async fn serve(connection: Connection, mut raft: watch::Receiver<Opti
         return;
     }
     tokio::select! {
-        () = answer(connection.clone(), raft) => {}
+        () = serve_raft_calls(connection.clone(), raft) => {}
         _ = stopped.wait_for(Option::is_none) => connection.close("Raft has stopped on this node"),
     }
 }
 
-async fn answer(connection: Connection, raft: watch::Receiver<Option<Raft>>) {
+async fn serve_raft_calls(connection: Connection, raft: watch::Receiver<Option<Raft>>) {
     serve_calls(
         connection,
         CONCURRENT,

@@ -63,8 +63,8 @@ impl Missing {
         let mut missing: Vec<Instant> = missing.map(|since| since.instant).collect();
         missing.sort_unstable();
         let majority = managers.len() / 2 + 1;
-        let spare = managers.len().checked_sub(majority)?;
-        let lost = *missing.get(spare)?;
+        let tolerated_failures = managers.len().checked_sub(majority)?;
+        let lost = *missing.get(tolerated_failures)?;
         Some((lost.min(requested_at) + NO_MAJORITY_TIMEOUT).max(lost.max(requested_at) + MIN_WAIT))
     }
 }

@@ -44,13 +44,13 @@ pub struct Distribution {
 }
 
 impl Histogram {
-    pub fn note(&self, took: Duration) {
-        let place = BOUNDS.partition_point(|bound| *bound < took);
-        if let Some(counter) = self.bucket_counts.get(place) {
+    pub fn note(&self, duration: Duration) {
+        let bucket = BOUNDS.partition_point(|bound| *bound < duration);
+        if let Some(counter) = self.bucket_counts.get(bucket) {
             counter.fetch_add(1, Relaxed);
         }
         self.count.fetch_add(1, Relaxed);
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.sum_us.fetch_add(micros, Relaxed);
     }
 

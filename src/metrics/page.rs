@@ -105,7 +105,7 @@ mod tests {
         help: "What waits.",
         of: Of::Node,
     };
-    const ANSWER: Metric = Metric {
+    const LATENCY: Metric = Metric {
         name: "answer_seconds",
         kind: Kind::Histogram,
         labels: &[],
@@ -125,9 +125,9 @@ mod tests {
             count: 3,
             sum: Duration::from_millis(4_250),
         };
-        page.add_times(ANSWER, &[], &times);
+        page.add_times(LATENCY, &[], &times);
         page.add(QUEUE, &["c", ""], 0.5);
-        let wanted = r#"# HELP answer_seconds Until the answer.
+        let expected = r#"# HELP answer_seconds Until the answer.
 # TYPE answer_seconds histogram
 answer_seconds_bucket{le="0.0025"} 1
 answer_seconds_bucket{le="1"} 2
@@ -139,6 +139,6 @@ answer_seconds_count 3
 queue{name="a \"b\"\\\n",task="1"} 3
 queue{name="c"} 0.5
 "#;
-        assert_eq!(page.finish(), wanted);
+        assert_eq!(page.finish(), expected);
     }
 }

@@ -130,7 +130,7 @@ impl<'a> Selector<'a> {
     /// Handles a role change that is still in progress, where the Raft membership does not match
     /// the roles yet.
     fn unsettled(&self) -> Option<Decision> {
-        let mut waits = None;
+        let mut wait_reason = None;
         for node in self.state.nodes() {
             let votes = self.is_voter(node);
             let name = node.name_text();
@@ -142,7 +142,7 @@ impl<'a> Selector<'a> {
                         format!("demoting {name}, which failed to become a manager"),
                     ));
                 }
-                (true, ..) => waits = Some(format!("{name} is being promoted")),
+                (true, ..) => wait_reason = Some(format!("{name} is being promoted")),
                 // Undo this demotion: other managers have failed since it began, and the quorum
                 // needs this node.
                 (false, true, _) if is_reachable(node) && !self.has_quorum_without(node) => {
@@ -151,14 +151,14 @@ impl<'a> Selector<'a> {
                     );
                     return Some(Decision::promote(node, why));
                 }
-                (false, ..) => waits = Some(format!("{name} is being demoted")),
+                (false, ..) => wait_reason = Some(format!("{name} is being demoted")),
             }
         }
         let mut voters = self.voters.nodes.iter();
         if voters.any(|id| self.state.node(*id).is_none()) {
-            waits = Some("a removed manager is leaving the Raft group".to_owned());
+            wait_reason = Some("a removed manager is leaving the Raft group".to_owned());
         }
-        waits.map(Decision::wait)
+        wait_reason.map(Decision::wait)
     }
 
     /// Returns whether a promoted node that is not a voter yet is down or has taken too long, so
@@ -179,15 +179,15 @@ impl<'a> Selector<'a> {
         if managers.filter(|node| is_reachable(node)).count() * 2 <= count {
             return Decision::wait("too few managers are reachable for any change".to_owned());
         }
-        let goal = round_down_to_odd(self.wanted.min(healthy.len() + spares.len()));
+        let target_count = round_down_to_odd(self.wanted.min(healthy.len() + spares.len()));
         match leaving.as_slice() {
             [first, ..] if count.is_multiple_of(2) => return self.demote_leaving(first),
-            _ if healthy.len() < goal => return self.promote_spare(&nodes),
+            _ if healthy.len() < target_count => return self.promote_spare(&nodes),
             // No node can replace the only lost manager, and it may return. Removing it would leave
             // an even number of managers and gain no fault tolerance.
             [last] if healthy.len() < self.wanted && may_manage(last) => {}
             [first, ..] if count > 1 => return self.demote_leaving(first),
-            [] if healthy.len() > goal => return self.demote_surplus(&nodes),
+            [] if healthy.len() > target_count => return self.demote_surplus(&nodes),
             _ => {}
         }
         if leaving.is_empty()
@@ -288,17 +288,19 @@ impl<'a> Selector<'a> {
         if managers.values().all(|count| *count <= tolerated_failures) {
             return None;
         }
-        let is_quiet =
+        let is_stable =
             |node: &&Node| is_reachable(node) && node.meta.updated_at + STABLE_FOR <= self.now;
         let spares = nodes.spares.iter().copied();
         let spares: Vec<&Node> = spares
-            .filter(|node| node.takes_tasks() && is_quiet(node))
+            .filter(|node| node.takes_tasks() && is_stable(node))
             .collect();
         let all: Vec<&Node> = nodes.healthy.iter().chain(&spares).copied().collect();
-        let places = by_zone(&all)
+        let zone_capacities = by_zone(&all)
             .into_values()
             .map(|count| count.min(tolerated_failures));
-        if places.sum::<usize>() < nodes.healthy.len() || !nodes.healthy.iter().all(is_quiet) {
+        if zone_capacities.sum::<usize>() < nodes.healthy.len()
+            || !nodes.healthy.iter().all(is_stable)
+        {
             return None;
         }
         let managers_in_zone = |node: &Node| managers.get(zone(node)).copied().unwrap_or(0);
@@ -311,8 +313,8 @@ impl<'a> Selector<'a> {
     /// Explains why there are fewer managers than desired and none can be added.
     fn describe_shortfall(&self, nodes: &Nodes<'_>) -> String {
         let count = nodes.healthy.len();
-        if let Some(silent) = nodes.healthy.iter().find(|node| !is_reachable(node)) {
-            let name = silent.name_text();
+        if let Some(unreachable) = nodes.healthy.iter().find(|node| !is_reachable(node)) {
+            let name = unreachable.name_text();
             let time_limit = self.patience;
             return format!("{name} is unreachable and has {time_limit} to recover");
         }

@@ -49,15 +49,15 @@ pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Sett
     let now = now.max(state.clock());
     let reconciler = ServiceReconciler::of(state, service, now)?;
     let settled = match &reconciler.service.job {
-        Some(job) => of_job(&reconciler, job),
-        None => of_slots(&reconciler),
+        Some(job) => job_settlement(&reconciler, job),
+        None => slots_settlement(&reconciler),
     }?;
     // The leader may not have reacted to the latest change yet.
     let pending = reconcile(state, service, now, &mut CapacityTracker::new(state)).changes;
     pending.is_empty().then_some(settled)
 }
 
-fn of_job(reconciler: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
+fn job_settlement(reconciler: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
     if job.live_runs().next().is_some() {
         return None;
     }
@@ -71,7 +71,7 @@ fn of_job(reconciler: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
     }
 }
 
-fn of_slots(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
+fn slots_settlement(reconciler: &ServiceReconciler<'_>) -> Option<Settled> {
     if reconciler.service.stopped || update::advances(reconciler) {
         return None;
     }

@@ -33,9 +33,9 @@ pub struct WorkQueue {
     /// affects every service.
     cluster_version: u64,
     /// Services to reconcile when their timer expires.
-    wakes: BTreeMap<ServiceId, Timestamp>,
-    /// The entries of `wakes`, ordered by time.
-    wake_order: BTreeSet<(Timestamp, ServiceId)>,
+    timers: BTreeMap<ServiceId, Timestamp>,
+    /// The entries of `timers`, ordered by time.
+    timer_order: BTreeSet<(Timestamp, ServiceId)>,
     /// Services that the next pass must reconcile in any case, because their proposed changes may
     /// be lost or because the last pass reached `CHANGES_PER_PASS` before it got to them.
     unsettled: BTreeSet<ServiceId>,
@@ -121,13 +121,13 @@ impl WorkQueue {
 
     /// Returns when the next pass is due if the state does not change.
     pub fn wake_at(&self) -> Option<Timestamp> {
-        self.wake_order.first().map(|(at, _)| *at)
+        self.timer_order.first().map(|(at, _)| *at)
     }
 
     /// Excludes a service from passes, so that its failure does not hold up the others.
     pub fn suspend(&mut self, service: ServiceId) {
         self.suspended.insert(service);
-        self.set_wake(service, None);
+        self.set_timer(service, None);
     }
 
     /// Ends a suspension. The next pass reconciles the service in full.
@@ -272,7 +272,7 @@ impl WorkQueue {
         if !result.changes.is_empty() {
             self.unsettled.insert(service);
         }
-        self.set_wake(service, result.wake_at);
+        self.set_timer(service, result.wake_at);
         changes.extend(result.changes);
     }
 
@@ -290,18 +290,18 @@ impl WorkQueue {
                 due.extend(state.dependents_of(service.name()));
             }
         }
-        let expired = self.wake_order.iter().take_while(|(at, _)| *at <= now);
+        let expired = self.timer_order.iter().take_while(|(at, _)| *at <= now);
         due.extend(expired.map(|(_, service)| *service));
         due
     }
 
-    fn set_wake(&mut self, service: ServiceId, at: Option<Timestamp>) {
-        if let Some(old) = self.wakes.remove(&service) {
-            self.wake_order.remove(&(old, service));
+    fn set_timer(&mut self, service: ServiceId, at: Option<Timestamp>) {
+        if let Some(old) = self.timers.remove(&service) {
+            self.timer_order.remove(&(old, service));
         }
         if let Some(at) = at {
-            self.wakes.insert(service, at);
-            self.wake_order.insert((at, service));
+            self.timers.insert(service, at);
+            self.timer_order.insert((at, service));
         }
     }
 }

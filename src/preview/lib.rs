@@ -10,8 +10,8 @@ use swarmr_state::{Op, Rejected, Service, State};
 
 /// Explains why a service's tasks are pending, and what would let them run.
 pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation {
-    let found = swarmr_plan::explain(state, service.id, now);
-    let waiting = found.waiting.into_iter().map(|tasks| WaitingTasks {
+    let result = swarmr_plan::explain(state, service.id, now);
+    let waiting = result.waiting.into_iter().map(|tasks| WaitingTasks {
         tasks: tasks
             .slots
             .iter()
@@ -37,7 +37,7 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
     Explanation {
         service: service.name().to_owned(),
         waiting: waiting.collect(),
-        rollout: found.rollout.iter().map(ToString::to_string).collect(),
+        rollout: result.rollout.iter().map(ToString::to_string).collect(),
         scaling: Vec::new(),
     }
 }
@@ -75,9 +75,9 @@ pub fn dry_run(
     (id, name): (ServiceId, &str),
     now: Timestamp,
 ) -> Result<DryRun, Rejected> {
-    let found = swarmr_plan::dry_run(state, op, id, now)?;
+    let result = swarmr_plan::dry_run(state, op, id, now)?;
     let task = |slot: Slot| task_name(state, name, slot);
-    let steps = found.steps.into_iter().map(|(after, step)| {
+    let steps = result.steps.into_iter().map(|(after, step)| {
         let (action, slot, image, node, message) = match step {
             swarmr_plan::Step::Stop { slot, image, node } => {
                 ("stop", Some(slot), image, node, String::new())
@@ -116,8 +116,8 @@ pub fn dry_run(
     });
     Ok(DryRun {
         steps: steps.collect(),
-        cut_short: found.cut_short,
-        waiting: found
+        cut_short: result.cut_short,
+        waiting: result
             .waiting
             .iter()
             .map(|(slot, why)| StillWaiting {

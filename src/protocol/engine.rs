@@ -24,7 +24,7 @@ pub enum EngineRequest<'a> {
 }
 
 /// The methods and actions allowed on a container.
-const WITH_CONTAINER: [(&str, &str); 16] = [
+const CONTAINER_ACTIONS: [(&str, &str); 16] = [
     ("GET", "json"),
     ("GET", "logs"),
     ("GET", "stats"),
@@ -46,7 +46,7 @@ const WITH_CONTAINER: [(&str, &str); 16] = [
 ];
 
 /// The methods and actions allowed on an exec instance.
-const WITH_EXEC: [(&str, &str); 3] = [("GET", "json"), ("POST", "start"), ("POST", "resize")];
+const EXEC_ACTIONS: [(&str, &str); 3] = [("GET", "json"), ("POST", "start"), ("POST", "resize")];
 
 impl<'a> EngineRequest<'a> {
     /// Parses a request whose path has no version prefix. Returns `None` if it is not allowed.
@@ -64,11 +64,11 @@ impl<'a> EngineRequest<'a> {
             ["containers", "json"] => (method == "GET").then_some(Self::List),
             ["containers", container, action] if is_reference(container) => Some(Self::Container {
                 container,
-                action: find(&WITH_CONTAINER, action)?,
+                action: find(&CONTAINER_ACTIONS, action)?,
             }),
             ["exec", exec, action] if is_reference(exec) => Some(Self::Exec {
                 exec,
-                action: find(&WITH_EXEC, action)?,
+                action: find(&EXEC_ACTIONS, action)?,
             }),
             _ => None,
         }
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn task_container_requests_are_allowed() {
         let container = |container, action| Some(EngineRequest::Container { container, action });
-        for (method, path, wanted) in [
+        for (method, path, expected) in [
             ("GET", "/containers/json", Some(EngineRequest::List)),
             ("GET", "/events", Some(EngineRequest::Events)),
             ("GET", "/load", Some(EngineRequest::Load)),
@@ -129,7 +129,11 @@ mod tests {
                 }),
             ),
         ] {
-            assert_eq!(EngineRequest::read(method, path), wanted, "{method} {path}");
+            assert_eq!(
+                EngineRequest::read(method, path),
+                expected,
+                "{method} {path}"
+            );
         }
     }
 

@@ -13,7 +13,7 @@ pub(crate) struct Path<'a> {
     /// Without empty segments, and decoded except for `%2F` and `%25`.
     key: Cow<'a, [u8]>,
     /// The first place in `key` that only some servers take for the end of a segment.
-    unclear_at: Option<usize>,
+    ambiguous_at: Option<usize>,
     /// Whether those servers would find a dot segment, as in `/a/..;/b`.
     pub(crate) hides_dot_segment: bool,
 }
@@ -46,7 +46,7 @@ impl<'a> Path<'a> {
             return Some(Self {
                 resolved: Cow::Borrowed(raw),
                 key: Cow::Borrowed(bytes),
-                unclear_at: None,
+                ambiguous_at: None,
                 hides_dot_segment: false,
             });
         }
@@ -76,12 +76,12 @@ impl<'a> Path<'a> {
                 key.extend(decoded);
             }
         }
-        let unclear_at = (0..key.len()).find(|&at| unclear_separator(&key[at..]).is_some());
+        let ambiguous_at = (0..key.len()).find(|&at| ambiguous_separator(&key[at..]).is_some());
         Some(Self {
-            hides_dot_segment: unclear_at.is_some() && hides_dot_segment(&key),
+            hides_dot_segment: ambiguous_at.is_some() && hides_dot_segment(&key),
             resolved: Cow::Owned(resolved),
             key: Cow::Owned(key),
-            unclear_at,
+            ambiguous_at,
         })
     }
 
@@ -102,7 +102,7 @@ impl<'a> Path<'a> {
     pub(crate) fn may_be_under(&self, prefix: &Prefix) -> bool {
         // Many servers ignore a trailing slash, so an exact path also matches its other form.
         let own = self.key.strip_suffix(b"/").unwrap_or(&self.key);
-        let is_clear = self.unclear_at.is_none();
+        let is_clear = self.ambiguous_at.is_none();
         if prefix.is_exact() && is_clear {
             return own.eq_ignore_ascii_case(&prefix.key);
         }
@@ -113,7 +113,7 @@ impl<'a> Path<'a> {
         };
         self.hides_dot_segment
             || starts_with(&self.key, &prefix.key)
-            || self.unclear_at.is_some_and(|at| {
+            || self.ambiguous_at.is_some_and(|at| {
                 let clear = &self.key[..at];
                 starts_with(&prefix.key, clear.strip_suffix(b"/").unwrap_or(clear))
             })
@@ -188,7 +188,7 @@ fn is_dot_segment(segment: &[u8]) -> bool {
 }
 
 /// The length of the separator at the start of `key`, if it is one that servers disagree about.
-fn unclear_separator(key: &[u8]) -> Option<usize> {
+fn ambiguous_separator(key: &[u8]) -> Option<usize> {
     match key {
         [b'\\' | b';', ..] => Some(1),
         [b'%', b'2', b'F', ..] => Some(3),
@@ -199,7 +199,7 @@ fn unclear_separator(key: &[u8]) -> Option<usize> {
 fn hides_dot_segment(key: &[u8]) -> bool {
     let mut start = 0;
     for at in 0..key.len() {
-        if let Some(length) = unclear_separator(&key[at..]).or((key[at] == b'/').then_some(1)) {
+        if let Some(length) = ambiguous_separator(&key[at..]).or((key[at] == b'/').then_some(1)) {
             if is_dot_segment(&key[start..at]) {
                 return true;
             }

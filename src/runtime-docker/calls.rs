@@ -59,8 +59,8 @@ impl Runtime for Docker {
     }
 
     async fn ping(&self) -> Result<(), RuntimeError> {
-        let answer = self.client().await?.bollard.ping().await;
-        answer
+        let response = self.client().await?.bollard.ping().await;
+        response
             .map(drop)
             .map_err(|error| runtime_error(Call::Other, error))
     }

@@ -24,7 +24,7 @@ pub(crate) fn runtime_error(call: Call, error: Error) -> RuntimeError {
         Error::DockerResponseServerError {
             status_code,
             message,
-        } => refusal(call, status_code, message),
+        } => classify_response(call, status_code, message),
         Error::DockerStreamError { error } if call == Call::Pull => pull_failure(error),
         Error::DockerStreamError { error } if call == Call::Image => RuntimeError::Refused(error),
         Error::HyperLegacyError { .. }
@@ -35,7 +35,7 @@ pub(crate) fn runtime_error(call: Call, error: Error) -> RuntimeError {
     }
 }
 
-fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
+fn classify_response(call: Call, status: u16, message: String) -> RuntimeError {
     let lower = message.to_lowercase();
     let about_network = lower.contains("network");
     match (call, status) {
@@ -75,7 +75,7 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
 fn pull_failure(message: String) -> RuntimeError {
     let lower = message.to_lowercase();
     let absent = ["not found", "manifest unknown", "access denied"];
-    if absent.iter().any(|words| lower.contains(words)) {
+    if absent.iter().any(|phrase| lower.contains(phrase)) {
         RuntimeError::NoSuchImage(message)
     } else {
         RuntimeError::Refused(message)
@@ -147,14 +147,14 @@ mod tests {
             (Pull, 503, "unavailable: maintenance", RuntimeError::Refused),
             (Container, 503, "shutting down", RuntimeError::Unavailable),
         ];
-        for (call, status_code, message, want) in rows {
+        for (call, status_code, message, expected) in rows {
             let error = Error::DockerResponseServerError {
                 status_code,
                 message: message.to_owned(),
             };
             assert_eq!(
                 runtime_error(call, error),
-                want(message.to_owned()),
+                expected(message.to_owned()),
                 "{call:?} {status_code}"
             );
         }

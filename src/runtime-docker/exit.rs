@@ -19,7 +19,7 @@ use crate::Client;
 use crate::error::{Call, runtime_error};
 
 /// The number of events that an engine keeps.
-const HISTORY: usize = 256;
+const EVENT_HISTORY_SIZE: usize = 256;
 
 pub(crate) async fn record(client: &Client, container: &str) -> Result<ExitRecord, RuntimeError> {
     let options = None::<InspectContainerOptions>;
@@ -58,7 +58,8 @@ fn has_missed(events: &[EventMessage], container: &str, finished_at: Timestamp) 
         return Some(false);
     }
     let oldest = events.first().and_then(|event| event.time_nano);
-    let reaches_back = events.len() < HISTORY || oldest.is_some_and(|at| at < finished_at.0);
+    let reaches_back =
+        events.len() < EVENT_HISTORY_SIZE || oldest.is_some_and(|at| at < finished_at.0);
     reaches_back.then_some(true)
 }
 
@@ -110,7 +111,7 @@ mod tests {
         assert_eq!(has_missed(&seen, "a", Timestamp(10)), Some(false));
         assert_eq!(latest(&seen, "a", "kill"), Some(Timestamp(9)));
         assert_eq!(has_missed(&seen, "b", Timestamp(5)), Some(true));
-        let full = vec![event("a", "exec_start", 20); HISTORY];
+        let full = vec![event("a", "exec_start", 20); EVENT_HISTORY_SIZE];
         assert_eq!(has_missed(&full, "b", Timestamp(10)), None);
         assert_eq!(has_missed(&full, "b", Timestamp(30)), Some(true));
     }

@@ -41,9 +41,9 @@ impl ImageEngine for Docker {
     }
 
     fn save(&self, image: Digest) -> Archive {
-        let socket = self.clone();
+        let docker = self.clone();
         let archive = async move {
-            let client = socket.client().await?;
+            let client = docker.client().await?;
             let archive = client.bollard.export_image(&image.to_string());
             Ok(archive
                 .map_err(|error| runtime_error(Call::Image, error))
@@ -195,11 +195,11 @@ impl Docker {
             let body = fetch(Box::new(stream), &target, BYTES_MAX).await?;
             serde_json::from_slice(&body).map_err(|error| error.to_string())
         };
-        incomplete(inspect.await.map_err(RuntimeError::Refused)?)
+        parse_incomplete(inspect.await.map_err(RuntimeError::Refused)?)
     }
 }
 
-fn incomplete(mut inspected: Map<String, Value>) -> Result<ImageInspect, RuntimeError> {
+fn parse_incomplete(mut inspected: Map<String, Value>) -> Result<ImageInspect, RuntimeError> {
     inspected.remove("RootFS");
     serde_json::from_value(inspected.into()).map_err(|error| {
         RuntimeError::Refused(format!(
@@ -283,7 +283,8 @@ mod tests {
         let id = Digest::from_bytes([1; 32]);
         let inspected = json!({"Id": id, "RepoTags": ["app:1"], "Architecture": "", "Os": "",
             "RootFS": {}, "Descriptor": {"digest": id}});
-        let view = view(incomplete(serde_json::from_value(inspected).unwrap()).unwrap()).unwrap();
+        let view =
+            view(parse_incomplete(serde_json::from_value(inspected).unwrap()).unwrap()).unwrap();
         assert_eq!((view.id, view.is_manifest), (id, true));
         assert_eq!(view.platform, ImagePlatform::default());
     }

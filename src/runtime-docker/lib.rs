@@ -59,7 +59,7 @@ struct Client {
     /// Minor version of API 1.
     minor: usize,
     /// Whether the engine uses its own nftables tables, which drop traffic that it did not publish.
-    is_fenced: bool,
+    isolates_bridges: bool,
     /// Whether the engine's default settings let a container's log grow without limit.
     has_unbounded_logs: bool,
     confinement: Result<Confinement, String>,
@@ -119,7 +119,7 @@ impl Docker {
         let client = Arc::new(Client {
             bollard,
             minor: version.minor_version,
-            is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
+            isolates_bridges: driver.is_some_and(|driver| driver.starts_with("nftables")),
             has_unbounded_logs: info.logging_driver.as_deref() == Some(logs::JSON_FILE)
                 && !settings.limits_logs,
             confinement: Confinement::of_engine(

@@ -22,7 +22,7 @@ const VERSIONED_OPTIONS: [(MountOption, &str, usize, &str); 4] = [
     (MountOption::TmpfsFlags, "options of a tmpfs", 46, "27"),
 ];
 /// First minor API version that supports image mounts.
-const IMAGES: usize = 48;
+const IMAGE_MOUNT_MIN_API: usize = 48;
 
 /// Converts mounts for an engine with API version 1.`minor`. Type-specific options pass through
 /// unchanged.
@@ -42,7 +42,7 @@ fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
             mount.target
         ))
     };
-    if mount.kind.as_deref() == Some("image") && minor < IMAGES {
+    if mount.kind.as_deref() == Some("image") && minor < IMAGE_MOUNT_MIN_API {
         return Err(too_old("type=image", "28"));
     }
     for (option, name, since, engine) in VERSIONED_OPTIONS {

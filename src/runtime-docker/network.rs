@@ -29,7 +29,7 @@ impl Docker {
         match found {
             Err(RuntimeError::NoSuchNetwork(_)) => {}
             Err(error) => return Err(error),
-            Ok(found) => match compare_network(&found, desired, client.is_fenced) {
+            Ok(found) => match compare_network(&found, desired, client.isolates_bridges) {
                 NetworkMatch::Same => return Ok(()),
                 NetworkMatch::Foreign => {
                     return Err(RuntimeError::NetworkConflict(format!(
@@ -49,7 +49,7 @@ impl Docker {
         }
         let created = client
             .bollard
-            .create_network(network_request(desired, client.is_fenced))
+            .create_network(network_request(desired, client.isolates_bridges))
             .await
             .map_err(|error| runtime_error(Call::CreateNetwork, error));
         match created {
@@ -98,7 +98,7 @@ impl Docker {
             .list_networks(None::<ListNetworksOptions>)
             .await
             .unwrap_or_default();
-        let taken = networks.into_iter().find_map(|network| {
+        let overlapping = networks.into_iter().find_map(|network| {
             let configs = network.ipam?.config?;
             let subnet = configs
                 .iter()
@@ -106,7 +106,7 @@ impl Docker {
                 .find(|subnet| subnet.overlaps(&desired.subnet))?;
             Some((network.name?, subnet))
         });
-        RuntimeError::NetworkConflict(match taken {
+        RuntimeError::NetworkConflict(match overlapping {
             Some((name, subnet)) => format!(
                 "cannot create network {} on this node: its subnet {} overlaps {subnet} of the local network \
                  {name}: remove that network or choose another --subnet",

@@ -36,11 +36,11 @@ const GATEWAY_MODES: [&str; 2] = [
 /// The gateway mode that masquerades outgoing traffic and does not filter incoming traffic.
 const NAT_UNPROTECTED: &str = "nat-unprotected";
 
-/// Builds the create request. `is_fenced` is set if the engine drops traffic that it did not
+/// Builds the create request. `isolates_bridges` is set if the engine drops traffic that it did not
 /// publish.
 pub(crate) fn network_request(
     desired: &DesiredEngineNetwork,
-    is_fenced: bool,
+    isolates_bridges: bool,
 ) -> NetworkCreateRequest {
     NetworkCreateRequest {
         name: desired.name.clone(),
@@ -51,7 +51,7 @@ pub(crate) fn network_request(
             config: Some(configs(desired)),
             options: None,
         }),
-        options: Some(options(desired, is_fenced)),
+        options: Some(options(desired, isolates_bridges)),
         labels: Some(HashMap::from([
             (LABEL_CLUSTER.to_owned(), desired.cluster.to_string()),
             (LABEL_NETWORK.to_owned(), desired.network.to_string()),
@@ -100,11 +100,11 @@ pub(crate) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequ
 
 fn configs(desired: &DesiredEngineNetwork) -> Vec<IpamConfig> {
     let config = |subnet: &dyn fmt::Display, gateway: IpAddr| {
-        let whole = if gateway.is_ipv4() { 32 } else { 128 };
+        let prefix_len = if gateway.is_ipv4() { 32 } else { 128 };
         IpamConfig {
             subnet: Some(subnet.to_string()),
             gateway: Some(gateway.to_string()),
-            ip_range: Some(format!("{gateway}/{whole}")),
+            ip_range: Some(format!("{gateway}/{prefix_len}")),
             ..IpamConfig::default()
         }
     };
@@ -114,14 +114,14 @@ fn configs(desired: &DesiredEngineNetwork) -> Vec<IpamConfig> {
     std::iter::once(ipv4_config).chain(ipv6_config).collect()
 }
 
-fn options(desired: &DesiredEngineNetwork, is_fenced: bool) -> HashMap<String, String> {
+fn options(desired: &DesiredEngineNetwork, isolates_bridges: bool) -> HashMap<String, String> {
     let mut options = HashMap::from([
         (BRIDGE.to_owned(), desired.bridge.clone()),
         (MTU.to_owned(), desired.mtu.to_string()),
         (MASQUERADE.to_owned(), (!desired.internal).to_string()),
     ]);
     let families = if desired.ipv6.is_some() { 2 } else { 1 };
-    if is_fenced {
+    if isolates_bridges {
         let modes = GATEWAY_MODES.iter().take(families);
         options.extend(modes.map(|mode| ((*mode).to_owned(), NAT_UNPROTECTED.to_owned())));
     }
@@ -141,7 +141,7 @@ pub(crate) enum NetworkMatch {
 pub(crate) fn compare_network(
     inspected: &NetworkInspect,
     desired: &DesiredEngineNetwork,
-    is_fenced: bool,
+    isolates_bridges: bool,
 ) -> NetworkMatch {
     let label = |name: &str| {
         inspected
@@ -152,7 +152,7 @@ pub(crate) fn compare_network(
     if label(LABEL_CLUSTER) != Some(&desired.cluster.to_string()) {
         return NetworkMatch::Foreign;
     }
-    let request = network_request(desired, is_fenced);
+    let request = network_request(desired, isolates_bridges);
     let addresses = |ipam: &Option<Ipam>| {
         let configs = ipam.as_ref().and_then(|ipam| ipam.config.clone());
         let configs = configs.unwrap_or_default().into_iter();
@@ -160,12 +160,14 @@ pub(crate) fn compare_network(
         // Engines list them in arbitrary order.
         addresses.collect::<BTreeSet<_>>()
     };
-    let same_options = options(desired, is_fenced).iter().all(|(name, value)| {
-        let options = inspected.options.as_ref();
-        // A different MTU does not make the network outdated. The path MTU to other nodes may
-        // change, and the bridge is then adjusted in place, so that containers keep running.
-        name == MTU || options.and_then(|options| options.get(name)) == Some(value)
-    });
+    let same_options = options(desired, isolates_bridges)
+        .iter()
+        .all(|(name, value)| {
+            let options = inspected.options.as_ref();
+            // A different MTU does not make the network outdated. The path MTU to other nodes may
+            // change, and the bridge is then adjusted in place, so that containers keep running.
+            name == MTU || options.and_then(|options| options.get(name)) == Some(value)
+        });
     if same_options && addresses(&inspected.ipam) == addresses(&request.ipam) {
         NetworkMatch::Same
     } else {
@@ -232,8 +234,8 @@ mod tests {
 
     #[test]
     fn engine_bridge_isolation_is_disabled() {
-        let modes = |desired: &DesiredEngineNetwork, is_fenced| {
-            let options = network_request(desired, is_fenced).options.unwrap();
+        let modes = |desired: &DesiredEngineNetwork, isolates_bridges| {
+            let options = network_request(desired, isolates_bridges).options.unwrap();
             let modes = GATEWAY_MODES.iter().filter_map(|mode| options.get(*mode));
             modes.cloned().collect::<Vec<_>>()
         };

@@ -27,10 +27,10 @@ pub(crate) fn view(found: ContainerInspectResponse) -> ContainerView {
     let addresses = networks
         .into_iter()
         .filter_map(|(name, endpoint)| {
-            let wanted = endpoint.ipam_config.and_then(|ipam| ipam.ipv4_address);
+            let requested = endpoint.ipam_config.and_then(|ipam| ipam.ipv4_address);
             // A container that is not running has only its requested address.
             let address = endpoint.ip_address.filter(|address| !address.is_empty());
-            Some((name, address.or(wanted)?.parse().ok()?))
+            Some((name, address.or(requested)?.parse().ok()?))
         })
         .collect();
     let check = found.config.as_ref().and_then(|it| it.healthcheck.as_ref());

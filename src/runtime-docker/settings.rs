@@ -87,7 +87,7 @@ fn values_of<'a>(flag: &str, arguments: &[&'a str]) -> Vec<&'a str> {
 mod tests {
     use super::*;
 
-    fn found(command: &str, file: (&str, &str)) -> Vec<String> {
+    fn name_servers_of(command: &str, file: (&str, &str)) -> Vec<String> {
         let arguments: Vec<&str> = command.split(' ').collect();
         let read = |path: &str| (path == file.0).then(|| file.1.as_bytes().to_vec());
         let servers = parse(&arguments, read).name_servers;
@@ -98,7 +98,7 @@ mod tests {
     fn flags_are_read_in_every_form_and_in_order() {
         let command = "dockerd --dns 10.0.0.3 --dns-search 10.9.9.9 --dns=10.0.0.1,fd00::1 --dns";
         assert_eq!(
-            found(command, ("", "")),
+            name_servers_of(command, ("", "")),
             ["10.0.0.3", "10.0.0.1", "fd00::1"]
         );
     }
@@ -106,13 +106,16 @@ mod tests {
     #[test]
     fn the_configuration_file_is_the_one_that_the_engine_uses() {
         let json = "\u{feff}{\"dns\": [\"10.0.0.2\"], \"dns-opts\": [\"ndots:1\"]}";
-        assert_eq!(found("dockerd", (DEFAULT_CONFIG, json)), ["10.0.0.2"]);
         assert_eq!(
-            found("dockerd --config-file=/x", ("/x", json)),
+            name_servers_of("dockerd", (DEFAULT_CONFIG, json)),
             ["10.0.0.2"]
         );
-        assert!(found("dockerd --config-file /x", (DEFAULT_CONFIG, json)).is_empty());
-        assert!(found("dockerd", (DEFAULT_CONFIG, "")).is_empty());
+        assert_eq!(
+            name_servers_of("dockerd --config-file=/x", ("/x", json)),
+            ["10.0.0.2"]
+        );
+        assert!(name_servers_of("dockerd --config-file /x", (DEFAULT_CONFIG, json)).is_empty());
+        assert!(name_servers_of("dockerd", (DEFAULT_CONFIG, "")).is_empty());
     }
 
     #[test]

@@ -100,12 +100,12 @@ pub struct ImageConfig {
 }
 
 /// Deadline for inspecting, listing, tagging or removing images.
-const INSPECT: Duration = Duration::from_secs(30);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Deadline for a registry lookup. It is short because the lookup delays the start of a task whose
 /// image is already on the node.
-const REGISTRY: Duration = Duration::from_secs(15);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Deadline for loading an image. Unpacking a large one is slow.
-const LOAD: Duration = Duration::from_secs(30 * 60);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Wraps an [`ImageEngine`] and adds deadlines to its calls.
 #[derive(Debug)]
@@ -114,11 +114,11 @@ pub struct Bounded(pub Arc<dyn ImageEngine>);
 #[async_trait]
 impl ImageEngine for Bounded {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
-        within("inspect image", INSPECT, self.0.find(reference)).await
+        within("inspect image", INSPECT_TIMEOUT, self.0.find(reference)).await
     }
 
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
-        within("list images", INSPECT, self.0.images()).await
+        within("list images", INSPECT_TIMEOUT, self.0.images()).await
     }
 
     fn save(&self, image: Digest) -> Archive {
@@ -127,27 +127,42 @@ impl ImageEngine for Bounded {
     }
 
     async fn load(&self, archive: Archive) -> Result<(), RuntimeError> {
-        within("load image", LOAD, self.0.load(archive)).await
+        within("load image", LOAD_TIMEOUT, self.0.load(archive)).await
     }
 
     async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError> {
-        within("tag image", INSPECT, self.0.tag(image, name)).await
+        within("tag image", INSPECT_TIMEOUT, self.0.tag(image, name)).await
     }
 
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
-        within("remove image", INSPECT, self.0.remove(reference)).await
+        within("remove image", INSPECT_TIMEOUT, self.0.remove(reference)).await
     }
 
     async fn containers_of(&self, image: Digest) -> Result<Vec<ListedContainer>, RuntimeError> {
-        within("list containers", INSPECT, self.0.containers_of(image)).await
+        within(
+            "list containers",
+            INSPECT_TIMEOUT,
+            self.0.containers_of(image),
+        )
+        .await
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
-        within("query the engine's platform", INSPECT, self.0.platform()).await
+        within(
+            "query the engine's platform",
+            INSPECT_TIMEOUT,
+            self.0.platform(),
+        )
+        .await
     }
 
     async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
-        within("list platforms", INSPECT, self.0.platforms_of(image)).await
+        within(
+            "list platforms",
+            INSPECT_TIMEOUT,
+            self.0.platforms_of(image),
+        )
+        .await
     }
 
     async fn find_in_registry(
@@ -156,6 +171,6 @@ impl ImageEngine for Bounded {
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError> {
         let lookup = self.0.find_in_registry(reference, login);
-        within("query the registry", REGISTRY, lookup).await
+        within("query the registry", REGISTRY_TIMEOUT, lookup).await
     }
 }

@@ -104,7 +104,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
 
     /// Creates the container and connects it to its networks, without starting it. Fails with
     /// [`RuntimeError::NameInUse`] if a container of that name exists.
-    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError>;
+    async fn create(&self, desired: &DesiredContainer) -> Result<String, RuntimeError>;
 
     /// Starts a created container. Succeeds if it is already running.
     async fn start(&self, container: &str) -> Result<(), RuntimeError>;
@@ -180,7 +180,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError>;
 
     /// Creates the engine network that implements an overlay on this node, unless it exists.
-    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError>;
+    async fn ensure_network(&self, desired: &DesiredEngineNetwork) -> Result<(), RuntimeError>;
 
     /// Removes an engine network. Fails with [`RuntimeError::NetworkInUse`] while a container is
     /// connected.

@@ -39,14 +39,14 @@ pub async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
     Some(ports)
 }
 
-/// Returns the non-loopback ports in state `wanted`, each with whether it is IPv6. Lines follow
+/// Returns the non-loopback ports in state `expected_state`, each with whether it is IPv6. Lines follow
 /// proc(5): `sl local_address rem_address st …`, with addresses as `HEX:PORT`.
-fn parse<'a>(table: &'a str, wanted: &'a str) -> impl Iterator<Item = (u16, bool)> + 'a {
+fn parse<'a>(table: &'a str, expected_state: &'a str) -> impl Iterator<Item = (u16, bool)> + 'a {
     table.lines().skip(1).filter_map(move |line| {
         let mut words = line.split_whitespace().skip(1);
         let (address, port) = words.next()?.split_once(':')?;
         let state = words.nth(1)?;
-        let listens = state == wanted && !is_loopback(address);
+        let listens = state == expected_state && !is_loopback(address);
         let port = u16::from_str_radix(port, 16).ok().filter(|_| listens)?;
         Some((port, is_ipv6(address)))
     })

@@ -8,25 +8,25 @@ use crate::routing::HttpRoute;
 /// Describes each change from `previous` to `spec` in a few words. The result is empty if nothing
 /// changed.
 pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut changes = Vec::new();
     let old = &previous.task_template;
     let new = &spec.task_template;
-    container(&old.container_spec, &new.container_spec, &mut found);
+    container(&old.container_spec, &new.container_spec, &mut changes);
     options(
         previous.main_container().options,
         spec.main_container().options,
-        &mut found,
+        &mut changes,
     );
     containers(
         previous.other_containers(),
         spec.other_containers(),
-        &mut found,
+        &mut changes,
     );
     let replicas = |spec: &ServiceSpec| spec.replicas();
     if let (Some(old), Some(new)) = (replicas(previous), replicas(spec))
         && old != new
     {
-        found.push(format!("replicas {old} to {new}"));
+        changes.push(format!("replicas {old} to {new}"));
     }
     for (name, differs) in [
         ("resources", old.resources != new.resources),
@@ -66,11 +66,11 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
         ("swarmr settings", other_settings_differ(previous, spec)),
     ] {
         if differs {
-            found.push(name.to_owned());
+            changes.push(name.to_owned());
         }
     }
-    routes(previous, spec, &mut found);
-    found
+    routes(previous, spec, &mut changes);
+    changes
 }
 
 /// Returns whether swarmr's settings differ in anything that has no description of its own.
@@ -118,16 +118,16 @@ fn containers(old: &[TaskContainer], new: &[TaskContainer], found: &mut Vec<Stri
                 .map(|it| format!("{it} in container {}", after.name)),
         );
     }
-    let gone = old
+    let removed = old
         .iter()
         .filter(|before| new.iter().all(|it| it.name != before.name));
-    found.extend(gone.map(|it| format!("container {} removed", it.name)));
+    found.extend(removed.map(|it| format!("container {} removed", it.name)));
     if found.len() == count && old != new {
         found.push("order of containers".to_owned());
     }
 }
 
-fn options(old: &ContainerOptions, new: &ContainerOptions, found: &mut Vec<String>) {
+fn options(old: &ContainerOptions, new: &ContainerOptions, changes: &mut Vec<String>) {
     for (name, differs) in [
         ("container name", old.name != new.name),
         ("startup probe", old.startup_probe != new.startup_probe),
@@ -144,32 +144,32 @@ fn options(old: &ContainerOptions, new: &ContainerOptions, found: &mut Vec<Strin
         ("task volume mounts", old.volume_mounts != new.volume_mounts),
         ("named ports", old.ports != new.ports),
     ] {
-        found.extend(differs.then(|| name.to_owned()));
+        changes.extend(differs.then(|| name.to_owned()));
     }
 }
 
 /// Lists the addresses of the routes that were added or changed, and of those that were removed.
-fn routes(previous: &ServiceSpec, spec: &ServiceSpec, found: &mut Vec<String>) {
+fn routes(previous: &ServiceSpec, spec: &ServiceSpec, changes: &mut Vec<String>) {
     let old = previous.routes();
     let new = spec.routes();
     let changed = new.iter().filter(|route| !old.contains(route));
     let mut names: Vec<String> = changed.map(HttpRoute::address).collect();
     let kept: Vec<String> = new.iter().map(HttpRoute::address).collect();
     let all = old.iter().map(HttpRoute::address);
-    let gone = all.filter(|address| !kept.contains(address));
-    names.extend(gone.map(|address| format!("-{address}")));
+    let removed = all.filter(|address| !kept.contains(address));
+    names.extend(removed.map(|address| format!("-{address}")));
     if !names.is_empty() {
-        found.push(format!("routes {}", names.join(",")));
+        changes.push(format!("routes {}", names.join(",")));
     } else if previous.listed_routes() != spec.listed_routes() {
-        found.push("order of routes".to_owned());
+        changes.push("order of routes".to_owned());
     }
 }
 
-fn container(old: &ContainerSpec, new: &ContainerSpec, found: &mut Vec<String>) {
+fn container(old: &ContainerSpec, new: &ContainerSpec, changes: &mut Vec<String>) {
     if old.image != new.image {
-        found.push(format!("image {} to {}", old.image, new.image));
+        changes.push(format!("image {} to {}", old.image, new.image));
     }
-    environment(&old.env, &new.env, found);
+    environment(&old.env, &new.env, changes);
     let mut rest = old.clone();
     rest.image.clone_from(&new.image);
     rest.env.clone_from(&new.env);
@@ -185,7 +185,7 @@ fn container(old: &ContainerSpec, new: &ContainerSpec, found: &mut Vec<String>) 
         ("container labels", old.labels != new.labels),
     ] {
         if differs {
-            found.push(name.to_owned());
+            changes.push(name.to_owned());
         }
     }
     rest.command.clone_from(&new.command);
@@ -196,12 +196,12 @@ fn container(old: &ContainerSpec, new: &ContainerSpec, found: &mut Vec<String>) 
     rest.healthcheck.clone_from(&new.healthcheck);
     rest.labels.clone_from(&new.labels);
     if rest != *new {
-        found.push("other container settings".to_owned());
+        changes.push("other container settings".to_owned());
     }
 }
 
 /// Lists only the names of changed variables, because values may be secret.
-fn environment(old: &[String], new: &[String], found: &mut Vec<String>) {
+fn environment(old: &[String], new: &[String], changes: &mut Vec<String>) {
     let name = |entry: &String| entry.split('=').next().unwrap_or(entry).to_owned();
     let mut names: Vec<String> = new
         .iter()
@@ -209,12 +209,12 @@ fn environment(old: &[String], new: &[String], found: &mut Vec<String>) {
         .map(name)
         .collect();
     let kept: Vec<String> = new.iter().map(name).collect();
-    let gone = old.iter().map(name).filter(|name| !kept.contains(name));
-    names.extend(gone.map(|name| format!("-{name}")));
+    let removed = old.iter().map(name).filter(|name| !kept.contains(name));
+    names.extend(removed.map(|name| format!("-{name}")));
     if !names.is_empty() {
-        found.push(format!("env {}", names.join(",")));
+        changes.push(format!("env {}", names.join(",")));
     } else if old != new {
-        found.push("order of env".to_owned());
+        changes.push("order of env".to_owned());
     }
 }
 

@@ -28,12 +28,12 @@ const WORD_DIGITS: usize = 12;
 fn write_base36(mut value: u128) -> [u8; ID_LENGTH] {
     const WORD: u128 = 36_u128.pow(WORD_DIGITS as u32);
     let mut text = [b'0'; ID_LENGTH];
-    for places in text.rchunks_mut(WORD_DIGITS) {
+    for digit_group in text.rchunks_mut(WORD_DIGITS) {
         // Each remainder is small enough for its cast and for the index.
         let mut word = (value % WORD) as u64;
         value /= WORD;
-        for place in places.iter_mut().rev() {
-            *place = DIGITS[(word % 36) as usize];
+        for digit in digit_group.iter_mut().rev() {
+            *digit = DIGITS[(word % 36) as usize];
             word /= 36;
         }
     }

@@ -139,7 +139,7 @@ fn check_host(host: &str) -> Result<(), ReferenceError> {
     let address = domain
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
-    let fits = match address {
+    let is_valid = match address {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
         None => domain.split('.').all(|label| {
             !label.is_empty()
@@ -150,7 +150,7 @@ fn check_host(host: &str) -> Result<(), ReferenceError> {
                     .all(|char| char.is_ascii_alphanumeric() || char == '-')
         }),
     };
-    if fits { Ok(()) } else { Err(invalid()) }
+    if is_valid { Ok(()) } else { Err(invalid()) }
 }
 
 /// Returns whether `part` is a valid path component: runs of lower-case letters and digits, joined
@@ -160,18 +160,18 @@ fn is_path_component(part: &str) -> bool {
     let bytes = part.as_bytes();
     let edges = bytes.first().is_some_and(alphanumeric) && bytes.last().is_some_and(alphanumeric);
     edges
-        && bytes.split(alphanumeric).all(|joint| {
-            matches!(joint, b"" | b"." | b"_" | b"__") || joint.iter().all(|b| *b == b'-')
+        && bytes.split(alphanumeric).all(|separator| {
+            matches!(separator, b"" | b"." | b"_" | b"__") || separator.iter().all(|b| *b == b'-')
         })
 }
 
 fn check_tag(tag: &str) -> Result<(), ReferenceError> {
-    let fits = tag.len() <= MAX_TAG_LENGTH
+    let is_valid = tag.len() <= MAX_TAG_LENGTH
         && tag.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_')
         && tag
             .chars()
             .all(|char| char.is_ascii_alphanumeric() || matches!(char, '_' | '.' | '-'));
-    if fits {
+    if is_valid {
         Ok(())
     } else {
         Err(ReferenceError::Tag(tag.to_owned()))
@@ -179,7 +179,7 @@ fn check_tag(tag: &str) -> Result<(), ReferenceError> {
 }
 
 fn check_digest(digest: &str) -> Result<(), ReferenceError> {
-    let fits = digest.split_once(':').is_some_and(|(algorithm, hex)| {
+    let is_valid = digest.split_once(':').is_some_and(|(algorithm, hex)| {
         algorithm.starts_with(|first: char| first.is_ascii_alphabetic())
             && algorithm
                 .chars()
@@ -191,7 +191,7 @@ fn check_digest(digest: &str) -> Result<(), ReferenceError> {
             }
             && hex.chars().all(|char| char.is_ascii_hexdigit())
     });
-    if fits {
+    if is_valid {
         Ok(())
     } else {
         Err(ReferenceError::Digest(digest.to_owned()))

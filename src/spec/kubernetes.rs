@@ -33,8 +33,8 @@ pub fn load_balancer_name(namespace: &str, service: &str) -> String {
 /// Writes 128 bits as a UUID. All of them are kept, so different IDs have different UIDs.
 pub fn uid(bits: u128) -> String {
     let mut text = format!("{bits:032x}");
-    for place in [20, 16, 12, 8] {
-        text.insert(place, '-');
+    for index in [20, 16, 12, 8] {
+        text.insert(index, '-');
     }
     text
 }

@@ -18,15 +18,18 @@ impl ServiceSpec {
         let endpoint = self.endpoint_spec.get_or_insert_default();
         endpoint.ports.push(request.port.clone());
         if !request.extension.is_empty() {
-            let own = self.swarmr.get_or_insert_default();
-            own.ports.push(request.extension.clone());
+            let extension = self.swarmr.get_or_insert_default();
+            extension.ports.push(request.extension.clone());
         }
     }
 
     /// If the port is already published on specific addresses, adds the requested addresses and
     /// returns `true`. Otherwise changes nothing and returns `false`.
     pub fn publish_elsewhere(&mut self, request: &PortRequest) -> bool {
-        let known = self.swarmr.iter_mut().flat_map(|own| &mut own.ports);
+        let known = self
+            .swarmr
+            .iter_mut()
+            .flat_map(|extension| &mut extension.ports);
         let mut known = known.filter(|known| {
             !known.host_ips.is_empty()
                 && !request.extension.host_ips.is_empty()

@@ -54,10 +54,10 @@ impl ClientId {
 /// Validates a client name, which is used both in Docker contexts and in certificates.
 pub fn validate_client_name(name: &str) -> Option<Problem> {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '_' | '.' | '-');
-    let fits = (2..=MAX_NAME_LENGTH).contains(&name.len())
+    let is_valid = (2..=MAX_NAME_LENGTH).contains(&name.len())
         && name.chars().all(is_allowed)
         && name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    (!fits).then(|| Problem {
+    (!is_valid).then(|| Problem {
         field: "Name".to_owned(),
         got: quoted_with(name, is_allowed),
         allowed: format!(
@@ -164,22 +164,22 @@ impl ClusterExtension {
                 let field = format!("Swarmr.{api}.Port");
                 found.push(problem(field, "0".to_owned(), "expected 1 to 65535"));
             }
-            for (place, name) in names.iter().enumerate().filter(|(_, name)| !is_host(name)) {
-                let field = format!("Swarmr.{api}.Names[{place}]");
+            for (index, name) in names.iter().enumerate().filter(|(_, name)| !is_host(name)) {
+                let field = format!("Swarmr.{api}.Names[{index}]");
                 let allowed = "expected an IP address or a DNS name, without a port";
                 found.push(problem(field, format!("{name:?}"), allowed));
             }
         }
         let mounts = self.operator_mounts.iter().enumerate();
-        for (place, path) in mounts.filter(|(_, path)| !is_plain_path(path)) {
-            let field = format!("Swarmr.OperatorMounts[{place}]");
+        for (index, path) in mounts.filter(|(_, path)| !is_plain_path(path)) {
+            let field = format!("Swarmr.OperatorMounts[{index}]");
             let allowed =
                 "expected an absolute directory path without . or .. components or a trailing /";
             found.push(problem(field, format!("{path:?}"), allowed));
         }
         let destinations = self.operator_log_destinations.iter().enumerate();
-        for (place, address) in destinations.filter(|(_, it)| !is_log_destination(it)) {
-            let field = format!("Swarmr.OperatorLogDestinations[{place}]");
+        for (index, address) in destinations.filter(|(_, it)| !is_log_destination(it)) {
+            let field = format!("Swarmr.OperatorLogDestinations[{index}]");
             let allowed =
                 "expected [SCHEME://]HOST[:PORT] or unix://PATH, as in the log driver's option";
             found.push(problem(field, format!("{address:?}"), allowed));

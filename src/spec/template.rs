@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn placeholders_are_replaced() {
-        for (text, want) in [
+        for (text, expected) in [
             ("plain", "plain"),
             ("{{.Service.Name}}-{{.Task.Slot}}", "web-3"),
             ("{{ .Node.Hostname }}!", "h1!"),
@@ -337,13 +337,13 @@ mod tests {
             (r#"{{"{{"}}.Name}}"#, "{{.Name}}"),
         ] {
             let got = expand(text, &fields());
-            assert_eq!(got.as_deref(), Ok(want), "{text}");
+            assert_eq!(got.as_deref(), Ok(expected), "{text}");
         }
     }
 
     #[test]
     fn file_templates_have_more_lookups_and_errors_do_not_quote_them() {
-        let resolve = |ask: Lookup<'_>| match ask {
+        let resolve = |lookup: Lookup<'_>| match lookup {
             Lookup::Env("HOME") => Some("/root".to_owned()),
             Lookup::Secret("db") => Some("{{hunter2}}".to_owned()),
             Lookup::Config("/site") => Some("site".to_owned()),

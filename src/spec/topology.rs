@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn keys_are_read_as_in_constraints() {
-        for (text, want) in [
+        for (text, expected) in [
             ("node.id", Some(Topology::Id)),
             ("Node.Hostname", Some(Topology::Hostname)),
             ("node.labels.zone", Some(Topology::NodeLabel("zone"))),
@@ -62,7 +62,7 @@ mod tests {
             ("zone", None),
             ("", None),
         ] {
-            assert_eq!(Topology::parse(text), want, "{text}");
+            assert_eq!(Topology::parse(text), expected, "{text}");
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::reply;
 
 pub(crate) struct Asset {
     name: &'static str,
-    kind: &'static str,
+    content_type: &'static str,
     text: &'static str,
 }
 
@@ -18,53 +18,53 @@ const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 pub(crate) static STYLE: Asset = Asset {
     name: "page.css",
-    kind: CSS,
+    content_type: CSS,
     text: include_str!("assets/page.css"),
 };
 
 pub(crate) static SCRIPT: Asset = Asset {
     name: "page.js",
-    kind: JAVASCRIPT,
+    content_type: JAVASCRIPT,
     text: include_str!("assets/page.js"),
 };
 
 pub(crate) static ICON: Asset = Asset {
     name: "icon.svg",
-    kind: "image/svg+xml",
+    content_type: "image/svg+xml",
     text: include_str!("assets/icon.svg"),
 };
 
 /// Appends new lines to lists of logs and events.
 pub(crate) static FEED: Asset = Asset {
     name: "feed.js",
-    kind: JAVASCRIPT,
+    content_type: JAVASCRIPT,
     text: include_str!("assets/feed.js"),
 };
 
 /// Validates a Compose file while the user types.
 pub(crate) static COMPOSE: Asset = Asset {
     name: "compose.js",
-    kind: JAVASCRIPT,
+    content_type: JAVASCRIPT,
     text: include_str!("assets/compose.js"),
 };
 
 /// Sets up the terminal on the shell page.
 pub(crate) static SHELL: Asset = Asset {
     name: "shell.js",
-    kind: JAVASCRIPT,
+    content_type: JAVASCRIPT,
     text: include_str!("assets/shell.js"),
 };
 
 /// The terminal: `@xterm/xterm` 6.0.0, unmodified. Its MIT licence is in the same directory.
 pub(crate) static TERMINAL: Asset = Asset {
     name: "xterm.mjs",
-    kind: JAVASCRIPT,
+    content_type: JAVASCRIPT,
     text: include_str!("assets/xterm/xterm.mjs"),
 };
 
 pub(crate) static TERMINAL_STYLE: Asset = Asset {
     name: "xterm.css",
-    kind: CSS,
+    content_type: CSS,
     text: include_str!("assets/xterm/xterm.css"),
 };
 
@@ -76,9 +76,9 @@ impl Asset {
     }
 
     pub(crate) fn answer(&self) -> Response<Body> {
-        let mut response = reply::plain(self.kind, whole(self.text));
-        let kept = HeaderValue::from_static("max-age=31536000, immutable");
-        response.headers_mut().insert(CACHE_CONTROL, kept);
+        let mut response = reply::plain(self.content_type, whole(self.text));
+        let cache_control = HeaderValue::from_static("max-age=31536000, immutable");
+        response.headers_mut().insert(CACHE_CONTROL, cache_control);
         response
     }
 }

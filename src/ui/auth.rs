@@ -81,7 +81,7 @@ impl Authenticator {
     pub(crate) fn has_guests(&self, now: Timestamp) -> bool {
         [&self.links, &self.sessions].iter().any(|table| {
             let table = lock(table);
-            table.values().any(|pass| pass.until > now)
+            table.values().any(|grant| grant.until > now)
         })
     }
 
@@ -96,8 +96,8 @@ impl Authenticator {
         code: &str,
         now: Timestamp,
     ) -> Option<(String, Arc<Invitation>)> {
-        let pass = lock(&self.links).remove(&hash_secret(code))?;
-        let invitation = (pass.until > now).then_some(pass.invitation)?;
+        let grant = lock(&self.links).remove(&hash_secret(code))?;
+        let invitation = (grant.until > now).then_some(grant.invitation)?;
         let until = now + invitation.lifetime;
         let session = insert_grant(&self.sessions, invitation.clone(), until, now);
         Some((session, invitation))
@@ -141,8 +141,8 @@ impl Authenticator {
         })
     }
 
-    fn token(&self, who: &str) -> String {
-        hex(&hash_secret(&format!("{:032x} {who}", self.secret)))
+    fn token(&self, identity: &str) -> String {
+        hex(&hash_secret(&format!("{:032x} {identity}", self.secret)))
     }
 
     /// Returns whether a form has this user's CSRF token and is not a cross-site request.
@@ -189,11 +189,11 @@ fn insert_grant(
 ) -> String {
     let secret = new_secret();
     let mut table = lock(table);
-    table.retain(|_, pass| pass.until > now);
+    table.retain(|_, grant| grant.until > now);
     let own = table.iter();
-    let own = own.filter(|(_, pass)| pass.invitation.by == invitation.by);
+    let own = own.filter(|(_, grant)| grant.invitation.by == invitation.by);
     if own.clone().count() >= MAX_PER_ISSUER {
-        let first = own.min_by_key(|(_, pass)| pass.until);
+        let first = own.min_by_key(|(_, grant)| grant.until);
         if let Some(first) = first.map(|(hash_secret, _)| *hash_secret) {
             table.remove(&first);
         }
@@ -204,10 +204,10 @@ fn insert_grant(
 
 fn find(table: &Mutex<GrantTable>, secret: &str, now: Timestamp) -> Option<Arc<Invitation>> {
     let table = lock(table);
-    let pass = table
+    let grant = table
         .get(&hash_secret(secret))
-        .filter(|pass| pass.until > now)?;
-    Some(pass.invitation.clone())
+        .filter(|grant| grant.until > now)?;
+    Some(grant.invitation.clone())
 }
 
 fn lock(table: &Mutex<GrantTable>) -> MutexGuard<'_, GrantTable> {

@@ -51,7 +51,7 @@ pub(crate) async fn download(
     form: &Query,
     permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let archive = match begin(ui_user, name, form).await {
+    let archive = match start_backup(ui_user, name, form).await {
         Ok(archive) => archive,
         Err(refusal) => return render(ui_user, name, form, Some(refusal)),
     };
@@ -69,7 +69,7 @@ pub(crate) async fn download(
     response
 }
 
-async fn begin(ui_user: &UiUser, name: &str, form: &Query) -> Result<Streamed, Refusal> {
+async fn start_backup(ui_user: &UiUser, name: &str, form: &Query) -> Result<Streamed, Refusal> {
     let mut query = vec![("node", form.get("node").unwrap_or_default())];
     match form.get("tasks").unwrap_or_default() {
         "" => {}
@@ -113,8 +113,8 @@ fn render(ui_user: &UiUser, name: &str, form: &Query, refusal: Option<Refusal>) 
             }
             fieldset {
                 legend { "Tasks that use the volume" }
-                @for (value, words) in MODES {
-                    label { input type="radio" name="tasks" value=(value) checked[value == param("tasks")]; (words) }
+                @for (value, description) in MODES {
+                    label { input type="radio" name="tasks" value=(value) checked[value == param("tasks")]; (description) }
                 }
             }
             div.buttons { button.main { "Download" } }

@@ -34,7 +34,7 @@ impl Chart<'_> {
         ];
         let known = stats.into_iter().filter(|(value, _)| value.is_some());
         let known: Vec<String> = known
-            .map(|(value, words)| format!("{} {words}", (self.write)(value)))
+            .map(|(value, label)| format!("{} {label}", (self.write)(value)))
             .collect();
         let [line, area] = self.paths(&samples);
         let y_max = self.y_max(&samples);
@@ -87,23 +87,23 @@ impl Chart<'_> {
         let step = WIDTH / samples.len().max(1) as f64;
         let mut line = String::new();
         let mut area = String::new();
-        let mut done = 0_usize;
+        let mut steps_drawn = 0_usize;
         for run in samples.chunk_by(|one, next| one.is_some() == next.is_some()) {
-            let begin = step * done as f64;
-            let mut levels = String::new();
+            let begin = step * steps_drawn as f64;
+            let mut segments = String::new();
             for value in run {
-                done += 1;
+                steps_drawn += 1;
                 if let Some(value) = value {
                     // A line at the very edge would be clipped.
                     let y = HEIGHT - 1.0 - value / y_max * (HEIGHT - 2.0);
                     // Writing to a string cannot fail.
-                    let _ = write!(levels, "V{y:.1}H{:.1}", step * done as f64);
+                    let _ = write!(segments, "V{y:.1}H{:.1}", step * steps_drawn as f64);
                 }
             }
             // Missing values leave a gap.
-            if let Some(from_first) = levels.strip_prefix('V') {
+            if let Some(from_first) = segments.strip_prefix('V') {
                 let _ = write!(line, "M{begin:.1} {from_first}");
-                let _ = write!(area, "M{begin:.1} {HEIGHT}{levels}V{HEIGHT}");
+                let _ = write!(area, "M{begin:.1} {HEIGHT}{segments}V{HEIGHT}");
             }
         }
         [line, area]
@@ -138,9 +138,9 @@ mod tests {
     }
 
     fn stats(now: Option<f64>, samples: &[Option<f64>]) -> String {
-        let drawn = chart(now, samples).render().into_string();
-        let (_, words) = drawn.split_once("</strong> ").unwrap();
-        words.split("</figcaption>").next().unwrap().to_owned()
+        let html = chart(now, samples).render().into_string();
+        let (_, label) = html.split_once("</strong> ").unwrap();
+        label.split("</figcaption>").next().unwrap().to_owned()
     }
 
     #[test]
@@ -159,8 +159,8 @@ mod tests {
     #[test]
     fn axes_are_labelled_with_round_values_and_times() {
         let labels = |chart: Chart<'_>| {
-            let drawn = chart.render().into_string();
-            let labels = drawn.split("<span>").skip(1);
+            let html = chart.render().into_string();
+            let labels = html.split("<span>").skip(1);
             let labels = labels.map(|it| it.split('<').next().unwrap());
             labels.collect::<Vec<_>>().join(", ")
         };

@@ -73,9 +73,9 @@ impl Draft {
     /// delay the cluster's heartbeats.
     async fn parse_in_background(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
         let draft = self.clone();
-        let turn = PARSE_LOCK.acquire().await;
+        let permit = PARSE_LOCK.acquire().await;
         let reading = spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             draft.convert()
         });
         let read = reading.await;
@@ -136,11 +136,11 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
                 "you are signed in as {role}, but deploying requires the operator role"
             ),
         };
-        let verdict = CheckResult {
+        let check_result = CheckResult {
             refusal: Some(refusal),
             ..CheckResult::default()
         };
-        return render(ui_user, &draft, StatusCode::FORBIDDEN, &verdict);
+        return render(ui_user, &draft, StatusCode::FORBIDDEN, &check_result);
     }
     let action = form.get("do").unwrap_or_default();
     let parsed = draft.parse_in_background().await;
@@ -152,11 +152,11 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let (stack, findings) = match parsed {
         Ok(parsed) => parsed,
         Err(findings) => {
-            let verdict = CheckResult {
+            let check_result = CheckResult {
                 findings,
                 ..CheckResult::default()
             };
-            return render(ui_user, &draft, StatusCode::BAD_REQUEST, &verdict);
+            return render(ui_user, &draft, StatusCode::BAD_REQUEST, &check_result);
         }
     };
     let deploy_mode = match action {
@@ -178,12 +178,12 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
         .as_ref()
         .err()
         .map_or(StatusCode::OK, |it| it.status);
-    let verdict = CheckResult {
+    let check_result = CheckResult {
         findings,
         refusal: deployed.err(),
         plan: Some(plan),
     };
-    render(ui_user, &draft, status, &verdict)
+    render(ui_user, &draft, status, &check_result)
 }
 
 /// Deploys the stack or runs a dry run. Returns the progress lines and the result.
@@ -205,8 +205,8 @@ async fn deploy(
         logins: Vec::new(),
         prunes,
     };
-    let mut journal = ChangeLog::new(&progress_log, deploy_mode, false);
-    let deployed = place(&deploy_options, stack, &mut journal).await;
+    let mut change_log = ChangeLog::new(&progress_log, deploy_mode, false);
+    let deployed = place(&deploy_options, stack, &mut change_log).await;
     let deployed = deployed.map(drop).map_err(|error| match error {
         DeployError::Client(error) => error.into(),
         error => bad_request(error.to_string()),
@@ -226,7 +226,7 @@ const fn bad_request(message: String) -> Refusal {
 struct ProgressLog(Mutex<Vec<String>>);
 
 impl ProgressLog {
-    fn note(&self, line: &str) {
+    fn push_line(&self, line: &str) {
         let mut lines = self.0.lock();
         lines.push(line.trim_end().to_owned());
     }
@@ -238,12 +238,12 @@ impl ProgressLog {
 
 impl Reporter for ProgressLog {
     fn report_change(&self, line: &str) -> io::Result<()> {
-        self.note(line);
+        self.push_line(line);
         Ok(())
     }
 
     fn say(&self, text: &str) {
-        self.note(text);
+        self.push_line(text);
     }
 }
 
@@ -251,7 +251,7 @@ fn render(
     ui_user: &UiUser,
     draft: &Draft,
     status: StatusCode,
-    verdict: &CheckResult,
+    check_result: &CheckResult,
 ) -> Response<Body> {
     let body = html! {
         form.compose method="post" {
@@ -259,7 +259,7 @@ fn render(
             label { "Stack " input name="stack" required value=(draft.name) autocomplete="off"; }
             label for="file" { "Compose file" }
             textarea #file name="file" rows="24" spellcheck="false" required { "\n" (draft.file) }
-            div #findings role="status" { (render_findings(&verdict.findings)) }
+            div #findings role="status" { (render_findings(&check_result.findings)) }
             details open[!draft.variables.is_empty()] {
                 summary { "Variables" }
                 textarea name="variables" rows="6" spellcheck="false" aria-label="Variables, one NAME=VALUE per line" {
@@ -272,11 +272,11 @@ fn render(
             }
             div.buttons {
                 button name="do" value="plan" { "Preview" }
-                @if verdict.can_apply() { button.main name="do" value="deploy" { "Deploy" } }
+                @if check_result.can_apply() { button.main name="do" value="deploy" { "Deploy" } }
             }
         }
         script type="module" src=(COMPOSE.href()) {}
-        (done(verdict))
+        (render_check_result(check_result))
         p { a href=(path(&["stacks"])) { "Back to stacks" } }
     };
     let body = html! { (naming_hint(ui_user)) (body) };
@@ -290,10 +290,10 @@ impl CheckResult {
     }
 }
 
-fn done(verdict: &CheckResult) -> Markup {
+fn render_check_result(check_result: &CheckResult) -> Markup {
     html! {
-        @if let Some(refusal) = &verdict.refusal { p.refusal role="alert" { (refusal.message) } }
-        @if let Some(plan) = &verdict.plan {
+        @if let Some(refusal) = &check_result.refusal { p.refusal role="alert" { (refusal.message) } }
+        @if let Some(plan) = &check_result.plan {
             h2 { "Planned changes" }
             @if plan.is_empty() { p { "No changes." } } @else {
                 pre tabindex="0" { (plan.join("\n")) }
@@ -308,12 +308,12 @@ fn render_findings(findings: &[Finding]) -> Markup {
     html! {
         @if !findings.is_empty() {
             p { (count(errors, "error")) ", " (count(findings.len() - errors, "warning")) }
-            ul { @for finding in findings { li { (one(finding)) } } }
+            ul { @for finding in findings { li { (render_finding(finding)) } } }
         }
     }
 }
 
-fn one(finding: &Finding) -> Markup {
+fn render_finding(finding: &Finding) -> Markup {
     let line = finding.place.line;
     let tone = if finding.is_error {
         Tone::Bad

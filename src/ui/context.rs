@@ -136,17 +136,17 @@ impl ViewContext {
         role.unwrap_or(ClientRole::Viewer)
     }
 
-    /// Captures the current context. `memory` is the subscriber's cache.
+    /// Captures the current context. `cache` is the subscriber's cache.
     pub(crate) async fn now(
         api_client: &InProcessClient,
         (view, query): (&View, &Query),
-        memory: &mut NodeDataCache,
+        cache: &mut NodeDataCache,
     ) -> Self {
         let report = match view {
             View::Overview => api_client.status().await,
             _ => StatusReport::default(),
         };
-        let NodeDataCache { usage, routes } = memory;
+        let NodeDataCache { usage, routes } = cache;
         let ((), routes) = tokio::join!(
             usage.refresh(api_client, view, query),
             routes.fetch(api_client, view)
@@ -172,9 +172,12 @@ impl ViewContext {
     }
 
     /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
-    pub(crate) async fn begin(api_client: &InProcessClient, looks: (&View, &Query)) -> Self {
-        let mut ctx = Self::now(api_client, looks, &mut NodeDataCache::default()).await;
-        if let Some(feed) = Feed::of(looks.0, &ctx.state, looks.1) {
+    pub(crate) async fn begin(
+        api_client: &InProcessClient,
+        view_and_query: (&View, &Query),
+    ) -> Self {
+        let mut ctx = Self::now(api_client, view_and_query, &mut NodeDataCache::default()).await;
+        if let Some(feed) = Feed::of(view_and_query.0, &ctx.state, view_and_query.1) {
             (ctx.data.log, ctx.data.events) = feed.begin(api_client).await;
         }
         ctx
@@ -190,7 +193,7 @@ impl UsageCache {
         let client = api_client.client().with_deadline(deadline);
         let state = api_client.state();
         // The parameter that selects the object to query, and that object's creation time.
-        let about = match view {
+        let subject = match view {
             View::Overview => Some(("nodes", "1", state.cluster().map(|it| it.meta))),
             View::Node(name) => {
                 let node = state.find_node(name).ok();
@@ -206,7 +209,7 @@ impl UsageCache {
             }
             _ => None,
         };
-        if let Some((kind, name, Some(meta))) = about {
+        if let Some((kind, name, Some(meta))) = subject {
             let length = Span::requested(query).range_since(meta.created_at, api_client.now());
             let since = format!("{}s", length.to_std().as_secs());
             let query = [(kind, name), ("since", since.as_str())];
@@ -231,10 +234,10 @@ impl UsageCache {
             });
             self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
-        let was_slow = self.load.as_ref().is_some_and(|it| it.is_err())
+        let has_failed = self.load.as_ref().is_some_and(|it| it.is_err())
             || self.volumes.as_ref().is_some_and(|it| it.is_err())
             || self.images.as_ref().is_some_and(|it| it.is_err());
-        self.schedule.finish(!was_slow);
+        self.schedule.finish(!has_failed);
     }
 }
 
@@ -287,7 +290,9 @@ async fn explanations(
     let services = services.into_iter().filter(needs_explanation);
     let mut explained = Vec::new();
     for service in services.take(MAX_EXPLAINED) {
-        explained.push(shortened(api_client.explain(state, service).await));
+        explained.push(truncate_explanation(
+            api_client.explain(state, service).await,
+        ));
     }
     explained
 }
@@ -301,7 +306,7 @@ fn is_waiting(state: &State, service: &Service) -> bool {
         || tasks.any(|task| task.is_wanted() && task.waiting.is_some())
 }
 
-fn shortened(mut explanation: Explanation) -> Explanation {
+fn truncate_explanation(mut explanation: Explanation) -> Explanation {
     explanation.waiting.truncate(MAX_EXPLAINED);
     for waiting in &mut explanation.waiting {
         let left = waiting.tasks.len().saturating_sub(MAX_EXPLAINED);

@@ -26,9 +26,9 @@ pub(crate) struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub(crate) const fn of(visitor: &'a UiUser, title: &'a str) -> Self {
+    pub(crate) const fn of(ui_user: &'a UiUser, title: &'a str) -> Self {
         Self {
-            visitor: Some(visitor),
+            visitor: Some(ui_user),
             title,
             view: None,
             live: None,
@@ -71,7 +71,7 @@ impl<'a> Layout<'a> {
                 }
                 body {
                     a.skip href="#main" { "Skip to content" }
-                    @if let Some(visitor) = self.visitor { (self.header(visitor)) }
+                    @if let Some(ui_user) = self.visitor { (self.header(ui_user)) }
                     main #main tabindex="-1" data-live=[self.live.as_deref()]
                         data-feed=[self.feed.as_deref()] {
                         h1 { (self.title) }
@@ -84,7 +84,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn header(&self, visitor: &UiUser) -> Markup {
+    fn header(&self, ui_user: &UiUser) -> Markup {
         html! {
             header {
                 a.brand href=(PAGE) { img src=(ICON.href()) alt=""; "swarmr" }
@@ -97,7 +97,7 @@ impl<'a> Layout<'a> {
                 // On narrow screens, the elements below are hidden until this is opened.
                 details { summary { "Menu" } }
                 nav aria-label="Views" {
-                    @for (words, parts, view) in View::main(visitor.api_client.namespaces().is_some()) {
+                    @for (words, parts, view) in View::main(ui_user.api_client.namespaces().is_some()) {
                         a.apart[NAV_GROUP_STARTS.contains(&view)] href=(path(parts)) aria-current=[self.aria_current(&view)] {
                             (words)
                         }
@@ -106,11 +106,11 @@ impl<'a> Layout<'a> {
                 div.visitor {
                     p {
                         "Signed in as "
-                        @match visitor.api_client.user_name() {
-                            Some(name) => { (name) " (" (visitor.api_client.role()) ")" }
-                            None => (visitor.api_client.role()),
+                        @match ui_user.api_client.user_name() {
+                            Some(name) => { (name) " (" (ui_user.api_client.role()) ")" }
+                            None => (ui_user.api_client.role()),
                         }
-                        @if let Some(roles) = visitor.api_client.namespaces() {
+                        @if let Some(roles) = ui_user.api_client.namespaces() {
                             " in "
                             @match roles.0.first_key_value() {
                                 Some((only, _)) if roles.0.len() == 1 => (only),
@@ -118,9 +118,9 @@ impl<'a> Layout<'a> {
                             }
                         }
                     }
-                    @if visitor.has_session {
+                    @if ui_user.has_session {
                         form method="post" action=(path(&["logout"])) {
-                            input type="hidden" name="token" value=(visitor.token);
+                            input type="hidden" name="token" value=(ui_user.token);
                             button { "Sign out" }
                         }
                     }
@@ -132,10 +132,10 @@ impl<'a> Layout<'a> {
     /// Returns `aria-current` for a navigation entry, if it is the current view or its parent.
     fn aria_current(&self, view: &View) -> Option<&'static str> {
         let shown = self.view?;
-        let above = match shown {
+        let parent = match shown {
             View::Waiting => View::Overview,
             View::Service(_) | View::Task(_) => View::Services,
-            View::Node(_) => View::Board,
+            View::Node(_) => View::Nodes,
             View::Route(_) => View::Routes,
             View::Volume(_) => View::Volumes,
             View::Network(_) => View::Networks,
@@ -143,33 +143,33 @@ impl<'a> Layout<'a> {
             View::Secret(_) | View::Config(_) => View::Files,
             _ => return (shown == view).then_some("page"),
         };
-        (above == *view).then_some("true")
+        (parent == *view).then_some("true")
     }
 }
 
 /// Renders a view in the layout. The script then keeps it up to date.
 pub(crate) fn show(
-    visitor: &UiUser,
+    ui_user: &UiUser,
     ui_request: &UiRequest,
     view: &View,
     rendered: &RenderedView,
 ) -> Response<Body> {
-    let changes = !rendered.parts.is_empty();
-    let frame = Layout {
+    let is_live = !rendered.parts.is_empty();
+    let layout = Layout {
         view: Some(view),
-        live: changes.then(|| live::href(ui_request, rendered)),
+        live: is_live.then(|| live::href(ui_request, rendered)),
         feed: rendered.feed.as_ref().map(|_| feed::href(ui_request)),
-        ..Layout::of(visitor, &rendered.title)
+        ..Layout::of(ui_user, &rendered.title)
     };
     let body = html! {
         (rendered.tools)
-        @if changes { div #parts.(rendered.shape) { (parts(rendered)) } }
+        @if is_live { div #parts.(rendered.layout_class) { (parts(rendered)) } }
         @if let Some(lines) = &rendered.feed {
             (lines)
             script type="module" src=(FEED.href()) {}
         }
     };
-    frame.answer(StatusCode::OK, body)
+    layout.answer(StatusCode::OK, body)
 }
 
 pub(crate) fn parts(rendered: &RenderedView) -> Markup {
@@ -177,16 +177,16 @@ pub(crate) fn parts(rendered: &RenderedView) -> Markup {
 }
 
 /// Tells a user of namespaces how to name a new object.
-pub(crate) fn naming_hint(visitor: &UiUser) -> Markup {
-    let roles = visitor.api_client.namespaces();
+pub(crate) fn naming_hint(ui_user: &UiUser) -> Markup {
+    let roles = ui_user.api_client.namespaces();
     let names = roles.into_iter().flat_map(|roles| roles.0.keys());
     let prefixes: Vec<&String> = names.filter(|name| *name != DEFAULT).collect();
     html! {
         @if !prefixes.is_empty() {
             p {
                 "The names of the services, stacks, volumes and other objects of your namespaces start with "
-                @for (place, name) in prefixes.iter().enumerate() {
-                    @if place > 0 { " or " }
+                @for (index, name) in prefixes.iter().enumerate() {
+                    @if index > 0 { " or " }
                     code { (name) "_" }
                 }
                 "."

@@ -190,7 +190,7 @@ impl WebUi {
             {
                 return match acquire(&self.stream_permits, ui_user.api_client.role()) {
                     Some(permit) => backup::download(ui_user, name, &ui_request.form, permit).await,
-                    None => full(ui_user, "streams", live::MAX_STREAMS),
+                    None => too_many_open(ui_user, "streams", live::MAX_STREAMS),
                 };
             }
             _ => {}
@@ -216,7 +216,7 @@ impl WebUi {
             return missing(ui_user, "There is no such view.");
         };
         let Some(permit) = acquire(&self.stream_permits, ui_user.api_client.role()) else {
-            return full(ui_user, "streams", live::MAX_STREAMS);
+            return too_many_open(ui_user, "streams", live::MAX_STREAMS);
         };
         let authenticator = self.authenticator.clone();
         if ui_request.path.ends_with("live") {
@@ -231,7 +231,7 @@ impl WebUi {
     async fn download(&self, ui_user: &UiUser, query: &Query) -> Response<Body> {
         match acquire(&self.stream_permits, ui_user.api_client.role()) {
             Some(permit) => feed::download(ui_user, query, permit).await,
-            None => full(ui_user, "streams", live::MAX_STREAMS),
+            None => too_many_open(ui_user, "streams", live::MAX_STREAMS),
         }
     }
 
@@ -257,7 +257,7 @@ impl WebUi {
                 task,
                 permit,
             ),
-            (["stream"], None) => full(ui_user, "shells", shell::SHELLS_MAX),
+            (["stream"], None) => too_many_open(ui_user, "shells", shell::SHELLS_MAX),
             _ => missing(ui_user, "There is no such page."),
         }
     }
@@ -282,11 +282,11 @@ fn missing(ui_user: &UiUser, why: &str) -> Response<Body> {
 }
 
 fn acquire(stream_permits: &Arc<Semaphore>, role: ClientRole) -> Option<OwnedSemaphorePermit> {
-    let may = role == ClientRole::Admin || stream_permits.available_permits() > RESERVED;
-    may.then(|| stream_permits.clone().try_acquire_owned().ok())?
+    let is_allowed = role == ClientRole::Admin || stream_permits.available_permits() > RESERVED;
+    is_allowed.then(|| stream_permits.clone().try_acquire_owned().ok())?
 }
 
-fn full(ui_user: &UiUser, what: &str, limit: usize) -> Response<Body> {
+fn too_many_open(ui_user: &UiUser, what: &str, limit: usize) -> Response<Body> {
     let why = format!(
         "This manager has too many open {what}: the limit is {limit}, of which {RESERVED} are reserved for admins. Try again later."
     );

@@ -42,8 +42,8 @@ const REFRESH: Duration = Duration::from_secs(10);
 /// Returns the URL of the update stream for a browser that already shows `rendered`.
 pub(crate) fn href(ui_request: &UiRequest, rendered: &RenderedView) -> String {
     let view = encode(&ui_request.target);
-    let seen = digest(&part_digests(rendered));
-    format!("{}?of={view}&seen={seen}", path(&["live"]))
+    let last_seen_digest = digest(&part_digests(rendered));
+    format!("{}?of={view}&seen={last_seen_digest}", path(&["live"]))
 }
 
 /// A part's ID and the hash of its content.
@@ -63,15 +63,15 @@ pub(crate) fn digest(of: &impl Hash) -> u64 {
 }
 
 /// The state of one browser's subscription to a view.
-struct Live {
+struct LiveStream {
     authenticator: Arc<Authenticator>,
     ui_request: UiRequest,
     view: View,
     query: Query,
     states: watch::Receiver<Arc<State>>,
-    memory: NodeDataCache,
+    cache: NodeDataCache,
     /// The parts that the browser has. `None` until the first rendering.
-    has: Option<Vec<PartDigest>>,
+    sent: Option<Vec<PartDigest>>,
     /// Average delay between a change and the next rendering.
     pause: Duration,
     permit: OwnedSemaphorePermit,
@@ -85,14 +85,14 @@ pub(crate) fn follow(
     (view, query): (View, Query),
     permit: OwnedSemaphorePermit,
 ) -> Response<Body> {
-    let live = Live {
+    let live = LiveStream {
         authenticator,
         states: ui_user.api_client.states(),
         ui_request,
         view,
         query,
-        memory: NodeDataCache::default(),
-        has: None,
+        cache: NodeDataCache::default(),
+        sent: None,
         pause: pause(open_streams(&permit), INITIAL_RENDER_TIME),
         permit,
     };
@@ -107,16 +107,16 @@ pub(crate) fn follow(
         Some((events, continues.then_some(live)))
     });
     let events = events.take_until(Box::pin(shutdown));
-    let pieces = events.map(|events| Ok(Frame::data(Bytes::from(events))));
-    let body: Body = StreamBody::new(pieces).boxed_unsync();
+    let frames = events.map(|events| Ok(Frame::data(Bytes::from(events))));
+    let body: Body = StreamBody::new(frames).boxed_unsync();
     reply::plain("text/event-stream", body)
 }
 
-impl Live {
+impl LiveStream {
     /// Waits for a possible change and returns the updates. If there are none, returns a comment as
     /// a keep-alive.
     async fn next(&mut self) -> Option<String> {
-        if self.has.is_some() {
+        if self.sent.is_some() {
             tokio::select! {
                 changed = self.states.changed() => changed.ok()?,
                 () = sleep(REFRESH) => {}
@@ -127,21 +127,23 @@ impl Live {
         let ui_user = self.authenticator.ui_user(&self.ui_request)?;
         let view = &self.view;
         let query = &self.query;
-        let memory = &mut self.memory;
-        let drawn = async {
-            let ctx = ViewContext::now(&ui_user.api_client, (view, query), memory).await;
+        let cache = &mut self.cache;
+        let rendering = async {
+            let ctx = ViewContext::now(&ui_user.api_client, (view, query), cache).await;
             compute::run(|| view.render(&ctx)).await
         };
-        let (rendered, took) = with_poll_time(drawn).await;
+        let (rendered, took) = with_poll_time(rendering).await;
         let rendered = rendered.ok()?;
         self.pause = pause(open_streams(&self.permit), took);
         let part_digests = part_digests(&rendered);
-        let update = match &self.has {
-            None if seen(&self.ui_request) == Some(digest(&part_digests)) => String::new(),
+        let update = match &self.sent {
+            None if last_seen_digest(&self.ui_request) == Some(digest(&part_digests)) => {
+                String::new()
+            }
             None => all(&rendered, &part_digests),
-            Some(has) => changes(has, &part_digests, &rendered),
+            Some(sent) => changes(sent, &part_digests, &rendered),
         };
-        self.has = Some(part_digests);
+        self.sent = Some(part_digests);
         Some(if update.is_empty() {
             ":\n\n".to_owned()
         } else {
@@ -179,20 +181,20 @@ fn pause(open_streams: usize, took: Duration) -> Duration {
 }
 
 /// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
-fn seen(ui_request: &UiRequest) -> Option<u64> {
+fn last_seen_digest(ui_request: &UiRequest) -> Option<u64> {
     let last = ui_request.headers.get("last-event-id");
     let last = last.and_then(|id| id.to_str().ok());
     last.or_else(|| ui_request.query.get("seen"))?.parse().ok()
 }
 
-fn changes(has: &[PartDigest], part_digests: &[PartDigest], rendered: &RenderedView) -> String {
-    let had_ids = has.iter().map(|it| &it.0);
+fn changes(sent: &[PartDigest], part_digests: &[PartDigest], rendered: &RenderedView) -> String {
+    let had_ids = sent.iter().map(|it| &it.0);
     let ids = part_digests.iter().map(|it| &it.0);
     if !had_ids.eq(ids) {
         return all(rendered, part_digests);
     }
-    let pairs = rendered.parts.iter().zip(has.iter().zip(part_digests));
-    let changed = pairs.filter(|(_, (had, has))| had != has);
+    let pairs = rendered.parts.iter().zip(sent.iter().zip(part_digests));
+    let changed = pairs.filter(|(_, (old, sent))| old != sent);
     let events = changed.map(|(part, _)| replace_part_event(&part.id, &part.markup.0));
     with_id(events.collect(), part_digests)
 }

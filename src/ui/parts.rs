@@ -25,7 +25,7 @@ const MAX_LIST_ITEMS: usize = 30;
 pub(crate) struct RenderedView {
     pub(crate) title: String,
     /// CSS class for the layout of the parts. Empty if they are stacked vertically.
-    pub(crate) shape: &'static str,
+    pub(crate) layout_class: &'static str,
     /// Controls above the parts. They are never replaced, because the user may be typing there.
     pub(crate) tools: Markup,
     pub(crate) parts: Vec<Part>,
@@ -45,7 +45,7 @@ impl RenderedView {
     pub(crate) fn new(title: impl Into<String>, parts: Vec<Part>) -> Self {
         Self {
             title: title.into(),
-            shape: "",
+            layout_class: "",
             tools: Markup::default(),
             parts,
             feed: None,
@@ -120,8 +120,8 @@ impl Tone {
     }
 }
 
-pub(crate) fn state(tone: Tone, words: &str) -> Markup {
-    html! { span.state.(tone.class()) { (words) } }
+pub(crate) fn state(tone: Tone, label: &str) -> Markup {
+    html! { span.state.(tone.class()) { (label) } }
 }
 
 /// Renders a task's state.
@@ -204,8 +204,8 @@ pub(crate) fn node_link(node: &Node) -> Markup {
     html! { a href=(path(&["nodes", &node.id.to_string()])) { (node.name_text()) } }
 }
 
-pub(crate) fn task_link(task: &Task, words: &str) -> Markup {
-    html! { a href=(path(&["tasks", &task.id.to_string()])) { (words) } }
+pub(crate) fn task_link(task: &Task, label: &str) -> Markup {
+    html! { a href=(path(&["tasks", &task.id.to_string()])) { (label) } }
 }
 
 pub(crate) fn network_link(network: &Network) -> Markup {
@@ -281,8 +281,8 @@ pub(crate) fn feed_list(label: &str, lines: impl IntoIterator<Item = Markup>) ->
 /// Renders comma-separated links to the named objects of one type.
 pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) -> Markup {
     html! {
-        @for (place, name) in names.into_iter().enumerate() {
-            @if place > 0 { ", " }
+        @for (index, name) in names.into_iter().enumerate() {
+            @if index > 0 { ", " }
             a href=(path(&[kind, name])) { (name) }
         }
     }
@@ -292,8 +292,8 @@ pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) ->
 pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
     html! {
         dl.facts {
-            @for (name, fact) in facts.iter().filter(|(_, fact)| !fact.0.is_empty()) {
-                div { dt { (name) } dd { (fact) } }
+            @for (name, value) in facts.iter().filter(|(_, value)| !value.0.is_empty()) {
+                div { dt { (name) } dd { (value) } }
             }
         }
     }
@@ -303,8 +303,8 @@ pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
 pub(crate) fn unbroken(items: &str) -> Markup {
     let items = items.split(", ").filter(|item| !item.is_empty());
     html! {
-        @for (place, item) in items.enumerate() {
-            @if place > 0 { ", " }
+        @for (index, item) in items.enumerate() {
+            @if index > 0 { ", " }
             span.unbroken { (item) }
         }
     }
@@ -315,8 +315,8 @@ pub(crate) fn empty_state(commands: &[&str]) -> Markup {
     html! {
         p {
             "None yet. Create one with "
-            @for (place, command) in commands.iter().enumerate() {
-                @if place > 0 { " or " }
+            @for (index, command) in commands.iter().enumerate() {
+                @if index > 0 { " or " }
                 code { (command) }
             }
             "."
@@ -338,12 +338,12 @@ pub(crate) fn short_list<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<
 }
 
 /// Paginates a list. Returns the requested page's rows and the links to other pages.
-pub(crate) fn paginate<'a, T>(all: &'a [T], most: usize, ctx: &ViewContext) -> (&'a [T], Markup) {
-    let last = all.len().div_ceil(most).max(1);
+pub(crate) fn paginate<'a, T>(all: &'a [T], limit: usize, ctx: &ViewContext) -> (&'a [T], Markup) {
+    let last = all.len().div_ceil(limit).max(1);
     let requested: Option<usize> = ctx.query.get("page").and_then(|page| page.parse().ok());
     let page = requested.unwrap_or(1).clamp(1, last);
-    let begin = (page - 1) * most;
-    let rows = &all[begin..all.len().min(begin + most)];
+    let begin = (page - 1) * limit;
+    let rows = &all[begin..all.len().min(begin + limit)];
     let to = |page: usize| format!("?{}", ctx.query.with("page", &page.to_string()));
     let links = html! {
         @if last > 1 {

@@ -101,7 +101,7 @@ fn key(route: &RouteInfo) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::made_up::route_info;
+    use crate::tests::fixtures::route_info;
 
     #[test]
     fn only_traffic_and_problems_of_nodes_are_kept_between_queries() {

@@ -73,8 +73,8 @@ fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
             found.push((rank, Hit { kind, name, href }));
         }
     };
-    for (words, parts, _) in View::main(is_namespaced) {
-        consider("view", words, &|| path(parts));
+    for (label, parts, _) in View::main(is_namespaced) {
+        consider("view", label, &|| path(parts));
     }
     let mut stacks: Vec<&str> = state.services().map(|it| stack_of(it)).collect();
     stacks.sort_unstable();

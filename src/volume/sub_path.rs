@@ -18,19 +18,19 @@ const ATTEMPTS: usize = 16;
 /// are followed. With `creates`, missing directories are created with the owner and mode of `root`.
 pub fn open_sub_path(root: &Path, path: &str, creates: bool) -> Result<File> {
     let root = Inode::root(root)?;
-    let mut reached = TreePath::default();
-    let mut found = root.file().try_clone().context("open", &reached)?;
+    let mut current_path = TreePath::default();
+    let mut found = root.file().try_clone().context("open", &current_path)?;
     for name in TreePath::parse(path.as_bytes())?.names() {
-        reached = reached.join(name)?;
-        let mut next = beneath(root.file(), &reached.with_slashes(), OFlags::PATH);
+        current_path = current_path.join(name)?;
+        let mut next = open_beneath(root.file(), &current_path.with_slashes(), OFlags::PATH);
         if creates && matches!(next, Err(Errno::NOENT)) {
-            create(&root, &found, name).context("create the directory", &reached)?;
-            next = beneath(root.file(), &reached.with_slashes(), OFlags::PATH);
+            create(&root, &found, name).context("create the directory", &current_path)?;
+            next = open_beneath(root.file(), &current_path.with_slashes(), OFlags::PATH);
         }
         found = match next {
             Err(Errno::XDEV) => {
                 let why = format!(
-                    "{reached} is a symbolic link or a mount point that leads out of the volume"
+                    "{current_path} is a symbolic link or a mount point that leads out of the volume"
                 );
                 return Err(Error::Invalid(why));
             }
@@ -38,13 +38,13 @@ pub fn open_sub_path(root: &Path, path: &str, creates: bool) -> Result<File> {
                 let why = "a subpath needs Linux 5.6 or newer";
                 return Err(Error::Unsupported(why.to_owned()));
             }
-            next => next.context("open", &reached)?,
+            next => next.context("open", &current_path)?,
         };
     }
     Ok(found)
 }
 
-fn beneath(directory: &File, path: &[u8], flags: OFlags) -> rustix::io::Result<File> {
+fn open_beneath(directory: &File, path: &[u8], flags: OFlags) -> rustix::io::Result<File> {
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     let open = |_| {
         openat2(
@@ -66,7 +66,7 @@ fn create(root: &Inode, parent: &File, name: &[u8]) -> std::io::Result<()> {
         Err(Errno::EXIST) => return Ok(()),
         created => created?,
     }
-    let created = beneath(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
+    let created = open_beneath(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
     // A file server that maps root to another user refuses this, and chooses the owner itself.
     drop(fchown(
         &created,

@@ -158,7 +158,7 @@ impl Writer {
                 self.remove_from(&parent, name, path)?;
                 make(&parent, name).context("create", path)
             }
-            made => made.context("create", path),
+            result => result.context("create", path),
         }
     }
 

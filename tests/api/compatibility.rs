@@ -7,7 +7,7 @@ use super::harness::{Server, TestResponse, encoded, names, service, version_of};
 const CONTAINER: &str = "/TaskTemplate/ContainerSpec";
 
 /// A service named `name` with one value set, at a pointer whose parents are objects.
-fn with(name: &str, pointer: &str, value: Value) -> Value {
+fn service_with(name: &str, pointer: &str, value: Value) -> Value {
     let mut spec = service(name, "nginx");
     let keys = pointer.split('/').skip(1);
     *keys.fold(&mut spec, |parent, key| &mut parent[key]) = value;
@@ -120,7 +120,7 @@ async fn a_probable_mistake_is_accepted_with_a_warning() {
     ];
     for (number, ((pointer, value), expected)) in cases.into_iter().enumerate() {
         let name = format!("web{number}");
-        let spec = with(&name, &pointer, value);
+        let spec = service_with(&name, &pointer, value);
         let created = server.post("/services/create", &spec).await.expect(201);
         let updated = update(&server, &format!("/services/{name}"), &spec)
             .await
@@ -166,7 +166,7 @@ async fn values_are_read_as_docker_reads_them() {
         ),
     ];
     for (number, ((pointer, value), expected)) in cases.into_iter().enumerate() {
-        let spec = with(&format!("web{number}"), &pointer, value);
+        let spec = service_with(&format!("web{number}"), &pointer, value);
         server.post("/services/create", &spec).await.expect(201);
         let stored = server.get(&format!("/services/web{number}")).await.json();
         assert_eq!(stored["Spec"].pointer(&pointer), Some(&expected));
@@ -210,7 +210,7 @@ async fn wrong_types_in_mounts_and_privileges_are_refused() {
         (("/Name".to_owned(), json!(1)), "Name"),
     ] {
         let response = server
-            .post("/services/create", &with("web", &pointer, value))
+            .post("/services/create", &service_with("web", &pointer, value))
             .await;
         let message = response.expect(400).message();
         assert!(message.contains(expected), "{message}");
@@ -226,7 +226,7 @@ async fn refusals_have_the_phrases_that_clients_match() {
     let rollback = format!("/services/web/update?version={version}&rollback=previous");
     let node = &server.get("/nodes").await.json()[0]["ID"];
     let node = format!("/nodes/{}", node.as_str().unwrap());
-    let global = with("web", "/Mode", json!({"Global": {}}));
+    let global = service_with("web", "/Mode", json!({"Global": {}}));
     let worker = json!({"Role": "WORKER", "Availability": "Active"});
     for (response, phrase) in [
         (
@@ -261,7 +261,7 @@ async fn refusals_have_the_phrases_that_clients_match() {
 #[tokio::test]
 async fn filters_ignore_case_and_empty_values() {
     let server = Server::manager();
-    let web = with("web", "/Labels", json!({"tier": "front"}));
+    let web = service_with("web", "/Labels", json!({"tier": "front"}));
     server.post("/services/create", &web).await.expect(201);
     let list = async |path: &str, filters: Value| {
         let path = format!("{path}?filters={}", encoded(&filters.to_string()));
@@ -334,7 +334,7 @@ async fn network_settings_without_effect_are_named() {
         "{warning}"
     );
     let twice = json!([{"Target": "app", "DriverOpts": {"a": "1"}}, {"Target": created["Id"], "Aliases": ["www"]}]);
-    let web = with("web", "/TaskTemplate/Networks", twice);
+    let web = service_with("web", "/TaskTemplate/Networks", twice);
     let created = server
         .post("/services/create", &web)
         .await

@@ -69,12 +69,12 @@ async fn viewer_and_unauthenticated_clients_cannot_lock_out_a_remote_admin() {
     let limit = "the limit for remote viewers is 384 per client";
     let _streams = hold_streams(&viewer, 384, limit).await;
     let mut idle = Vec::new();
-    let mut strangers = Vec::new();
+    let mut unauthenticated = Vec::new();
     for _ in 0..200 {
         idle.push(viewer.connect().await.unwrap());
     }
     for _ in 0..1200 {
-        strangers.push(
+        unauthenticated.push(
             TcpStream::connect(("127.0.0.1", manager.port))
                 .await
                 .unwrap(),

@@ -16,12 +16,12 @@ use super::fake_engine::FakeEngine;
 use super::harness::{Recorded, Server, WAIT_LIMIT, send, service};
 
 /// A client that reads events line by line.
-struct Listener {
+struct EventStream {
     body: Incoming,
     pending: Vec<u8>,
 }
 
-impl Listener {
+impl EventStream {
     async fn at(server: &Server, query: &str) -> Self {
         let request = Request::builder()
             .uri(format!("/events{query}"))
@@ -65,7 +65,7 @@ impl Listener {
 #[tokio::test]
 async fn cluster_events_match_the_engine_format() {
     let server = Server::manager();
-    let mut listener = Listener::at(&server, "").await;
+    let mut stream = EventStream::at(&server, "").await;
     let mut seen: Vec<Value> = Vec::new();
 
     server
@@ -75,10 +75,10 @@ async fn cluster_events_match_the_engine_format() {
         )
         .await
         .expect(201);
-    seen.push(listener.find("network", "create").await);
+    seen.push(stream.find("network", "create").await);
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
     server.post("/services/create", &spec).await.expect(201);
-    seen.push(listener.find("service", "create").await);
+    seen.push(stream.find("service", "create").await);
     let mut spec = server.get("/services/web").await.json();
     let version = spec["Version"]["Index"].clone();
     spec["Spec"]["TaskTemplate"]["ForceUpdate"] = json!(1);
@@ -89,7 +89,7 @@ async fn cluster_events_match_the_engine_format() {
         )
         .await
         .expect(200);
-    let update = listener.find("service", "update").await;
+    let update = stream.find("service", "update").await;
     assert_eq!(
         update["Actor"]["Attributes"],
         json!({"name": "web", "updatestate.new": "updating"})
@@ -99,29 +99,29 @@ async fn cluster_events_match_the_engine_format() {
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
         .expect(201);
-    seen.push(listener.find("config", "create").await);
+    seen.push(stream.find("config", "create").await);
     server
         .http_request("DELETE", "/configs/c", "")
         .await
         .expect(204);
-    seen.push(listener.find("config", "remove").await);
+    seen.push(stream.find("config", "remove").await);
     server
         .http_request("DELETE", "/services/web", "")
         .await
         .expect(200);
-    seen.push(listener.find("service", "remove").await);
+    seen.push(stream.find("service", "remove").await);
     server
         .http_request("DELETE", "/networks/some_stack_net", "")
         .await
         .expect(204);
-    seen.push(listener.find("network", "remove").await);
+    seen.push(stream.find("network", "remove").await);
     server.control.add_worker(NodeId::from_bits(5), "eco2");
-    listener.find("node", "create").await;
+    stream.find("node", "create").await;
     server
         .control
         .node_state(NodeId::from_bits(5), NodeState::Down);
     let down = loop {
-        let event = listener.find("node", "update").await;
+        let event = stream.find("node", "update").await;
         if event["Actor"]["Attributes"]["state.new"] == "down" {
             break event;
         }
@@ -154,11 +154,11 @@ fn keys(value: &Value) -> Vec<&String> {
 #[tokio::test]
 async fn scale_and_image_events_have_old_and_new_values() {
     let server = Server::manager();
-    let mut listener =
-        Listener::at(&server, "?filters=%7B%22type%22%3A%5B%22service%22%5D%7D").await;
+    let mut stream =
+        EventStream::at(&server, "?filters=%7B%22type%22%3A%5B%22service%22%5D%7D").await;
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
     server.post("/services/create", &spec).await.expect(201);
-    listener.find("service", "create").await;
+    stream.find("service", "create").await;
     let changed = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": 4}},
         "TaskTemplate": {"ContainerSpec": {"Image": "nginx:2"}}});
     let version = server.get("/services/web").await.json()["Version"]["Index"].clone();
@@ -166,7 +166,7 @@ async fn scale_and_image_events_have_old_and_new_values() {
         .post(&format!("/services/web/update?version={version}"), &changed)
         .await
         .expect(200);
-    let event = listener.find("service", "update").await;
+    let event = stream.find("service", "update").await;
     assert_eq!(
         event["Actor"]["Attributes"],
         json!({"name": "web", "image.old": "nginx", "image.new": "nginx:2",
@@ -184,7 +184,7 @@ async fn past_events_are_replayed_within_the_requested_range() {
             .expect(201);
     }
     // `since=0` delivers past events first, then new ones.
-    let mut live = Listener::at(&server, "?since=0").await;
+    let mut live = EventStream::at(&server, "?since=0").await;
     let first = live.find("config", "create").await;
     let second = live.find("config", "create").await;
     assert_eq!(first["Actor"]["Attributes"]["name"], "a");
@@ -193,7 +193,7 @@ async fn past_events_are_replayed_within_the_requested_range() {
     let until = second["timeNano"].as_i64().unwrap();
     let until = format!("{}.{:09}", until / 1_000_000_000, until % 1_000_000_000);
     let query = format!("?until={until}&filters=%7B%22config%22%3A%5B%22b%22%5D%7D");
-    let mut past = Listener::at(&server, &query).await;
+    let mut past = EventStream::at(&server, &query).await;
     assert_eq!(
         past.next().await.unwrap()["Actor"]["Attributes"]["name"],
         "b"
@@ -214,8 +214,8 @@ async fn preexisting_objects_produce_no_events() {
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
         .expect(201);
-    let mut listener = Listener::at(&server, "?since=0").await;
-    let first = listener.next().await.unwrap();
+    let mut stream = EventStream::at(&server, "?since=0").await;
+    let first = stream.next().await.unwrap();
     assert_eq!(first["Type"], "config", "{first}");
 }
 
@@ -224,20 +224,20 @@ async fn engine_events_are_merged_with_cluster_events() {
     let engine = FakeEngine::start().await;
     let recorded = Recorded::load("api-1.41");
     let server = Server::start(FakeControl::manager(&recorded), engine.address());
-    let mut listener = Listener::at(&server, "").await;
-    let container = listener.find("container", "start").await;
+    let mut stream = EventStream::at(&server, "").await;
+    let container = stream.find("container", "start").await;
     assert_eq!(container["scope"], "local");
     // The engine splits lines across chunks arbitrarily. Events of Docker's own swarm mode are
     // dropped.
-    assert_eq!(listener.next().await.unwrap()["Action"], "die");
+    assert_eq!(stream.next().await.unwrap()["Action"], "die");
     server
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))
         .await
         .expect(201);
-    listener.find("config", "create").await;
+    stream.find("config", "create").await;
 
     let only_ours = "?since=0&until=1&filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D";
-    let mut swarm = Listener::at(&server, only_ours).await;
+    let mut swarm = EventStream::at(&server, only_ours).await;
     assert_eq!(swarm.next().await, None);
 }
 
@@ -251,9 +251,9 @@ async fn resuming_from_the_last_event_misses_none_on_any_node() {
     let mut since = 0;
     while seen.len() < 8 {
         let query = format!("?since={since}&{filters}");
-        let mut listener = Listener::at(&cluster.server, &query).await;
+        let mut stream = EventStream::at(&cluster.server, &query).await;
         for _ in 0..4 {
-            since = listener.next().await.unwrap()["time"].as_i64().unwrap();
+            since = stream.next().await.unwrap()["time"].as_i64().unwrap();
             seen.push(since);
         }
         if since == 4 {
@@ -271,7 +271,7 @@ async fn resuming_from_the_last_event_misses_none_on_any_node() {
 #[tokio::test]
 async fn task_events_are_sent_on_request() {
     let cluster = Cluster::start().await;
-    let mut all = Listener::at(&cluster.server, "?since=0&tasks=1").await;
+    let mut all = EventStream::at(&cluster.server, "?since=0&tasks=1").await;
     let task = all.find("task", "create").await;
     let attributes = &task["Actor"]["Attributes"];
     assert_eq!(attributes["com.docker.swarm.service.name"], "web");
@@ -284,7 +284,7 @@ async fn task_events_are_sent_on_request() {
 
     let until = format!("{}.{:09}", until / 1_000_000_000, until % 1_000_000_000);
     let query = format!("?until={until}&filters=%7B%22scope%22%3A%5B%22swarm%22%5D%7D");
-    let mut docker = Listener::at(&cluster.server, &query).await;
+    let mut docker = EventStream::at(&cluster.server, &query).await;
     while let Some(event) = docker.next().await {
         assert_ne!(
             event["Type"], "task",
@@ -296,8 +296,8 @@ async fn task_events_are_sent_on_request() {
 #[tokio::test]
 async fn a_stream_that_drops_events_ends_with_an_error_and_a_cursor() {
     let server = Server::manager();
-    let mut tasks = Listener::at(&server, "?tasks=1").await;
-    let mut docker = Listener::at(&server, "").await;
+    let mut tasks = EventStream::at(&server, "?tasks=1").await;
+    let mut docker = EventStream::at(&server, "").await;
     let created = server
         .post("/services/create", &service("web", "web:1"))
         .await;

@@ -55,11 +55,11 @@ impl FakeEngine {
                 let service = service_fn(move |request| {
                     let line = format!("{} {}", request.method(), request.uri());
                     shared_log.lock().unwrap().push(line);
-                    let known = of_container(&request, &shared_state.lock().unwrap());
+                    let known = container_response(&request, &shared_state.lock().unwrap());
                     async move {
                         Ok::<_, Infallible>(match known {
                             Some(known) => known,
-                            None => answer(request).await,
+                            None => canned_response(request).await,
                         })
                     }
                 });
@@ -124,7 +124,7 @@ impl Drop for FakeEngine {
 }
 
 /// Handles requests about the engine's containers. Other requests get the fixed responses below.
-fn of_container(request: &Request<Incoming>, state: &EngineState) -> Option<Response<Body>> {
+fn container_response(request: &Request<Incoming>, state: &EngineState) -> Option<Response<Body>> {
     let path = request.uri().path().trim_start_matches("/v1.41");
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let find = |id: &str| {
@@ -233,7 +233,7 @@ async fn registry(path: &str, request: &Request<Incoming>) -> Response<Body> {
     }
 }
 
-async fn answer(mut request: Request<Incoming>) -> Response<Body> {
+async fn canned_response(mut request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path().to_owned();
     let path = path.strip_prefix("/v1.41").unwrap_or(&path).to_owned();
     match (request.method().as_str(), path.as_str()) {
@@ -366,13 +366,13 @@ fn events() -> Response<Body> {
         .collect();
     let (first, rest) = text.split_at(20);
     let (second, third) = rest.split_at(text.len() / 2);
-    let pieces: Vec<Bytes> = [first, second, third]
+    let chunks: Vec<Bytes> = [first, second, third]
         .into_iter()
-        .map(|piece| Bytes::from(piece.to_owned()))
+        .map(|chunk| Bytes::from(chunk.to_owned()))
         .collect();
-    let stream = futures::stream::iter(pieces)
+    let stream = futures::stream::iter(chunks)
         .chain(futures::stream::pending())
-        .map(|piece| Ok(Frame::data(piece)));
+        .map(|chunk| Ok(Frame::data(chunk)));
     Response::new(StreamBody::new(stream).boxed_unsync())
 }
 
@@ -380,7 +380,7 @@ fn events() -> Response<Body> {
 fn lines() -> Response<Body> {
     let stream = futures::stream::iter([Bytes::from_static(b"first line\n")])
         .chain(futures::stream::pending())
-        .map(|piece| Ok(Frame::data(piece)));
+        .map(|chunk| Ok(Frame::data(chunk)));
     Response::new(StreamBody::new(stream).boxed_unsync())
 }
 
@@ -393,8 +393,8 @@ fn entries() -> Response<Body> {
     ] {
         wire.extend(frame(stream, text));
     }
-    let pieces: Vec<Bytes> = wire.chunks(11).map(Bytes::copy_from_slice).collect();
-    let stream = futures::stream::iter(pieces).map(|piece| Ok(Frame::data(piece)));
+    let chunks: Vec<Bytes> = wire.chunks(11).map(Bytes::copy_from_slice).collect();
+    let stream = futures::stream::iter(chunks).map(|chunk| Ok(Frame::data(chunk)));
     Response::new(StreamBody::new(stream).boxed_unsync())
 }
 

@@ -32,7 +32,7 @@ async fn lists_are_filtered_in_both_forms() {
         .unwrap()
         .to_owned();
     let node = recorded.node.to_string();
-    for (path, filters, wanted) in [
+    for (path, filters, expected) in [
         (
             "/services",
             r#"{"name":{"w":true}}"#.to_owned(),
@@ -116,31 +116,40 @@ async fn lists_are_filtered_in_both_forms() {
             .get(&format!("{path}?filters={}", encoded(&filters)))
             .await
             .expect(200);
-        assert_eq!(names(&list.json()), wanted, "{path} {filters}");
+        assert_eq!(names(&list.json()), expected, "{path} {filters}");
     }
 }
 
 #[tokio::test]
 async fn tasks_are_found_by_service_node_state_and_version() {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
-    let there = NodeId::from_bits(77);
-    server.control.add_worker(there, "eco2");
+    let local_node = Recorded::load("api-1.41").node;
+    let remote_node = NodeId::from_bits(77);
+    server.control.add_worker(remote_node, "eco2");
     for name in ["web", "db"] {
         let spec = json!({"Name": name, "Labels": {"app": name}, "Mode": {"Replicated": {"Replicas": 2}},
             "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
         server.post("/services/create", &spec).await.expect(201);
     }
     let id_of = |name: &str| server.control.state().find_service(name).unwrap().id;
-    let old = server
-        .control
-        .run_task(id_of("web"), Slot::Replica(1), here, TaskState::Running);
-    server
-        .control
-        .run_task(id_of("web"), Slot::Replica(2), there, TaskState::Running);
-    server
-        .control
-        .run_task(id_of("db"), Slot::Replica(1), there, TaskState::Running);
+    let old = server.control.run_task(
+        id_of("web"),
+        Slot::Replica(1),
+        local_node,
+        TaskState::Running,
+    );
+    server.control.run_task(
+        id_of("web"),
+        Slot::Replica(2),
+        remote_node,
+        TaskState::Running,
+    );
+    server.control.run_task(
+        id_of("db"),
+        Slot::Replica(1),
+        remote_node,
+        TaskState::Running,
+    );
     let mut spec = server.get("/services/web").await.json()["Spec"].clone();
     spec["TaskTemplate"]["ForceUpdate"] = json!(1);
     let version = version_of(&server, "/services/web").await;
@@ -151,12 +160,15 @@ async fn tasks_are_found_by_service_node_state_and_version() {
     server
         .control
         .set_desired(old, swarmr::state::task::DesiredState::Shutdown);
-    let new = server
-        .control
-        .run_task(id_of("web"), Slot::Replica(1), here, TaskState::Running);
+    let new = server.control.run_task(
+        id_of("web"),
+        Slot::Replica(1),
+        local_node,
+        TaskState::Running,
+    );
 
     let web = id_of("web").to_string();
-    for (filters, wanted) in [
+    for (filters, expected) in [
         (r#"{"service":["web"]}"#.to_owned(), 3),
         (
             format!(r#"{{"service":{{"{web}":true}},"_up-to-date":{{"true":true}}}}"#),
@@ -180,7 +192,7 @@ async fn tasks_are_found_by_service_node_state_and_version() {
             .await
             .expect(200)
             .json();
-        assert_eq!(list.as_array().unwrap().len(), wanted, "{filters}");
+        assert_eq!(list.as_array().unwrap().len(), expected, "{filters}");
     }
     let task = server
         .get(&format!("/tasks/{new}"))

@@ -86,8 +86,8 @@ impl Server {
         let listener = UnixListener::bind(&socket).unwrap();
         let control = Arc::new(control);
         let shutdown = CancellationToken::new();
-        let page = Arc::new(WebUi::default());
-        let serving = serve(listener, control.clone(), engine, page, shutdown.clone());
+        let web_ui = Arc::new(WebUi::default());
+        let serving = serve(listener, control.clone(), engine, web_ui, shutdown.clone());
         let serving = tokio::spawn(serving);
         Self {
             control,
@@ -259,7 +259,7 @@ impl Recorded {
 }
 
 #[test]
-fn a_query_is_encoded_so_that_no_byte_means_anything() {
+fn encoded_percent_encodes_reserved_bytes() {
     assert_eq!(
         encoded(r#"{"a":["b&c"]}"#),
         "%7B%22a%22%3A%5B%22b%26c%22%5D%7D"

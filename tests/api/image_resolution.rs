@@ -191,7 +191,7 @@ async fn a_slow_registry_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_fallback_is_named_to_both_clients() {
+async fn digest_fallback_warning_reaches_swarmr_and_docker_clients() {
     let cluster = Cluster::start().await;
     cluster.add(1, DOWN, id(1), Source::Pull(id(11)));
     let (digest, warning) = cluster.resolve(DOWN).await;

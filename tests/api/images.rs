@@ -63,10 +63,10 @@ async fn images_are_listed_with_their_nodes_and_removed_from_all() {
         .await
         .expect(200)
         .json();
-    let stays = json!([{"Hostname": "h3", "Error": "a container has it"}]);
+    let expected_errors = json!([{"Hostname": "h3", "Error": "a container has it"}]);
     assert_eq!(
         (&removed["Nodes"], &removed["Errors"]),
-        (&json!([]), &stays)
+        (&json!([]), &expected_errors)
     );
     let refused = server
         .http_request("DELETE", "/swarmr/v1/images/nobody", "")

@@ -18,7 +18,7 @@ async fn job_status(server: &Server) -> Value {
 }
 
 #[tokio::test]
-async fn job_shows_its_run_and_tasks_name_theirs() {
+async fn job_status_and_tasks_report_job_iteration() {
     let server = Server::manager();
     let mut spec = job(&Value::Null);
     spec.as_object_mut().unwrap().remove("Swarmr");
@@ -33,11 +33,11 @@ async fn job_shows_its_run_and_tasks_name_theirs() {
     assert_eq!(shown["JobStatus"]["Runs"][0]["State"], "running");
     assert_eq!(shown["JobStatus"]["Runs"][0]["Cause"], "created");
 
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let id = server.control.state().find_service("job").unwrap().id;
     for (number, state) in [(0, TaskState::Complete), (1, TaskState::Running)] {
         let slot = Slot::Completion { run: 0, number };
-        server.control.run_task(id, slot, here, state);
+        server.control.run_task(id, slot, local_node, state);
     }
     let listed = server.get("/services?status=true").await.json();
     assert_eq!(

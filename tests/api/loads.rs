@@ -22,7 +22,7 @@ fn usage(cores: f64, memory_bytes: u64) -> Usage {
 /// `db` has one on the first.
 async fn server() -> Server {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     server.control.add_worker(WORKER, "eco2");
     server.control.add_worker(UNRESPONSIVE_NODE, "eco3");
     let limits = json!({"Limits": {"NanoCPUs": 500_000_000, "MemoryBytes": 1 << 30}});
@@ -42,13 +42,13 @@ async fn server() -> Server {
         task,
         usage: usage(cores, 1 << 20),
     };
-    let ours = vec![
-        task(run("web", 1, here), 0.25),
-        task(run("db", 1, here), 1.0),
+    let local_tasks = vec![
+        task(run("web", 1, local_node), 0.25),
+        task(run("db", 1, local_node), 1.0),
     ];
-    let theirs = vec![task(run("web", 2, WORKER), 0.5)];
+    let worker_tasks = vec![task(run("web", 2, WORKER), 0.5)];
     let mut loads = server.control.loads.lock().unwrap();
-    for (node, tasks) in [(here, ours), (WORKER, theirs)] {
+    for (node, tasks) in [(local_node, local_tasks), (WORKER, worker_tasks)] {
         let load = NodeLoad {
             usage: usage(2.0, 1 << 30),
             cores_total: Some(4),
@@ -83,8 +83,11 @@ async fn usage_is_reported_by_node_service_and_task() {
     assert_eq!(report["Nodes"][0]["CoresTotal"], 4);
     assert_eq!(report["Nodes"][0].get("Tasks"), None);
     assert_eq!(names(&report["Tasks"], "Name"), ["db.1", "web.1", "web.2"]);
-    let silent = json!([{"Hostname": "eco3", "Error": "no answer"}]);
-    assert_eq!((&report["Errors"], report.get("History")), (&silent, None));
+    let expected_errors = json!([{"Hostname": "eco3", "Error": "no answer"}]);
+    assert_eq!(
+        (&report["Errors"], report.get("History")),
+        (&expected_errors, None)
+    );
     let find = |kind: &str, name: &str| {
         let mut rows = report[kind].as_array().unwrap().iter();
         rows.find(|row| row["Name"] == name).unwrap().clone()
@@ -98,10 +101,10 @@ async fn usage_is_reported_by_node_service_and_task() {
     );
     assert_eq!(task["CoresLimit"], 0.5);
     assert_eq!(task["MemoryLimitBytes"], 1 << 30);
-    let free = find("Tasks", "db.1");
+    let unlimited = find("Tasks", "db.1");
     // Unknown values and absent limits are omitted.
     assert_eq!(
-        (free.get("CoresLimit"), free.get("Connections")),
+        (unlimited.get("CoresLimit"), unlimited.get("Connections")),
         (None, None)
     );
 }

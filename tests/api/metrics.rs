@@ -101,7 +101,7 @@ fn dashboard_queries_only_existing_metrics() {
     let targets = panels
         .iter()
         .flat_map(|it| it["targets"].as_array().unwrap());
-    let mut asked = 0;
+    let mut metric_count = 0;
     for query in targets.map(|target| target["expr"].as_str().unwrap()) {
         let words = query.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let names: Vec<&str> = words.filter(|it| it.starts_with("swarmr_")).collect();
@@ -115,7 +115,7 @@ fn dashboard_queries_only_existing_metrics() {
             .map(|name| metric(name).unwrap_or_else(|| panic!("{name} does not exist: {query}")))
             .collect();
         assert!(!metrics.is_empty(), "{query}");
-        asked += metrics.len();
+        metric_count += metrics.len();
         let groups = query
             .split("by (")
             .skip(1)
@@ -128,5 +128,5 @@ fn dashboard_queries_only_existing_metrics() {
             );
         }
     }
-    assert!(asked >= panels.len());
+    assert!(metric_count >= panels.len());
 }

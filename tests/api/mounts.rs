@@ -8,7 +8,7 @@ use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server};
 
 const WORKER: NodeId = NodeId::from_bits(77);
-const SILENT: NodeId = NodeId::from_bits(78);
+const UNRESPONSIVE_NODE: NodeId = NodeId::from_bits(78);
 
 fn service(constraint: &str) -> Value {
     let mount = |kind: &str, source: &str, options: Value| json!({"Type": kind, "Source": source, "Target": format!("/in/{source}"), "BindOptions": options});
@@ -28,7 +28,7 @@ async fn service_write_warns_about_what_nodes_lack() {
     let recorded = Recorded::load("api-1.41");
     let control = FakeControl::manager(&recorded);
     control.add_worker(WORKER, "h2");
-    control.add_worker(SILENT, "h3");
+    control.add_worker(UNRESPONSIVE_NODE, "h3");
     *control.paths.lock().unwrap() = [
         (
             recorded.node,

@@ -9,7 +9,7 @@ use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, WAIT, encoded, names};
 
 /// Stops a task and deletes it.
-fn end(control: &FakeControl, task: TaskId, node: NodeId) {
+fn stop_and_delete_task(control: &FakeControl, task: TaskId, node: NodeId) {
     control.report(task, node, TaskState::Shutdown);
     control.apply(Op::Plan(vec![Change::DeleteTask { task }]));
 }
@@ -128,7 +128,7 @@ async fn cluster_networks_are_created_and_removed() {
         .http_request("DELETE", "/services/web", "")
         .await
         .expect(200);
-    end(&server.control, task, node);
+    stop_and_delete_task(&server.control, task, node);
     server
         .http_request("DELETE", "/networks/app", "")
         .await
@@ -157,7 +157,7 @@ async fn a_network_is_removed_once_the_last_container_has_stopped() {
         let control = &server.control;
         WAIT.poll(|| (control.watchers() > watchers).then_some(()))
             .await;
-        end(control, task, node);
+        stop_and_delete_task(control, task, node);
     };
     let (removed, ()) = tokio::join!(server.http_request("DELETE", "/networks/app", ""), stopping);
     removed.expect(204);

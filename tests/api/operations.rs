@@ -101,9 +101,9 @@ async fn removal_can_be_retried_with_the_same_key() {
     let run = json!({"Name": "job", "Mode": {"ReplicatedJob": {}},
         "TaskTemplate": {"ContainerSpec": {"Image": "a"}}});
     server.post("/services/create", &run).await.expect(201);
-    let nothing = Value::Null;
+    let no_body = Value::Null;
     let runs =
-        [(); 2].map(|()| request_with_key(&server, "POST", "/services/job/run", "run", &nothing));
+        [(); 2].map(|()| request_with_key(&server, "POST", "/services/job/run", "run", &no_body));
     let [first, again] = runs;
     let first = first.await.expect(201).json();
     assert!(first["Run"].is_u64(), "{first}");
@@ -165,10 +165,10 @@ async fn without_a_quorum_a_manager_serves_stale_reads_on_request() {
     let no_quorum = &server.control.faults.no_quorum;
     no_quorum.store(true, Ordering::Relaxed);
     server.get("/services").await.expect(503);
-    let known = server.get("/services?stale=true").await.expect(200);
-    assert_eq!(known.json()[0]["Spec"]["Name"], "web");
-    assert_eq!(known.headers["x-swarmr-age"], "12.000");
-    assert_eq!(known.headers["x-swarmr-behind"], "3");
+    let stale = server.get("/services?stale=true").await.expect(200);
+    assert_eq!(stale.json()[0]["Spec"]["Name"], "web");
+    assert_eq!(stale.headers["x-swarmr-age"], "12.000");
+    assert_eq!(stale.headers["x-swarmr-behind"], "3");
     let request = Request::builder()
         .uri("/services/web")
         .header("x-swarmr-stale", "true");
@@ -199,9 +199,9 @@ async fn audit_log_tampering_is_detected() {
         .collect();
     let write = |text: String| *server.control.written_trail.lock().unwrap() = text;
     write(lines.join("\n"));
-    let whole = check().await;
-    assert_eq!(whole["Problems"], json!([]));
-    assert_eq!((&whole["First"], &whole["Last"]), (&json!(1), &json!(3)));
+    let intact = check().await;
+    assert_eq!(intact["Problems"], json!([]));
+    assert_eq!((&intact["First"], &intact["Last"]), (&json!(1), &json!(3)));
 
     write(lines.join("\n").replace("\"a2\"", "\"b2\""));
     let changed = check().await;

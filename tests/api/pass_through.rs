@@ -69,7 +69,7 @@ async fn upgraded_connection_is_proxied_in_both_directions() {
         "application/vnd.docker.raw-stream"
     );
     let mut stream = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
-    let conversation = async {
+    let exchange = async {
         for line in ["hello\n", "again\n"] {
             stream.write_all(line.as_bytes()).await.unwrap();
             let mut echo = vec![0; line.len()];
@@ -82,7 +82,7 @@ async fn upgraded_connection_is_proxied_in_both_directions() {
         stream.read_to_string(&mut rest).await.unwrap();
         assert_eq!(rest, "got 12 bytes");
     };
-    timeout(WAIT_LIMIT, conversation).await.unwrap();
+    timeout(WAIT_LIMIT, exchange).await.unwrap();
 }
 
 #[tokio::test]
@@ -189,13 +189,15 @@ async fn unresponsive_registry_times_out() {
         .json();
     assert_eq!(digest["Descriptor"]["digest"], "sha256:0");
     let skip_the_wait = async {
-        let is_asked = || {
+        let is_requested = || {
             engine
                 .request_log()
                 .iter()
                 .any(|line| line.contains("/slow/"))
         };
-        super::harness::WAIT.poll(|| is_asked().then_some(())).await;
+        super::harness::WAIT
+            .poll(|| is_requested().then_some(()))
+            .await;
         tokio::time::pause();
         tokio::time::advance(std::time::Duration::from_secs(45)).await;
         tokio::time::resume();
@@ -212,7 +214,7 @@ async fn unresponsive_registry_times_out() {
 }
 
 #[tokio::test]
-async fn an_engine_that_is_down_is_named() {
+async fn unreachable_engine_error_names_its_socket() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("nobody.sock");
     let recorded = Recorded::load("api-1.41");
@@ -288,13 +290,13 @@ async fn version_is_renegotiated_when_the_engine_changes() {
 async fn logs_of_local_tasks_identify_the_task() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
     server.post("/services/create", &spec).await.expect(201);
     let web = server.control.state().find_service("web").unwrap().id;
     let task = server
         .control
-        .run_task(web, Slot::Replica(1), here, TaskState::Running);
+        .run_task(web, Slot::Replica(1), local_node, TaskState::Running);
 
     let query = "stdout=1&stderr=1&timestamps=1&details=1&tail=all";
     for path in [
@@ -308,7 +310,7 @@ async fn logs_of_local_tasks_identify_the_task() {
         );
         let text = String::from_utf8_lossy(&response.body).into_owned();
         let details = format!(
-            "Z com.docker.swarm.node.id={here},com.docker.swarm.service.id={web},com.docker.swarm.task.id={task} "
+            "Z com.docker.swarm.node.id={local_node},com.docker.swarm.service.id={web},com.docker.swarm.task.id={task} "
         );
         assert_eq!(text.matches(&details).count(), 2, "{text}");
         assert!(text.contains(" out\n") && text.contains(" err\n"), "{text}");

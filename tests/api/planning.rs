@@ -6,7 +6,7 @@ use swarmr::state::Op;
 
 use super::harness::Server;
 
-fn zoned(zone: &str) -> Value {
+fn service_in_zone(zone: &str) -> Value {
     json!({
         "Name": "web", "Mode": {"Replicated": {"Replicas": 2}},
         "TaskTemplate": {
@@ -32,7 +32,7 @@ pub(crate) fn plan(server: &Server) {
 #[tokio::test]
 async fn waiting_tasks_are_explained() {
     let server = Server::manager();
-    let spec = zoned("a");
+    let spec = service_in_zone("a");
     server.post("/services/create", &spec).await.expect(201);
     plan(&server);
     let path = "/swarmr/v1/services/web/explain";
@@ -57,7 +57,7 @@ async fn waiting_tasks_are_explained() {
 #[tokio::test]
 async fn dry_run_changes_nothing() {
     let server = Server::manager();
-    let mut spec = zoned("a");
+    let mut spec = service_in_zone("a");
     spec["TaskTemplate"]["Placement"] = json!({});
     let path = "/swarmr/v1/services/plan";
     let got = server.post(path, &spec).await.expect(200).json();
@@ -94,7 +94,7 @@ async fn dry_run_changes_nothing() {
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!("");
     server.post(path, &spec).await.expect(400);
     server
-        .post("/swarmr/v1/services/nobody/plan", &zoned("a"))
+        .post("/swarmr/v1/services/nobody/plan", &service_in_zone("a"))
         .await
         .expect(404);
 }

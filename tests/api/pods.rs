@@ -156,9 +156,9 @@ async fn readiness_is_in_tasks_counts_status_and_metrics() {
         (&json!("main-1"), &json!(1))
     );
     assert_eq!(main["Previous"]["ContainerID"], "main-0");
-    let now = counts().await;
+    let current = counts().await;
     assert_eq!(
-        (&now["RunningTasks"], &now["NotReady"]),
+        (&current["RunningTasks"], &current["NotReady"]),
         (&json!(0), &json!(1))
     );
     let status = pod.text("/swarmr/v1/status").await;
@@ -211,7 +211,7 @@ async fn logs_are_read_from_the_selected_containers() {
     pod.engine.set_log(&["2026-11-23T00:00:01.000000000Z a"]);
     let of_task = format!("/tasks/{}/logs", pod.task);
     for path in ["/services/web/logs", &of_task] {
-        for (query, status, says) in [
+        for (query, status, expected_text) in [
             ("previous=true", 404, "no previous container"),
             ("container=db", 400, "its containers are main, proxy"),
             (
@@ -222,7 +222,7 @@ async fn logs_are_read_from_the_selected_containers() {
         ] {
             let refused = pod.server.get(&format!("{path}?stdout=1&{query}")).await;
             let message = refused.expect(status).message();
-            assert!(message.contains(says), "{message}");
+            assert!(message.contains(expected_text), "{message}");
         }
     }
     pod.report(2, 1, ContainerPhase::Running, true);
@@ -254,13 +254,13 @@ async fn a_followed_log_continues_after_restarts_in_place() {
         .body(Full::default())
         .unwrap();
     let body = send(&pod.server.socket, request).await.into_body();
-    let mut pieces = std::pin::pin!(body.into_data_stream());
+    let mut chunks = std::pin::pin!(body.into_data_stream());
     let read = async {
-        pieces.next().await.unwrap().unwrap();
+        chunks.next().await.unwrap().unwrap();
         // `main-1` is never reported as the current container.
         pod.report(2, 2, ContainerPhase::Running, true);
         while pod.logs_read(0) != ["main-0", "main-1", "main-2"] {
-            pieces.next().await.expect("the stream is open").unwrap();
+            chunks.next().await.expect("the stream is open").unwrap();
         }
     };
     timeout(WAIT_LIMIT, read).await.unwrap();
@@ -289,7 +289,7 @@ async fn other_containers_are_admitted_like_the_main_one() {
         engine: _engine,
         ..
     } = Pod::start().await;
-    for (key, value, status, says) in [
+    for (key, value, status, expected_text) in [
         ("Colour", json!("red"), 400, "Containers[0].Colour"),
         (
             "ContainerSpec",
@@ -311,7 +311,7 @@ async fn other_containers_are_admitted_like_the_main_one() {
             .await
             .expect(status)
             .message();
-        assert!(message.contains(says), "{message}");
+        assert!(message.contains(expected_text), "{message}");
     }
 
     let mut spec = pod_spec("other");

@@ -49,7 +49,7 @@ impl Receiver {
                     return;
                 }
                 // A request that is aborted midway is ignored.
-                let _ = stream.and_then(|stream| answer(stream, &served));
+                let _ = stream.and_then(|stream| handle_request(stream, &served));
             }
         });
         Self {
@@ -91,7 +91,7 @@ impl Drop for Receiver {
     }
 }
 
-fn answer(stream: TcpStream, shared: &Shared) -> std::io::Result<()> {
+fn handle_request(stream: TcpStream, shared: &Shared) -> std::io::Result<()> {
     stream.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut reader = BufReader::new(&stream);
     let mut headers = BTreeMap::new();

@@ -20,11 +20,11 @@ impl Laptop {
     async fn run(
         &self,
         program: &Path,
-        words: &[&str],
+        arguments: &[&str],
         environment: &[(&str, &str)],
     ) -> (bool, String) {
         let running = Command::new(program)
-            .args(words)
+            .args(arguments)
             .env_clear()
             .env("HOME", self.home.path())
             .env("PATH", "/usr/bin:/bin")
@@ -48,7 +48,7 @@ async fn exported_docker_context_works_on_a_remote_client() {
             home: tempfile::tempdir().unwrap(),
         };
         let socket = remote.server.socket.to_str().unwrap();
-        let make = [
+        let create_client = [
             "--socket",
             socket,
             "client",
@@ -59,8 +59,8 @@ async fn exported_docker_context_works_on_a_remote_client() {
             "--address",
             "localhost",
         ];
-        let (made, output) = laptop.run(swarmr, &make, &[]).await;
-        assert!(made, "{output}");
+        let (created, output) = laptop.run(swarmr, &create_client, &[]).await;
+        assert!(created, "{output}");
 
         let import = ["context", "import", "alice", "alice/client.dockercontext"];
         let (imported, output) = laptop.run(&docker, &import, &[]).await;
@@ -75,7 +75,7 @@ async fn exported_docker_context_works_on_a_remote_client() {
         let create = "service create --detach --no-resolve-image --name web a:1";
         let mount =
             "service create --detach --no-resolve-image --mount type=bind,src=/,dst=/host a:1";
-        for (words, environment, works, says) in [
+        for (arguments, environment, should_succeed, expected_text) in [
             (format!("--context alice {create}"), &[][..], true, ""),
             ("--context alice service ls".to_owned(), &[], true, "web"),
             ("service ls".to_owned(), &by_environment, true, "web"),
@@ -93,26 +93,34 @@ async fn exported_docker_context_works_on_a_remote_client() {
                 "needs the role admin",
             ),
         ] {
-            let words: Vec<&str> = words.split(' ').collect();
-            let (worked, output) = laptop.run(&docker, &words, environment).await;
-            assert_eq!(worked, works, "{} {words:?}\n{output}", docker.display());
+            let arguments: Vec<&str> = arguments.split(' ').collect();
+            let (succeeded, output) = laptop.run(&docker, &arguments, environment).await;
+            assert_eq!(
+                succeeded,
+                should_succeed,
+                "{} {arguments:?}\n{output}",
+                docker.display()
+            );
             assert!(
-                output.contains(says),
-                "{} {words:?}\n{output}",
+                output.contains(expected_text),
+                "{} {arguments:?}\n{output}",
                 docker.display()
             );
         }
 
         // swarmr's CLI reads the same files.
-        for (words, environment) in [
+        for (arguments, environment) in [
             (vec!["--context", "alice", "service", "ls"], &[][..]),
             (
                 vec!["-H", &address, "--tlsverify", "service", "ls"],
                 &by_environment,
             ),
         ] {
-            let (worked, output) = laptop.run(swarmr, &words, environment).await;
-            assert!(worked && output.contains("web"), "{words:?}\n{output}");
+            let (succeeded, output) = laptop.run(swarmr, &arguments, environment).await;
+            assert!(
+                succeeded && output.contains("web"),
+                "{arguments:?}\n{output}"
+            );
         }
     }
 }

@@ -35,11 +35,11 @@ async fn server() -> Server {
         totals: Default::default(),
         tasks: Vec::new(),
     };
-    let ours = NodeLoad {
+    let manager_load = NodeLoad {
         routes: vec![load("blue", 8.0), load("green", 1.0)],
         ..NodeLoad::default()
     };
-    let theirs = NodeLoad {
+    let worker_load = NodeLoad {
         routes: vec![load("blue", 2.0)],
         proxy: Some(ProxyStatus {
             index: 1,
@@ -47,13 +47,13 @@ async fn server() -> Server {
         }),
         ..NodeLoad::default()
     };
-    let here = Recorded::load("api-1.41").node;
-    let loads = [(here, ours), (WORKER, theirs)];
+    let local_node = Recorded::load("api-1.41").node;
+    let loads = [(local_node, manager_load), (WORKER, worker_load)];
     server.control.loads.lock().unwrap().extend(loads);
     server
 }
 
-async fn shown(server: &Server, path: &str) -> Value {
+async fn get_json(server: &Server, path: &str) -> Value {
     let path = format!("/swarmr/v1/{path}");
     server.get(&path).await.expect(200).json()
 }
@@ -70,18 +70,18 @@ async fn routes_are_grouped_filtered_and_explained() {
         ("service=docs&host=shop.test", "http://shop.test/docs"),
         ("host=other.test", ""),
     ] {
-        let routes = shown(&server, &format!("routes?{query}")).await;
+        let routes = get_json(&server, &format!("routes?{query}")).await;
         let routes = routes.as_array().unwrap().iter();
         let urls: Vec<&str> = routes.map(|it| it["URL"].as_str().unwrap()).collect();
         assert_eq!(urls.join(" "), expected, "{query}");
     }
-    let shop = &shown(&server, "routes?service=green").await[0];
+    let shop = &get_json(&server, "routes?service=green").await[0];
     assert_eq!(shop["Targets"].as_array().unwrap().len(), 2);
     assert_eq!(shop.get("Traffic"), None);
     let problem = json!("Service green has no task that is ready.");
     assert!(shop["Problems"].as_array().unwrap().contains(&problem));
 
-    let docs = &shown(&server, "routes?host=docs.test").await[0];
+    let docs = &get_json(&server, "routes?host=docs.test").await[0];
     assert_eq!(docs.get("Certificate"), None);
     let problem = "No service receives requests, because all weights are 0.";
     assert_eq!(docs["Problems"], json!([problem]));
@@ -92,7 +92,7 @@ async fn routes_are_grouped_filtered_and_explained() {
 #[tokio::test]
 async fn traffic_is_summed_over_nodes_and_services() {
     let server = server().await;
-    let routes = shown(&server, "routes?host=shop.test&traffic=1").await;
+    let routes = get_json(&server, "routes?host=shop.test&traffic=1").await;
     assert_eq!(routes[0]["Traffic"]["RequestsPerS"], 11.0);
     let mut targets = routes[0]["Targets"].as_array().unwrap().iter();
     let blue = targets.find(|it| it["ServiceName"] == "blue").unwrap();
@@ -107,7 +107,7 @@ async fn traffic_is_summed_over_nodes_and_services() {
 
 #[tokio::test]
 async fn load_of_a_routed_service_comes_from_nodes_without_its_tasks() {
-    let report = shown(&server().await, "load?service=blue&since=10m").await;
+    let report = get_json(&server().await, "load?service=blue&since=10m").await;
     assert_eq!(report["Services"].as_array().unwrap().len(), 1);
     let blue = &report["Services"][0];
     assert_eq!(blue["Tasks"], 0);

@@ -22,7 +22,7 @@ fn assert_no_leak(response: TestResponse) -> TestResponse {
     response
 }
 
-async fn created(server: &Server, path: &str, body: &Value) -> String {
+async fn create_object(server: &Server, path: &str, body: &Value) -> String {
     let response = server.post(path, body).await.expect(201).json();
     response["ID"].as_str().unwrap().to_owned()
 }
@@ -172,12 +172,12 @@ async fn secret_errors_do_not_contain_the_secret() {
 #[tokio::test]
 async fn services_must_reference_existing_secrets_and_configs() {
     let server = Server::manager();
-    let db = created(&server, "/secrets/create", &secret("db", CANARY)).await;
-    let other = created(&server, "/secrets/create", &secret("other", CANARY)).await;
+    let db = create_object(&server, "/secrets/create", &secret("db", CANARY)).await;
+    let other = create_object(&server, "/secrets/create", &secret("other", CANARY)).await;
     let site = json!({"Name": "site", "Data": "Yw=="});
-    let site = created(&server, "/configs/create", &site).await;
+    let site = create_object(&server, "/configs/create", &site).await;
     let wanted = service("web", &db, &site);
-    created(&server, "/services/create", &wanted).await;
+    create_object(&server, "/services/create", &wanted).await;
     let shown = assert_no_leak(server.get("/services/web").await).json();
     let container = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"].clone();
     for list in ["Secrets", "Configs"] {
@@ -225,7 +225,7 @@ async fn services_must_reference_existing_secrets_and_configs() {
         );
     }
 
-    created(&server, "/services/create", &service("api", &db, &site)).await;
+    create_object(&server, "/services/create", &service("api", &db, &site)).await;
     for (path, message) in [
         (
             "/secrets/db",
@@ -269,10 +269,10 @@ async fn services_must_reference_existing_secrets_and_configs() {
 #[tokio::test]
 async fn new_payload_updates_referencing_services() {
     let server = Server::manager();
-    let old = created(&server, "/secrets/create", &secret("db", "old")).await;
+    let old = create_object(&server, "/secrets/create", &secret("db", "old")).await;
     let site = json!({"Name": "site", "Data": "Yw=="});
-    let site = created(&server, "/configs/create", &site).await;
-    created(&server, "/services/create", &service("web", &old, &site)).await;
+    let site = create_object(&server, "/configs/create", &site).await;
+    create_object(&server, "/services/create", &service("web", &old, &site)).await;
     let version = version_of(&server, "/secrets/db").await;
     let renew = format!("/swarmr/v1/secrets/db/renew?version={version}");
     let renewed = assert_no_leak(server.post(&renew, &secret("db", CANARY)).await)

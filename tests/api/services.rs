@@ -138,7 +138,7 @@ async fn registry_auth_is_stored_and_never_shown() {
         );
     }
     // Credentials survive an update, and are dropped only with the last image that needs them.
-    let needs = |server: &Server| {
+    let login_count = |server: &Server| {
         let state = server.control.state();
         let service = state
             .services()
@@ -150,7 +150,7 @@ async fn registry_auth_is_stored_and_never_shown() {
         let version = version_of(&server, "/services/c").await;
         let path = format!("/services/c/update?version={version}&registryAuthFrom=spec");
         server.post(&path, &service("c", image)).await.expect(200);
-        assert_eq!(needs(&server), 1, "a rollback needs it");
+        assert_eq!(login_count(&server), 1, "a rollback needs it");
     }
 }
 

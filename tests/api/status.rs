@@ -16,7 +16,7 @@ use swarmr::api::Control as _;
 #[tokio::test]
 async fn reports_leader_missing_nodes_and_converging_services() {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let worker = NodeId::from_bits(77);
     server.control.add_worker(worker, "eco2");
     let spec = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": 3}},
@@ -25,7 +25,7 @@ async fn reports_leader_missing_nodes_and_converging_services() {
     let web = server.control.state().find_service("web").unwrap().id;
     server
         .control
-        .run_task(web, Slot::Replica(1), here, TaskState::Running);
+        .run_task(web, Slot::Replica(1), local_node, TaskState::Running);
     server
         .control
         .run_task(web, Slot::Replica(2), worker, TaskState::Running);
@@ -54,7 +54,7 @@ async fn reports_leader_missing_nodes_and_converging_services() {
 #[tokio::test]
 async fn a_service_that_has_run_once_is_not_converging() {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     for (name, condition, replicas, state) in [
         ("done", "none", 1, TaskState::Complete),
         ("succeeded", "on-failure", 1, TaskState::Complete),
@@ -66,7 +66,9 @@ async fn a_service_that_has_run_once_is_not_converging() {
             "TaskTemplate": {"ContainerSpec": {"Image": "a"}, "RestartPolicy": {"Condition": condition}}});
         server.post("/services/create", &spec).await.expect(201);
         let id = server.control.state().find_service(name).unwrap().id;
-        let task = server.control.run_task(id, Slot::Replica(1), here, state);
+        let task = server
+            .control
+            .run_task(id, Slot::Replica(1), local_node, state);
         server.control.set_desired(task, DesiredState::Shutdown);
     }
     let report = server.get("/swarmr/v1/status").await.expect(200).json();
@@ -83,7 +85,7 @@ async fn a_service_that_has_run_once_is_not_converging() {
 #[tokio::test]
 async fn a_network_with_few_addresses_left_is_warned_of() {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let network = json!({"Name": "app", "Driver": "overlay",
         "IPAM": {"Config": [{"Subnet": "10.9.0.0/29"}]}});
     server.post("/networks/create", &network).await.expect(201);
@@ -96,7 +98,7 @@ async fn a_network_with_few_addresses_left_is_warned_of() {
     for slot in 1..=2 {
         server
             .control
-            .run_task(web, Slot::Replica(slot), here, TaskState::Running);
+            .run_task(web, Slot::Replica(slot), local_node, TaskState::Running);
     }
     let report = server.get("/swarmr/v1/status").await.expect(200).json();
     let warnings = report["warnings"].as_array().unwrap();
@@ -152,14 +154,14 @@ async fn a_job_that_failed_is_a_problem_until_a_run_of_it_has_completed() {
 #[test]
 fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
     let control = FakeControl::manager(&Recorded::load("api-1.41"));
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let second = NodeId::from_bits(2);
     let third = NodeId::from_bits(3);
     control.add_worker(second, "eco2");
     let consensus = Consensus {
         term: 4,
         leader: None,
-        voters: vec![here, second, third],
+        voters: vec![local_node, second, third],
         unreachable: vec![second, third],
         ..Consensus::default()
     };
@@ -171,14 +173,14 @@ fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
     );
     assert!(!report.has_quorum);
     assert_eq!(report.leader, None);
-    let whats: Vec<&str> = report
+    let messages: Vec<&str> = report
         .problems
         .iter()
         .map(|problem| problem.what.as_str())
         .collect();
     assert!(
-        whats[0].starts_with("no quorum: 2 of 3 managers are required, 1 reachable"),
-        "{whats:?}"
+        messages[0].starts_with("no quorum: 2 of 3 managers are required, 1 reachable"),
+        "{messages:?}"
     );
     assert!(
         report.problems[0].next.contains("eco2"),
@@ -187,10 +189,10 @@ fn without_a_quorum_reports_unreachable_managers_and_recovery_steps() {
     );
     assert!(report.problems[0].next.contains("--force-new-cluster"));
     assert!(
-        whats[1].starts_with("manager eco2 (10.99.0.2:2377) is unreachable"),
-        "{whats:?}"
+        messages[1].starts_with("manager eco2 (10.99.0.2:2377) is unreachable"),
+        "{messages:?}"
     );
-    assert!(whats[2].contains(&third.to_string()), "{whats:?}");
+    assert!(messages[2].contains(&third.to_string()), "{messages:?}");
 }
 
 #[test]
@@ -198,7 +200,7 @@ fn shut_down_node_is_a_problem_only_if_it_does_not_return() {
     let control = FakeControl::manager(&Recorded::load("api-1.41"));
     let worker = NodeId::from_bits(2);
     control.add_worker(worker, "eco2");
-    let seen = |after_s: i64| {
+    let status_after = |after_s: i64| {
         let state = control.state();
         let consensus = control.consensus();
         let now = state.clock() + Nanos::from_secs(after_s);
@@ -211,10 +213,10 @@ fn shut_down_node_is_a_problem_only_if_it_does_not_return() {
         node: worker,
         limit: Nanos::from_secs(30),
     });
-    assert_eq!(seen(0), ("going down".to_owned(), String::new()));
+    assert_eq!(status_after(0), ("going down".to_owned(), String::new()));
     control.node_state(worker, NodeState::Down);
-    assert_eq!(seen(300), ("shut down".to_owned(), String::new()));
-    let (state, problem) = seen(1_200);
+    assert_eq!(status_after(300), ("shut down".to_owned(), String::new()));
+    let (state, problem) = status_after(1_200);
     assert_eq!(state, "down");
     assert!(problem.ends_with("its host was shut down"), "{problem}");
 }
@@ -263,10 +265,10 @@ async fn a_start_interval_on_an_old_engine_is_reported() {
     let warnings = async || server.get("/swarmr/v1/status").await.json()["warnings"].to_string();
     assert!(!warnings().await.contains("start interval"));
     let web = server.control.state().find_service("web").unwrap().id;
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     server
         .control
-        .run_task(web, Slot::Replica(1), here, TaskState::Running);
+        .run_task(web, Slot::Replica(1), local_node, TaskState::Running);
     let output = warnings().await;
     assert!(
         output.contains("service web has a health check start interval") && output.contains("eco1"),

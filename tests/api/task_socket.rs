@@ -135,7 +135,7 @@ async fn a_compose_file_can_keep_the_bare_engine() {
         );
         std::fs::write(file.path(), text).unwrap();
         let path = file.path().to_str().unwrap();
-        let words = [
+        let arguments = [
             "stack",
             "deploy",
             "--detach",
@@ -144,7 +144,7 @@ async fn a_compose_file_can_keep_the_bare_engine() {
             path,
             "s",
         ];
-        run(Path::new(env!("CARGO_BIN_EXE_swarmr")), &server, &words).await
+        run(Path::new(env!("CARGO_BIN_EXE_swarmr")), &server, &arguments).await
     };
     let (succeeded, _, errors) = deploy("type: tmpfs").await;
     assert!(!succeeded && errors.contains("bare_engine"), "{errors}");

@@ -63,11 +63,11 @@ async fn flapping_service_raises_an_alert_that_is_delivered() {
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
     server.post("/services/create", &spec).await.expect(201);
     let web = server.control.state().find_service("web").unwrap().id;
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     for slot in 1..=5 {
         server
             .control
-            .run_task(web, Slot::Replica(slot), here, TaskState::Failed);
+            .run_task(web, Slot::Replica(slot), local_node, TaskState::Failed);
     }
     let event = WAIT.poll(|| receiver.accepted("alert")).await.event();
     assert_eq!(event["Action"], "begin");

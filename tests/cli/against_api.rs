@@ -25,10 +25,10 @@ pub(super) fn swarmr() -> &'static Path {
 /// Creates a two-node cluster with services, task history, a network, a config and a secret.
 async fn populated_server() -> Server {
     let server = Server::manager();
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let other = NodeId::from_bits(u128::MAX / 9);
     server.control.add_worker(other, "h2");
-    let make: &[&[&str]] = &[
+    let setup_commands: &[&[&str]] = &[
         &[
             "network",
             "create",
@@ -80,7 +80,7 @@ async fn populated_server() -> Server {
             "nginx:1",
         ],
     ];
-    for arguments in make {
+    for arguments in setup_commands {
         let (success, _, stderr) = run(swarmr(), &server, arguments).await;
         assert!(success, "{arguments:?}: {stderr}");
     }
@@ -101,12 +101,12 @@ async fn populated_server() -> Server {
     let web = state.find_service("web").unwrap().id;
     let agent = state.find_service("agent").unwrap().id;
     let control = &server.control;
-    let old = control.run_task(web, Slot::Replica(1), here, TaskState::Running);
+    let old = control.run_task(web, Slot::Replica(1), local_node, TaskState::Running);
     control.set_desired(old, DesiredState::Shutdown);
-    control.report(old, here, TaskState::Shutdown);
+    control.report(old, local_node, TaskState::Shutdown);
     control.run_task(web, Slot::Replica(1), other, TaskState::Running);
-    control.run_task(web, Slot::Replica(2), here, TaskState::Starting);
-    for node in [here, other] {
+    control.run_task(web, Slot::Replica(2), local_node, TaskState::Starting);
+    for node in [local_node, other] {
         control.run_task(agent, Slot::Node(node), node, TaskState::Running);
     }
     server
@@ -174,7 +174,7 @@ async fn output_matches_the_docker_cli() {
             "site",
         ],
     ];
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for arguments in commands {
         let mut attempt = 1;
         loop {
@@ -185,7 +185,7 @@ async fn output_matches_the_docker_cli() {
                 break;
             }
             if attempt == ATTEMPTS {
-                wrong.push(format!(
+                mismatches.push(format!(
                     "{arguments:?}\n--- docker\n{their_data}\n--- swarmr\n{our_data}{stderr}"
                 ));
                 break;
@@ -193,7 +193,7 @@ async fn output_matches_the_docker_cli() {
             attempt += 1;
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[tokio::test]
@@ -231,15 +231,15 @@ async fn service_create_builds_the_same_spec_as_the_docker_cli() {
         "--update-parallelism 2 --update-delay 1s --update-monitor 2s --update-failure-action rollback --update-max-failure-ratio 0.5 --update-order start-first nginx:1",
         "--rollback-parallelism 0 --rollback-delay 1s --rollback-failure-action continue nginx:1",
     ];
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for flags in creates {
-        let theirs = created(&docker, &server, flags).await;
-        let ours = created(swarmr(), &server, flags).await;
+        let theirs = spec_after_create(&docker, &server, flags).await;
+        let ours = spec_after_create(swarmr(), &server, flags).await;
         differences("", &ours, &theirs)
             .into_iter()
-            .for_each(|found| wrong.push(format!("{flags}: {found}")));
+            .for_each(|found| mismatches.push(format!("{flags}: {found}")));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[tokio::test]
@@ -282,19 +282,19 @@ async fn service_update_builds_the_same_spec_as_the_docker_cli() {
         "--stop-grace-period 3s --user root --read-only --hostname h",
         "--log-driver none --group-add audio --placement-pref-add spread=node.labels.z",
     ];
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for flags in updates {
         let theirs = spec_after_update(&docker, &server, flags).await;
         let ours = spec_after_update(swarmr(), &server, flags).await;
         differences("", &ours, &theirs)
             .into_iter()
-            .for_each(|found| wrong.push(format!("{flags}: {found}")));
+            .for_each(|found| mismatches.push(format!("{flags}: {found}")));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 /// Returns the spec that a CLI builds for `service create`.
-async fn created(program: &Path, server: &Server, flags: &str) -> Value {
+async fn spec_after_create(program: &Path, server: &Server, flags: &str) -> Value {
     let mut arguments = vec![
         "service",
         "create",
@@ -364,7 +364,7 @@ fn drop_empty(value: &mut Value) {
         }
         entries.retain(|_, entry| match entry {
             Value::Null => false,
-            Value::Bool(truth) => *truth,
+            Value::Bool(flag) => *flag,
             Value::Number(number) => number.as_f64() != Some(0.0),
             Value::Object(entries) => !entries.is_empty(),
             Value::Array(items) => !items.is_empty(),

@@ -62,11 +62,11 @@ impl Canned {
             })
             .collect();
         responses.sort_by_key(|(key, _)| std::cmp::Reverse(key.len()));
-        let remembered = received.clone();
+        let request_log = received.clone();
         let server = std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let Ok(stream) = stream else { return };
-                if !serve(stream, &mut responses, &remembered) {
+                if !serve(stream, &mut responses, &request_log) {
                     return;
                 }
             }
@@ -101,16 +101,20 @@ impl Canned {
 
     /// Like [`Self::run_line`], for a command that must succeed. Returns its output.
     pub(super) fn output(&self, line: &str) -> String {
-        let ran = self.run_line(line);
-        assert_eq!(ran.code, 0, "{line}: {}", ran.stderr);
-        ran.stdout
+        let result = self.run_line(line);
+        assert_eq!(result.code, 0, "{line}: {}", result.stderr);
+        result.stdout
     }
 
     /// Asserts that a command fails with this exit code, and with this text in its message.
     pub(super) fn assert_fails(&self, line: &str, code: i32, expected_text: &str) {
-        let ran = self.run_line(line);
-        assert_eq!(ran.code, code, "{line}: {}", ran.stderr);
-        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
+        let result = self.run_line(line);
+        assert_eq!(result.code, code, "{line}: {}", result.stderr);
+        assert!(
+            result.stderr.contains(expected_text),
+            "{line}: {}",
+            result.stderr
+        );
     }
 
     /// Returns the line of the last request.
@@ -206,7 +210,7 @@ fn serve(
     let mut body = vec![0; length];
     reader.read_exact(&mut body).unwrap();
     let line = line.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    let answer = responses
+    let response = responses
         .iter_mut()
         .find(|(key, _)| line.starts_with(key.as_str()))
         .map(|(_, all)| {
@@ -216,7 +220,7 @@ fn serve(
                 all.front().cloned()
             }
         });
-    let (status, text) = answer
+    let (status, text) = response
         .flatten()
         .unwrap_or((404, format!(r#"{{"message":"no such object: {line}"}}"#)));
     received.lock().unwrap().push(RecordedRequest {
@@ -225,12 +229,12 @@ fn serve(
         registry_auth,
         body: String::from_utf8(body).unwrap(),
     });
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 {status} X\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
          Connection: close\r\n\r\n{text}",
         text.len()
     );
     // A client that was killed does not listen any more.
-    drop(reader.into_inner().write_all(answer.as_bytes()));
+    drop(reader.into_inner().write_all(response.as_bytes()));
     true
 }

@@ -6,20 +6,20 @@ use super::canned::{Canned, run_with};
 fn an_inspected_object_is_printed_as_it_was_sent() {
     let body = r#"{"ID":"x","Zebra":1,"Apple":{"b":[],"a":{}}}"#;
     let daemon = Canned::start(&[("GET /services/x", &[(200, body)])]);
-    let ran = daemon.run(&["service", "inspect", "x"]);
+    let result = daemon.run(&["service", "inspect", "x"]);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "[\n    {\n        \"ID\": \"x\",\n        \"Zebra\": 1,\n        \"Apple\": {\n            \
          \"b\": [],\n            \"a\": {}\n        }\n    }\n]\n"
     );
-    let ran = daemon.run(&[
+    let result = daemon.run(&[
         "service",
         "inspect",
         "-f",
         "{{.Zebra}} {{json .Apple}}",
         "x",
     ]);
-    assert_eq!(ran.stdout, "1 {\"b\":[],\"a\":{}}\n");
+    assert_eq!(result.stdout, "1 {\"b\":[],\"a\":{}}\n");
 }
 
 #[test]
@@ -36,11 +36,11 @@ fn command_continues_after_a_failure_and_reports_all() {
             &[(404, r#"{"message":"config lost not found"}"#)],
         ),
     ]);
-    let ran = daemon.run(&["config", "inspect", "-f", "{{.ID}}", "gone", "here", "lost"]);
-    assert_eq!(ran.code, 3);
-    assert_eq!(ran.stdout, "x\n");
+    let result = daemon.run(&["config", "inspect", "-f", "{{.ID}}", "gone", "here", "lost"]);
+    assert_eq!(result.code, 3);
+    assert_eq!(result.stdout, "x\n");
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "swarmr: config gone not found\nswarmr: config lost not found\n"
     );
 }
@@ -63,20 +63,20 @@ fn exit_code_reflects_the_error_kind() {
     ];
     for (status, body, code) in refusals {
         let daemon = Canned::start(&[("DELETE /services/x", &[(status, body)])]);
-        let ran = daemon.run(&["service", "rm", "x"]);
-        assert_eq!(ran.code, code, "{status} {body}: {}", ran.stderr);
-        assert!(ran.stderr.starts_with("swarmr: "), "{}", ran.stderr);
-        assert_eq!(ran.stdout, "");
+        let result = daemon.run(&["service", "rm", "x"]);
+        assert_eq!(result.code, code, "{status} {body}: {}", result.stderr);
+        assert!(result.stderr.starts_with("swarmr: "), "{}", result.stderr);
+        assert_eq!(result.stdout, "");
     }
     let nowhere = std::path::Path::new("/nonexistent/docker.sock");
-    let ran = run_with(nowhere, &["service", "ls"]);
-    assert_eq!(ran.code, 6);
+    let result = run_with(nowhere, &["service", "ls"]);
+    assert_eq!(result.code, 6);
     assert!(
-        ran.stderr.contains("the daemon is not running"),
+        result.stderr.contains("the daemon is not running"),
         "{}",
-        ran.stderr
+        result.stderr
     );
-    assert!(ran.stderr.contains("swarmr daemon"), "{}", ran.stderr);
+    assert!(result.stderr.contains("swarmr daemon"), "{}", result.stderr);
     assert_eq!(run_with(nowhere, &["service", "scale", "web=-1"]).code, 2);
     assert_eq!(run_with(nowhere, &["no-such-command"]).code, 2);
     assert_eq!(run_with(nowhere, &["--help"]).code, 0);
@@ -86,8 +86,8 @@ fn exit_code_reflects_the_error_kind() {
 fn completions_are_printed_without_a_daemon() {
     let nowhere = std::path::Path::new("/nonexistent/docker.sock");
     for shell in ["bash", "zsh", "fish"] {
-        let ran = run_with(nowhere, &["completion", shell]);
-        assert_eq!(ran.code, 0);
-        assert!(ran.stdout.contains("swarmr"), "{shell}");
+        let result = run_with(nowhere, &["completion", shell]);
+        assert_eq!(result.code, 0);
+        assert!(result.stdout.contains("swarmr"), "{shell}");
     }
 }

@@ -224,23 +224,23 @@ fn daemon(text: &str) -> Canned {
         409,
         json!({"message": text}).to_string(),
     ));
-    let answers: Vec<_> = responses
+    let replies: Vec<_> = responses
         .iter()
         .map(|(_, status, body)| [(*status, body.as_str())])
         .collect();
     let requests = responses.iter().map(|(request, ..)| *request);
     Canned::start(
         &requests
-            .zip(answers.iter().map(|it| &it[..]))
+            .zip(replies.iter().map(|it| &it[..]))
             .collect::<Vec<_>>(),
     )
 }
 
 /// Asserts that `hostile` shows the escaped text, and has exactly the control characters of `harmless`.
 fn assert_escaped(command: &str, hostile: &CliOutput, harmless: &CliOutput) {
-    let output = |ran: &CliOutput| format!("{}{}", ran.stdout, ran.stderr);
-    let controls = |ran: &CliOutput| {
-        let mut text = output(ran);
+    let output = |result: &CliOutput| format!("{}{}", result.stdout, result.stderr);
+    let controls = |result: &CliOutput| {
+        let mut text = output(result);
         text.retain(|it| it.is_control() || matches!(it, '\u{2028}' | '\u{202e}'));
         text
     };
@@ -266,8 +266,8 @@ fn every_command_escapes_every_field() {
         ps -a; route ls; route ls -q; route inspect --pretty a.test; route ca; user ls; \
         events; audit; audit --verify; op 1; info; version";
     for command in commands.split("; ") {
-        let words: Vec<&str> = command.split(' ').collect();
-        assert_escaped(command, &hostile.run(&words), &harmless.run(&words));
+        let arguments: Vec<&str> = command.split(' ').collect();
+        assert_escaped(command, &hostile.run(&arguments), &harmless.run(&arguments));
     }
 }
 
@@ -286,12 +286,12 @@ fn arguments_and_compose_files_are_escaped_in_messages() {
             format!("services:\n  web:\n    image: web\n    {key}: 1\n"),
         )
         .unwrap();
-        let words = command.split(' ').map(|word| match word {
+        let arguments = command.split(' ').map(|word| match word {
             "TEXT" => text,
             "FILE" => file.to_str().unwrap(),
             word => word,
         });
-        daemon.run(&words.collect::<Vec<_>>())
+        daemon.run(&arguments.collect::<Vec<_>>())
     };
     for command in [
         "service rm TEXT",
@@ -320,18 +320,22 @@ fn json_piped_templates_and_config_contents_are_exact() {
         ("op --format json 1", "/Message"),
         ("network doctor --format json", "/0/Hostname"),
     ] {
-        let ran = daemon.run(&command.split(' ').collect::<Vec<_>>());
-        let json: Value = serde_json::from_str(&ran.stdout).unwrap();
+        let result = daemon.run(&command.split(' ').collect::<Vec<_>>());
+        let json: Value = serde_json::from_str(&result.stdout).unwrap();
         assert_eq!(json.pointer(pointer).unwrap(), HOSTILE, "{command}");
     }
-    let ran = daemon.run(&["service", "ls", "--format", "{{.Name}}"]);
-    assert_eq!(ran.stdout, format!("{HOSTILE}\n"));
+    let result = daemon.run(&["service", "ls", "--format", "{{.Name}}"]);
+    assert_eq!(result.stdout, format!("{HOSTILE}\n"));
 
     // The Base64 of "a\n\x1bb".
     let config = object(json!({"Spec": {"Name": "c", "Data": "YQobYg=="}})).to_string();
     let daemon = Canned::start(&[("GET /configs/", &[(200, &config)])]);
-    let ran = daemon.run(&["config", "inspect", "--pretty", "c"]);
-    assert!(ran.stdout.ends_with("Data:\na\n\x1bb\n"), "{}", ran.stdout);
+    let result = daemon.run(&["config", "inspect", "--pretty", "c"]);
+    assert!(
+        result.stdout.ends_with("Data:\na\n\x1bb\n"),
+        "{}",
+        result.stdout
+    );
 }
 
 #[tokio::test]
@@ -339,7 +343,7 @@ async fn a_rejected_value_adds_no_line_to_the_list_of_problems() {
     let server = Server::manager();
     let mut line_counts = Vec::new();
     for constraint in ["bad", "bad\n  forged"] {
-        let words = [
+        let arguments = [
             "service",
             "create",
             "-d",
@@ -349,7 +353,7 @@ async fn a_rejected_value_adds_no_line_to_the_list_of_problems() {
             constraint,
             "web",
         ];
-        let (succeeded, _, error) = run(swarmr(), &server, &words).await;
+        let (succeeded, _, error) = run(swarmr(), &server, &arguments).await;
         assert!(
             !succeeded && error.contains("invalid service:\n  "),
             "{error}"

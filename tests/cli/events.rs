@@ -13,9 +13,13 @@ fn a_stream_that_dropped_events_is_reported_and_resumed() {
     let first = format!("{}\n{dropped}\n", event("a"));
     let second = format!("{}\n", event("b"));
     let daemon = Canned::start(&[("GET /events", &[(200, &first), (200, &second)])]);
-    let ran = daemon.run(&["events", "--format", "{{.Actor.ID}}"]);
-    assert_eq!((ran.code, ran.stdout.as_str()), (0, "a\nb\n"), "{ran:?}");
-    assert!(ran.stderr.contains("events were dropped"), "{ran:?}");
+    let result = daemon.run(&["events", "--format", "{{.Actor.ID}}"]);
+    assert_eq!(
+        (result.code, result.stdout.as_str()),
+        (0, "a\nb\n"),
+        "{result:?}"
+    );
+    assert!(result.stderr.contains("events were dropped"), "{result:?}");
     let resumed = daemon.received().pop().unwrap().line;
     assert!(resumed.contains("since=5.000000007"), "{resumed}");
 }

@@ -27,23 +27,24 @@ fn an_env_file_comes_before_the_flags_and_its_problems_have_a_line() {
         "web",
     ];
     std::fs::write(&file, "A=1\r\nNOT_SET_ANYWHERE\nB=1 \n").unwrap();
-    let ran = daemon.run(&create);
+    let result = daemon.run(&create);
     assert!(
-        ran.stderr
+        result
+            .stderr
             .contains("a.env:3: B: the value ends with white space"),
         "{}",
-        ran.stderr
+        result.stderr
     );
     assert_eq!(
         last_body(&daemon)["TaskTemplate"]["ContainerSpec"]["Env"],
         json!(["A=1", "B=1 ", "A=2"])
     );
     std::fs::write(&file, "\na b=c\n").unwrap();
-    let ran = daemon.run(&create);
+    let result = daemon.run(&create);
     assert!(
-        ran.code == 2 && ran.stderr.contains("a.env:2: \"a b\""),
+        result.code == 2 && result.stderr.contains("a.env:2: \"a b\""),
         "{}",
-        ran.stderr
+        result.stderr
     );
 }
 

@@ -29,10 +29,10 @@ fn report() -> Value {
 fn top_sorts_by_usage_and_prints_once_without_a_terminal() {
     let report = report().to_string();
     let daemon = Canned::start(&[("GET /swarmr/v1/load", &[(200, &report)])]);
-    let ran = daemon.run(&["top"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    let result = daemon.run(&["top"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "\
 TASK      NODE      CORES        MEMORY    NET IN/S   NET OUT/S   CONN/S    CONNS
 web.2     h2        0.75 / 1.5   50MiB     2KiB       0B          -         -
@@ -40,7 +40,7 @@ web.1     h1        0.25 / 1.5   50MiB     2KiB       0B          -         -
 "
     );
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "warning: cannot get the resource usage of node h3 and its tasks: no answer within 2s\n"
     );
     let nodes = daemon.run(&["top", "--nodes", "--sort", "memory"]);
@@ -61,9 +61,9 @@ h1        1GiB / 8GiB   1.5 / 2   1GiB / 4GiB   -          -           -        
 fn single_service_or_node_is_shown_with_usage_history() {
     let report = report().to_string();
     let daemon = Canned::start(&[("GET /swarmr/v1/load", &[(200, &report)])]);
-    let ran = daemon.run(&["node", "stats", "h1", "--since", "10m"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let shown: Vec<&str> = ran.stdout.lines().map(str::trim_end).collect();
+    let result = daemon.run(&["node", "stats", "h1", "--since", "10m"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    let shown: Vec<&str> = result.stdout.lines().map(str::trim_end).collect();
     assert_eq!(
         shown[..3],
         [

@@ -114,7 +114,7 @@ fn a_wrong_namespace_changes_nothing() {
 }
 
 #[test]
-fn the_variable_applies_only_where_it_has_a_meaning() {
+fn namespace_env_var_applies_only_to_namespaced_commands() {
     let daemon = daemon();
     let output = |line: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));

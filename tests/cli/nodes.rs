@@ -14,14 +14,14 @@ fn nodes_are_listed_with_this_one_marked() {
         ("GET /nodes", &[(200, &nodes)]),
         ("GET /info", &[(200, INFO)]),
     ]);
-    let ran = daemon.run(&["node", "ls"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    let result = daemon.run(&["node", "ls"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
     assert!(
-        ran.stdout.contains(&format!("{NODE} *   h1")),
+        result.stdout.contains(&format!("{NODE} *   h1")),
         "{}",
-        ran.stdout
+        result.stdout
     );
-    assert_eq!(ran.stderr, "");
+    assert_eq!(result.stderr, "");
     let quiet = daemon.run(&["node", "ls", "-q", "--filter", "role=manager"]);
     assert_eq!(quiet.stdout, format!("{NODE}\n"));
     let received = daemon.received();
@@ -54,16 +54,20 @@ fn drain_reports_remaining_tasks_and_why() {
             &[(200, &active), (200, &draining), (200, &done)],
         ),
     ]);
-    let ran = daemon.run(&["node", "drain", "--wait", "--timeout", "5m", NODE]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert_eq!(ran.stdout, format!("{NODE}\n"));
+    let result = daemon.run(&["node", "drain", "--wait", "--timeout", "5m", NODE]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert_eq!(result.stdout, format!("{NODE}\n"));
     for output in [
         "2 left, 1 blocked",
         "db.1: cannot leave its node: no room",
         "web.3: waits for its turn",
         ": drained",
     ] {
-        assert!(ran.stderr.contains(output), "{output}: {}", ran.stderr);
+        assert!(
+            result.stderr.contains(output),
+            "{output}: {}",
+            result.stderr
+        );
     }
     let received = daemon.received();
     let update = received
@@ -77,8 +81,8 @@ fn drain_reports_remaining_tasks_and_why() {
     );
     assert!(update.body.contains("\"drain\""), "{}", update.body);
     // `--force` is rejected without `drain`, so that it cannot stop tasks by mistake.
-    let ran = daemon.run(&["node", "update", "--force", "--availability", "pause", NODE]);
-    assert_eq!(ran.code, 2, "{}", ran.stderr);
+    let result = daemon.run(&["node", "update", "--force", "--availability", "pause", NODE]);
+    assert_eq!(result.code, 2, "{}", result.stderr);
 }
 
 #[test]
@@ -127,16 +131,16 @@ fn init_and_join_use_the_daemon_that_runs() {
         ("POST /swarm/join", &[(200, "")]),
         ("GET /info", &[(200, INFO)]),
     ]);
-    let ran = daemon.run(&["init", "-q", "--advertise-addr", "10.0.0.1"]);
-    assert_eq!(ran.stdout, format!("{NODE}\n"), "{}", ran.stderr);
+    let result = daemon.run(&["init", "-q", "--advertise-addr", "10.0.0.1"]);
+    assert_eq!(result.stdout, format!("{NODE}\n"), "{}", result.stderr);
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(token.path(), "SWMTKN-1-abc\n").unwrap();
     let file = token.path().to_str().unwrap();
-    let ran = daemon.run(&["join", "--token-file", file, "10.0.0.1"]);
+    let result = daemon.run(&["join", "--token-file", file, "10.0.0.1"]);
     assert_eq!(
-        ran.stdout, "This node joined a swarm as a manager.\n",
+        result.stdout, "This node joined a swarm as a manager.\n",
         "{}",
-        ran.stderr
+        result.stderr
     );
     let join = daemon
         .received()

@@ -102,8 +102,8 @@ fn a_namespace_is_created_changed_and_removed() {
     assert_eq!(sent["Labels"], json!({"b": "2"}));
     assert_eq!(sent["Weight"], Value::Null);
 
-    let ran = daemon.run_line("namespace rm gone team");
-    assert_eq!((ran.code, ran.stdout.as_str()), (3, "team\n"));
+    let result = daemon.run_line("namespace rm gone team");
+    assert_eq!((result.code, result.stdout.as_str()), (3, "team\n"));
 }
 
 #[test]

@@ -108,8 +108,8 @@ fn logs_finds_services_tasks_and_containers_and_prefixes_only_replicas() {
         ("web.1.ccc", &of_failed),
         ("1234", &of_running),
     ] {
-        let ran = daemon.run(&["logs", "-f", "--tail", "5", name]);
-        assert_eq!(ran.stdout, "hello\n", "{name}: {}", ran.stderr);
+        let result = daemon.run(&["logs", "-f", "--tail", "5", name]);
+        assert_eq!(result.stdout, "hello\n", "{name}: {}", result.stderr);
         let last = daemon.received().pop().unwrap().line;
         assert!(last.starts_with(request.as_str()), "{name}: {last}");
         assert!(

@@ -30,8 +30,8 @@ async fn local_ports_are_forwarded_to_a_container_on_another_node() {
         let mut clients = Vec::new();
         for _ in 0..2 {
             let line = lines.next_line().await.unwrap().unwrap();
-            let (local, there) = line.split_once(" -> ").unwrap();
-            assert_eq!(there, format!("web.2:{port}"));
+            let (local, remote) = line.split_once(" -> ").unwrap();
+            assert_eq!(remote, format!("web.2:{port}"));
             assert!(local.starts_with("127.0.0.1:"), "{line}");
             // Open two concurrent connections on each port.
             for _ in 0..2 {
@@ -57,7 +57,7 @@ async fn local_ports_are_forwarded_to_a_container_on_another_node() {
 #[tokio::test]
 async fn exec_propagates_the_exit_code() {
     let cluster = Cluster::start().await;
-    let reach = async |words: &[&str]| run(swarmr(), &cluster.server, words).await;
+    let run_cli = async |words: &[&str]| run(swarmr(), &cluster.server, words).await;
     let status = Command::new(swarmr())
         .env("SWARMR_SOCKET", &cluster.server.socket)
         .args(["service", "exec", "-t", "web.2", "true"])
@@ -65,17 +65,17 @@ async fn exec_propagates_the_exit_code() {
         .output();
     let output = timeout(WAIT_LIMIT, status).await.unwrap().unwrap();
     assert_eq!(output.status.code(), Some(7), "{output:?}");
-    let (_, _, stderr) = reach(&["service", "exec", "web.9", "true"]).await;
+    let (_, _, stderr) = run_cli(&["service", "exec", "web.9", "true"]).await;
     assert!(
         stderr.contains("service web has no task in slot 9"),
         "{stderr}"
     );
-    let (_, _, stderr) = reach(&["service", "exec", "-it", "web", "true"]).await;
+    let (_, _, stderr) = run_cli(&["service", "exec", "-it", "web", "true"]).await;
     assert!(
         stderr.contains("standard input is not a terminal"),
         "{stderr}"
     );
-    let (_, _, stderr) = reach(&["service", "cp", "web:/a", "web:/b"]).await;
+    let (_, _, stderr) = run_cli(&["service", "cp", "web:/a", "web:/b"]).await;
     assert!(
         stderr.contains("copying between containers is not supported"),
         "{stderr}"

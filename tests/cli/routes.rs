@@ -62,8 +62,8 @@ fn routes_are_inspected_by_host_and_path() {
         ("a.test/", "/\n"),
         ("a.test/api/", "/api\n"),
     ] {
-        let ran = daemon.run(&["route", "inspect", "-f", "{{.Path}}", name]);
-        assert_eq!(ran.stdout, paths, "{name}: {}", ran.stderr);
+        let result = daemon.run(&["route", "inspect", "-f", "{{.Path}}", name]);
+        assert_eq!(result.stdout, paths, "{name}: {}", result.stderr);
     }
     assert_eq!(daemon.run_line("route inspect a.test/other").code, 3);
     assert_eq!(
@@ -87,10 +87,10 @@ fn service_commands_show_routes_and_urls() {
         ("GET /networks", json!([])),
         ("GET /swarmr/v1/routes", routes()),
     ]);
-    let ran = daemon.run_line("service create -d --no-resolve-image --route a.test=80 web:1");
-    assert_eq!(ran.stdout, format!("{SERVICE}\n"));
+    let result = daemon.run_line("service create -d --no-resolve-image --route a.test=80 web:1");
+    assert_eq!(result.stdout, format!("{SERVICE}\n"));
     assert_eq!(
-        ran.stderr,
+        result.stderr,
         "web: http://a.test\nweb: https://a.test/api (certificate failing; see \"swarmr route ls\")\n"
     );
     assert_eq!(
@@ -118,11 +118,11 @@ fn stack_deploy_shows_urls() {
     ]);
     std::fs::write(file.path(), routed).unwrap();
     let path = file.path().display();
-    let ran = daemon.run_line(&format!(
+    let result = daemon.run_line(&format!(
         "stack deploy -d --resolve-image never -c {path} s"
     ));
     assert_eq!(
-        (ran.code, ran.stderr.as_str()),
+        (result.code, result.stderr.as_str()),
         (0, "s_web: http://a.test\n")
     );
 }
@@ -133,9 +133,9 @@ fn the_example_stacks_load_without_warnings() {
     for name in ["static-site", "path-routes", "canary", "basic-auth"] {
         let file = folder.join(name).with_extension("yml");
         let arguments = ["stack", "config", "-c", file.to_str().unwrap()];
-        let ran = run_with(Path::new("/nonexistent"), &arguments);
-        assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{name}");
-        assert!(ran.stdout.contains(".localhost"), "{}", ran.stdout);
+        let result = run_with(Path::new("/nonexistent"), &arguments);
+        assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{name}");
+        assert!(result.stdout.contains(".localhost"), "{}", result.stdout);
     }
 }
 

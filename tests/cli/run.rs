@@ -65,8 +65,8 @@ async fn run_gives_docker_options_their_meaning_and_a_second_run_replaces_them()
         let got = first.pointer(&format!("/Spec/TaskTemplate/{pointer}"));
         assert_eq!(got, Some(&expected), "{pointer}");
     }
-    let here = server.get("/info").await.json()["Swarm"]["NodeID"].clone();
-    let constraint = format!("node.id=={}", here.as_str().unwrap());
+    let node_id = server.get("/info").await.json()["Swarm"]["NodeID"].clone();
+    let constraint = format!("node.id=={}", node_id.as_str().unwrap());
     assert_eq!(
         first["Spec"]["TaskTemplate"]["Placement"]["Constraints"],
         json!([constraint])
@@ -160,14 +160,18 @@ fn run_rejects_invalid_options_before_any_write() {
         ),
         ("run --name web web", 4, "belongs to the stack shop"),
     ] {
-        let ran = daemon.run_line(line);
+        let result = daemon.run_line(line);
         assert_eq!(
-            (ran.code, ran.stdout.as_str()),
+            (result.code, result.stdout.as_str()),
             (code, ""),
             "{line}: {}",
-            ran.stderr
+            result.stderr
         );
-        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
+        assert!(
+            result.stderr.contains(expected_text),
+            "{line}: {}",
+            result.stderr
+        );
     }
     assert!(
         daemon
@@ -224,10 +228,10 @@ fn run_names_the_host_after_the_service_and_the_clusters_domain() {
         ),
     ] {
         let daemon = cluster(&routing, &json!([]), &[]);
-        let ran = daemon.run_line(&format!(
+        let result = daemon.run_line(&format!(
             "run -d --no-resolve-image --http 8080 {options} web:1"
         ));
-        assert_eq!(ran.stdout, urls, "{}", ran.stderr);
+        assert_eq!(result.stdout, urls, "{}", result.stderr);
         let sent = daemon.sent("POST /services/create");
         assert_eq!(sent["Swarmr"]["Routes"][0]["Port"], 8080);
         assert_eq!(sent["UpdateConfig"]["Order"], "start-first");
@@ -262,14 +266,14 @@ fn run_waits_for_the_tasks_the_certificate_and_a_response() {
         &task("running", ""),
         &[pending, ready],
     );
-    let ran = daemon.run_line("run --no-resolve-image --http 80 web:1");
+    let result = daemon.run_line("run --no-resolve-image --http 80 web:1");
     assert_eq!(
-        (ran.code, ran.stdout),
+        (result.code, result.stdout),
         (0, format!("{url}\n")),
         "{}",
-        ran.stderr
+        result.stderr
     );
-    let mut rest = ran.stderr.as_str();
+    let mut rest = result.stderr.as_str();
     for text in [
         "Creating service web",
         "Service web converged",
@@ -281,7 +285,7 @@ fn run_waits_for_the_tasks_the_certificate_and_a_response() {
     ] {
         rest = rest
             .split_once(text)
-            .unwrap_or_else(|| panic!("{text}: {}", ran.stderr))
+            .unwrap_or_else(|| panic!("{text}: {}", result.stderr))
             .1;
     }
     for host in proxy.join().unwrap() {
@@ -294,11 +298,12 @@ fn run_explains_an_unreachable_url() {
     // None of these cases gets as far as sending a request.
     let listed = route("web.localhost", "/", "http://web.localhost");
     let mut failing = listed.clone();
-    let mut taken = listed;
+    let mut port_in_use = listed;
     failing["Certificate"] = json!({
         "Source": "acme", "State": "failing", "Error": "no DNS record", "RetryAt": "2200-01-01T00:00:00Z",
     });
-    taken["Problems"] = json!(["Node h1 reports a problem: port 80 is in use by another program."]);
+    port_in_use["Problems"] =
+        json!(["Node h1 reports a problem: port 80 is in use by another program."]);
     let running = task("running", "");
     let crashing = task(
         "ready",
@@ -307,7 +312,7 @@ fn run_explains_an_unreachable_url() {
     for (tasks, route, limit, code, expected_text) in [
         (
             &crashing,
-            &taken,
+            &port_in_use,
             "1m",
             1,
             "a task keeps exiting: restarting at",
@@ -321,26 +326,26 @@ fn run_explains_an_unreachable_url() {
         ),
         (
             &running,
-            &taken,
+            &port_in_use,
             "3s",
             124,
             "timed out: http://web.localhost: Node h1 reports a problem",
         ),
     ] {
         let daemon = cluster(&json!({}), tasks, std::slice::from_ref(route));
-        let ran = daemon.run_line(&format!(
+        let result = daemon.run_line(&format!(
             "run -q --no-resolve-image --wait-timeout {limit} --http 80 web:1"
         ));
         assert_eq!(
-            (ran.code, ran.stdout.as_str()),
+            (result.code, result.stdout.as_str()),
             (code, ""),
             "{}",
-            ran.stderr
+            result.stderr
         );
         assert!(
-            ran.stderr.contains(expected_text) && ran.stderr.contains("swarmr logs web"),
+            result.stderr.contains(expected_text) && result.stderr.contains("swarmr logs web"),
             "{}",
-            ran.stderr
+            result.stderr
         );
     }
 }

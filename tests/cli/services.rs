@@ -40,17 +40,17 @@ pub(super) fn task(state: &str, err: &str) -> Value {
 #[test]
 fn a_service_is_created_and_waited_for() {
     let created = json!({"ID": SERVICE}).to_string();
-    let shown = service(&Value::Null).to_string();
+    let service_json = service(&Value::Null).to_string();
     let preparing = task("preparing", "").to_string();
     let running = task("running", "").to_string();
     let nodes = json!([node()]).to_string();
     let daemon = Canned::start(&[
         ("POST /services/create", &[(201, &created)]),
-        ("GET /services/", &[(200, &shown)]),
+        ("GET /services/", &[(200, &service_json)]),
         ("GET /tasks", &[(200, &preparing), (200, &running)]),
         ("GET /nodes", &[(200, &nodes)]),
     ]);
-    let ran = daemon.run(&[
+    let result = daemon.run(&[
         "service",
         "create",
         "--name",
@@ -74,14 +74,18 @@ fn a_service_is_created_and_waited_for() {
         "--port",
         "80",
     ]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert_eq!(ran.stdout, format!("{SERVICE}\n"));
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert_eq!(result.stdout, format!("{SERVICE}\n"));
     assert!(
-        ran.stderr.contains("overall progress: 0 out of 1 tasks\n")
-            && ran.stderr.contains("overall progress: 1 out of 1 tasks\n")
-            && ran.stderr.contains("verify: Service web converged\n"),
+        result
+            .stderr
+            .contains("overall progress: 0 out of 1 tasks\n")
+            && result
+                .stderr
+                .contains("overall progress: 1 out of 1 tasks\n")
+            && result.stderr.contains("verify: Service web converged\n"),
         "{}",
-        ran.stderr
+        result.stderr
     );
     let received = daemon.received();
     let create = received.iter().find(|it| it.line.starts_with("POST"));
@@ -112,14 +116,14 @@ fn a_service_is_created_and_waited_for() {
 
 #[test]
 fn update_preserves_unknown_spec_fields() {
-    let shown = service(&Value::Null).to_string();
+    let service_json = service(&Value::Null).to_string();
     let daemon = Canned::start(&[
-        ("GET /services/web", &[(200, &shown)]),
+        ("GET /services/web", &[(200, &service_json)]),
         ("POST /services/", &[(200, "{}")]),
     ]);
-    let ran = daemon.run(&["service", "update", "-d", "--image", "web:2", "web"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert_eq!(ran.stdout, "web\n");
+    let result = daemon.run(&["service", "update", "-d", "--image", "web:2", "web"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert_eq!(result.stdout, "web\n");
     let received = daemon.received();
     let write = received.last().unwrap();
     assert_eq!(
@@ -134,15 +138,15 @@ fn update_preserves_unknown_spec_fields() {
 
 #[test]
 fn conflicting_update_is_retried() {
-    let shown = service(&Value::Null).to_string();
+    let service_json = service(&Value::Null).to_string();
     let stale = r#"{"message":"update out of sequence","code":"stale"}"#;
     let daemon = Canned::start(&[
-        ("GET /services/web", &[(200, &shown)]),
+        ("GET /services/web", &[(200, &service_json)]),
         ("POST /services/", &[(409, stale), (200, "{}")]),
     ]);
-    let ran = daemon.run(&["service", "scale", "-d", "web=4"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert_eq!(ran.stdout, "web scaled to 4\n");
+    let result = daemon.run(&["service", "scale", "-d", "web=4"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert_eq!(result.stdout, "web scaled to 4\n");
     assert_eq!(daemon.received().len(), 4);
 }
 
@@ -150,7 +154,7 @@ fn conflicting_update_is_retried() {
 fn rolled_back_update_has_its_own_exit_code() {
     let before = service(&json!({"State": "rollback_completed",
         "StartedAt": "2026-11-23T02:00:00Z", "Message": "an older one"}));
-    let back = service(&json!({"State": "rollback_completed",
+    let rolled_back = service(&json!({"State": "rollback_completed",
         "StartedAt": "2026-11-23T02:31:00Z", "Message": "rollback completed"}));
     let updating = service(&json!({"State": "updating",
         "StartedAt": "2026-11-23T02:30:00Z", "Message": "update in progress"}));
@@ -162,20 +166,21 @@ fn rolled_back_update_has_its_own_exit_code() {
             &[
                 (200, &before.to_string()),
                 (200, &updating.to_string()),
-                (200, &back.to_string()),
+                (200, &rolled_back.to_string()),
             ],
         ),
         ("POST /services/", &[(200, "{}")]),
         ("GET /tasks", &[(200, &running)]),
         ("GET /nodes", &[(200, &nodes)]),
     ]);
-    let ran = daemon.run(&["service", "update", "--image", "bad", "web"]);
-    assert_eq!(ran.code, 8, "{}", ran.stderr);
+    let result = daemon.run(&["service", "update", "--image", "bad", "web"]);
+    assert_eq!(result.code, 8, "{}", result.stderr);
     assert!(
-        ran.stderr
+        result
+            .stderr
             .contains("service rolled back: rollback completed"),
         "{}",
-        ran.stderr
+        result.stderr
     );
 }
 
@@ -198,22 +203,22 @@ fn paused_update_has_its_own_exit_code() {
         ("GET /tasks", &[(200, &failed)]),
         ("GET /nodes", &[(200, "[]")]),
     ]);
-    let ran = daemon.run(&["service", "update", "--image", "bad", "web"]);
-    assert_eq!(ran.code, 8, "{}", ran.stderr);
+    let result = daemon.run(&["service", "update", "--image", "bad", "web"]);
+    assert_eq!(result.code, 8, "{}", result.stderr);
     assert!(
-        ran.stderr.contains("update paused due to failure"),
+        result.stderr.contains("update paused due to failure"),
         "{}",
-        ran.stderr
+        result.stderr
     );
     assert!(
-        ran.stderr.contains("swarmr service rollback"),
+        result.stderr.contains("swarmr service rollback"),
         "{}",
-        ran.stderr
+        result.stderr
     );
 }
 
-fn unplaced() -> Canned {
-    let shown = service(&Value::Null).to_string();
+fn daemon_with_pending_task() -> Canned {
+    let service_json = service(&Value::Null).to_string();
     let pending = task(
         "pending",
         "no suitable node (insufficient resources on 3 nodes)",
@@ -221,7 +226,7 @@ fn unplaced() -> Canned {
     .to_string();
     let nodes = json!([node()]).to_string();
     Canned::start(&[
-        ("GET /services/", &[(200, &shown)]),
+        ("GET /services/", &[(200, &service_json)]),
         ("POST /services/", &[(200, "{}")]),
         ("GET /tasks", &[(200, &pending)]),
         ("GET /nodes", &[(200, &nodes)]),
@@ -230,18 +235,19 @@ fn unplaced() -> Canned {
 
 #[test]
 fn wait_for_unschedulable_tasks_ends_at_the_timeout() {
-    let ran = unplaced().run(&["service", "scale", "--wait-timeout", "300ms", "web=4"]);
-    assert_eq!(ran.code, 9, "{}", ran.stderr);
+    let result =
+        daemon_with_pending_task().run(&["service", "scale", "--wait-timeout", "300ms", "web=4"]);
+    assert_eq!(result.code, 9, "{}", result.stderr);
     assert!(
-        ran.stderr.contains("insufficient resources on 3 nodes"),
+        result.stderr.contains("insufficient resources on 3 nodes"),
         "{}",
-        ran.stderr
+        result.stderr
     );
 }
 
 #[test]
 fn interrupted_wait_does_not_cancel_the_operation() {
-    let daemon = unplaced();
+    let daemon = daemon_with_pending_task();
     let mut child = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .env("SWARMR_SOCKET", daemon.socket())
         .args(["service", "scale", "web=4"])
@@ -265,20 +271,20 @@ fn interrupted_wait_does_not_cancel_the_operation() {
 
 #[test]
 fn replicated_services_are_rebalanced() {
-    let mut every = service(&Value::Null);
-    every["Spec"]["Name"] = "every".into();
-    every["Spec"]["Mode"] = json!({"Global": {}});
-    let all = json!([service(&Value::Null), every]).to_string();
+    let mut global = service(&Value::Null);
+    global["Spec"]["Name"] = "every".into();
+    global["Spec"]["Mode"] = json!({"Global": {}});
+    let all = json!([service(&Value::Null), global]).to_string();
     let daemon = Canned::start(&[
         ("GET /services", &[(200, &all)]),
         ("POST /services/", &[(200, "")]),
     ]);
-    let ran = daemon.run(&["service", "rebalance", "--all"]);
+    let result = daemon.run(&["service", "rebalance", "--all"]);
     assert_eq!(
-        (ran.code, ran.stdout.as_str()),
+        (result.code, result.stdout.as_str()),
         (0, "web\n"),
         "{}",
-        ran.stderr
+        result.stderr
     );
     let received = daemon.received();
     assert_eq!(
@@ -293,12 +299,12 @@ fn a_rollback_refuses_options_that_remove_something() {
     let daemon = Canned::start(&[]);
     for command in ["update", "update --dry-run", "plan"] {
         let words = format!("service {command} --rollback --env-rm A web");
-        let ran = daemon.run(&words.split(' ').collect::<Vec<_>>());
-        assert_eq!(ran.code, 2, "{words}: {}", ran.stderr);
+        let result = daemon.run(&words.split(' ').collect::<Vec<_>>());
+        assert_eq!(result.code, 2, "{words}: {}", result.stderr);
         assert!(
-            ran.stderr.contains("--rollback cannot be used with"),
+            result.stderr.contains("--rollback cannot be used with"),
             "{words}: {}",
-            ran.stderr
+            result.stderr
         );
     }
 }

@@ -15,33 +15,37 @@ fn file(text: &str) -> (tempfile::TempDir, String) {
 fn files_are_checked_and_printed_without_a_daemon() {
     let (folder, path) =
         file("services:\n  web:\n    image: web:${TAG:-1}\n    ports: ['80:80']\n");
-    let nobody = folder.path().join("no.sock");
-    let ran = run_with(&nobody, &["stack", "config", "-c", &path]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert!(ran.stdout.contains("image: web:1\n"), "{}", ran.stdout);
-    let ran = run_with(
-        &nobody,
+    let missing_socket = folder.path().join("no.sock");
+    let result = run_with(&missing_socket, &["stack", "config", "-c", &path]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    assert!(
+        result.stdout.contains("image: web:1\n"),
+        "{}",
+        result.stdout
+    );
+    let result = run_with(
+        &missing_socket,
         &["stack", "config", "--skip-interpolation", "-c", &path],
     );
-    assert!(ran.stdout.contains("web:${TAG:-1}"), "{}", ran.stdout);
+    assert!(result.stdout.contains("web:${TAG:-1}"), "{}", result.stdout);
 
     let (_folder, path) =
         file("services:\n  web:\n    image: web:1\n    expose: [80]\n    imagge: a\n");
-    let ran = run_with(&nobody, &["stack", "deploy", "-c", &path, "s"]);
-    assert_eq!(ran.code, 2, "{}", ran.stderr);
+    let result = run_with(&missing_socket, &["stack", "deploy", "-c", &path, "s"]);
+    assert_eq!(result.code, 2, "{}", result.stderr);
     let warning = format!("warning: {path}:4: ignored in a cluster: expose");
     let error =
         format!("swarmr: {path}:5: services.web.imagge: unknown key; did you mean image?\n");
     assert!(
-        ran.stderr.starts_with(&warning) && ran.stderr.ends_with(&error),
+        result.stderr.starts_with(&warning) && result.stderr.ends_with(&error),
         "{}",
-        ran.stderr
+        result.stderr
     );
-    let ran = run_with(&nobody, &["stack", "config", "-c", "/nowhere.yml"]);
+    let result = run_with(&missing_socket, &["stack", "config", "-c", "/nowhere.yml"]);
     assert!(
-        ran.stderr.contains("file /nowhere.yml does not exist"),
+        result.stderr.contains("file /nowhere.yml does not exist"),
         "{}",
-        ran.stderr
+        result.stderr
     );
 }
 
@@ -49,22 +53,22 @@ fn files_are_checked_and_printed_without_a_daemon() {
 fn changed_content_creates_a_new_secret_and_updates_services() {
     let (_folder, path) =
         file("services: {web: {image: 'web:1', secrets: [key]}}\nsecrets: {key: {content: new}}\n");
-    let held = json!([{"ID": "old", "Version": {"Index": 5}, "Spec": {"Name": "s_key"}},
+    let existing_secrets = json!([{"ID": "old", "Version": {"Index": 5}, "Spec": {"Name": "s_key"}},
         {"ID": "other", "Version": {"Index": 6}, "Spec": {"Name": "s_keys"}}]);
     let refused = r#"{"message":"only updates to Labels are allowed: secret s_key is immutable"}"#;
     let daemon = Canned::start(&[
         ("GET /services", &[(200, "[]")]),
         ("GET /networks", &[(200, "[]")]),
         ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
-        ("GET /secrets", &[(200, &held.to_string())]),
+        ("GET /secrets", &[(200, &existing_secrets.to_string())]),
         ("POST /secrets/old/update?version=5", &[(400, refused)]),
         ("POST /secrets/create", &[(201, r#"{"ID":"new"}"#)]),
         ("POST /services/create", &[(201, r#"{"ID":"web"}"#)]),
     ]);
-    let ran = daemon.run(&["stack", "deploy", "-d", "-c", &path, "s"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    let result = daemon.run(&["stack", "deploy", "-d", "-c", &path, "s"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
     assert_eq!(
-        ran.stdout,
+        result.stdout,
         "Creating network s_default\nCreating secret s_key.2\nCreating service s_web\n"
     );
     let received = daemon.received();
@@ -97,26 +101,26 @@ fn malicious_compose_files_are_rejected_with_a_location() {
         (" ".repeat(50 << 20), "larger than 16 MiB"),
     ] {
         let (folder, path) = file(&text);
-        let ran = run_with(
+        let result = run_with(
             &folder.path().join("no.sock"),
             &["stack", "config", "-c", &path],
         );
-        assert_eq!(ran.code, 2, "{}", ran.stderr);
-        let named = ran.stderr.contains(&path);
+        assert_eq!(result.code, 2, "{}", result.stderr);
+        let named = result.stderr.contains(&path);
         assert!(
-            named && ran.stderr.contains(expected_text),
+            named && result.stderr.contains(expected_text),
             "{}",
-            ran.stderr
+            result.stderr
         );
     }
     let (folder, path) = file("services: {web: {image: 'web:1', container_name: mine}}\n");
-    let ran = run_with(
+    let result = run_with(
         &folder.path().join("no.sock"),
         &["stack", "config", "-c", &path],
     );
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    assert_eq!(result.code, 0, "{}", result.stderr);
     let output = "ignored in a cluster: container_name";
-    assert!(ran.stderr.contains(output), "{}", ran.stderr);
+    assert!(result.stderr.contains(output), "{}", result.stderr);
 }
 
 #[test]
@@ -135,18 +139,21 @@ fn compose_variables_select_the_files() {
     write("compose.yml", "services: {a: {image: a, user: 'u${U:-0}'}}");
     write("compose.override.yml", "services: {a: {tty: true}}");
     write("other.env", "U=1");
-    let shown = config(&[("COMPOSE_ENV_FILES", "other.env")]);
-    assert!(shown.contains("u1") && !shown.contains("tty"), "{shown}");
+    let printed = config(&[("COMPOSE_ENV_FILES", "other.env")]);
     assert!(
-        shown.contains("compose.override.yml is not loaded"),
-        "{shown}"
+        printed.contains("u1") && !printed.contains("tty"),
+        "{printed}"
+    );
+    assert!(
+        printed.contains("compose.override.yml is not loaded"),
+        "{printed}"
     );
 
     write(".env", "COMPOSE_FILE=compose.yml;compose.override.yml");
-    let shown = config(&[("COMPOSE_PATH_SEPARATOR", ";")]);
+    let printed = config(&[("COMPOSE_PATH_SEPARATOR", ";")]);
     assert!(
-        shown.contains("tty: true") && !shown.contains("warning"),
-        "{shown}"
+        printed.contains("tty: true") && !printed.contains("warning"),
+        "{printed}"
     );
 
     write(

@@ -83,15 +83,19 @@ fn a_password_is_never_an_argument_and_never_empty() {
         ),
         ("user update ann", "--password-prompt"),
     ] {
-        let ran = daemon.run_line(line);
-        assert_eq!(ran.code, 2, "{line}");
-        assert!(ran.stderr.contains(expected_text), "{line}: {}", ran.stderr);
+        let result = daemon.run_line(line);
+        assert_eq!(result.code, 2, "{line}");
+        assert!(
+            result.stderr.contains(expected_text),
+            "{line}: {}",
+            result.stderr
+        );
     }
     assert!(daemon.received().is_empty());
 }
 
 #[test]
-fn a_terminal_asks_twice_without_echo() {
+fn password_prompt_repeats_without_echo() {
     for (second, is_created) in [("hidden-1\n", true), ("hidden-2\n", false)] {
         let daemon = daemon();
         let create = format!(
@@ -104,22 +108,22 @@ fn a_terminal_asks_twice_without_echo() {
         );
         let mut input = child.stdin.take().unwrap();
         let mut output = child.stdout.take().unwrap();
-        let mut shown = String::new();
+        let mut screen = String::new();
         for (prompt, answer) in [("Password: ", "hidden-1\n"), ("the password: ", second)] {
-            while !shown.ends_with(prompt) {
+            while !screen.ends_with(prompt) {
                 let mut byte = [0];
                 output.read_exact(&mut byte).expect(prompt);
-                shown.push(byte[0].into());
+                screen.push(byte[0].into());
             }
             input.write_all(answer.as_bytes()).unwrap();
         }
-        output.read_to_string(&mut shown).unwrap();
+        output.read_to_string(&mut screen).unwrap();
         child.wait().unwrap();
-        assert!(!shown.contains("hidden"), "{shown}");
+        assert!(!screen.contains("hidden"), "{screen}");
         assert_eq!(
-            shown.contains("the passwords differ"),
+            screen.contains("the passwords differ"),
             !is_created,
-            "{shown}"
+            "{screen}"
         );
         assert_eq!(daemon.received().len(), usize::from(is_created));
         if is_created {

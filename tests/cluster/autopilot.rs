@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, create_config, create_config_with_retry, id, leader, nodes, run, settled,
     text,
 };
@@ -36,27 +36,27 @@ fn permanently_lost_manager_is_replaced() {
         "swarmr.manager=never",
         "update --managers 0",
     ];
-    let by_hand = format!("node demote {lost_id}");
-    command(&by_hand, 4, &phrases).verify(first).unwrap();
+    let manual_demote = format!("node demote {lost_id}");
+    command(&manual_demote, 4, &phrases).verify(first).unwrap();
 
     local[lost].kill().unwrap();
-    let left = (0..4).filter(|index| *index != lost);
-    let left: Vec<&LocalNode> = left.map(|index| &local[index]).collect();
-    let expected: Result<BTreeSet<String>> = left.iter().map(|node| id(node)).collect();
+    let survivors = (0..4).filter(|index| *index != lost);
+    let survivors: Vec<&LocalNode> = survivors.map(|index| &local[index]).collect();
+    let expected: Result<BTreeSet<String>> = survivors.iter().map(|node| id(node)).collect();
     let expected = expected.unwrap();
     eventually("the remaining node replaces it", WAIT_LIMIT, || {
-        for node in &left {
+        for node in &survivors {
             let managers = managers(node)?;
             ensure!(managers == expected, "{} sees {managers:?}", node.name());
         }
         Ok(())
     })
     .unwrap();
-    create_config_with_retry(left[2], "without-it").unwrap();
+    create_config_with_retry(survivors[2], "without-it").unwrap();
     // The cluster tolerates one failure again, and the lost manager returns as a worker.
     local[lost].start().unwrap();
-    settled(&left, 4).unwrap();
-    let status = run(left[0], "status");
+    settled(&survivors, 4).unwrap();
+    let status = run(survivors[0], "status");
     assert!(status.contains("Managers: 3, as desired"), "{status}");
-    create_config(&left[1].api(), "after", "x").unwrap();
+    create_config(&survivors[1].api(), "after", "x").unwrap();
 }

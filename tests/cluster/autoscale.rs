@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::eventually;
 
-use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, leader, run, text};
+use super::helpers::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, leader, run, text};
 
 #[test]
 fn service_follows_its_metrics_across_leader_changes() -> Result<()> {
@@ -89,18 +89,18 @@ fn unaware_clients_neither_disable_nor_override_autoscaling() -> Result<()> {
         Ok(service["Spec"]["Mode"]["Replicated"]["Replicas"].clone())
     };
     ensure!(replicas()? == 2, "as few as it may have");
-    let warned = send(Some(5), "web:1")?;
+    let response = send(Some(5), "web:1")?;
     ensure!(
-        text(&warned, "/Warnings/0").contains("autoscaling continues from 5"),
-        "{warned}"
+        text(&response, "/Warnings/0").contains("autoscaling continues from 5"),
+        "{response}"
     );
     ensure!(replicas()? == 5);
     send(None, "web:2")?;
     ensure!(replicas()? == 5);
-    let warned = send(Some(9), "web:2")?;
+    let response = send(Some(9), "web:2")?;
     ensure!(
-        text(&warned, "/Warnings/0").contains("from 6, not 9"),
-        "{warned}"
+        text(&response, "/Warnings/0").contains("from 6, not 9"),
+        "{response}"
     );
     // Simulates deploying the same file again.
     send(Some(9), "web:3")?;

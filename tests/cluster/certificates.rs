@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, converged, daemons, id, inspect_node, leader, nodes, run, settled, text,
 };
-use super::rights::protocols;
-use super::visitor::{PeerClient, identity, is_connection_refused};
+use super::peer_client::{PeerClient, identity, is_connection_refused};
+use super::peer_permissions::protocols;
 
 /// A lifetime of a few seconds. A busy host may renew too late.
-const SHORT: [&str; 2] = ["--certificate-life", "6s"];
+const SHORT_LIFETIME_FLAGS: [&str; 2] = ["--certificate-life", "6s"];
 
 fn wait_for_expiry(node: &LocalNode) {
     eventually("its certificate expires", WAIT_LIMIT, || {
@@ -29,17 +29,14 @@ fn wait_for_expiry(node: &LocalNode) {
 #[test]
 fn certificates_are_renewed_before_and_after_expiry() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
-    let local = local.with_flags(&SHORT);
+    let local = local.with_flags(&SHORT_LIFETIME_FLAGS);
     local.form(2).unwrap();
     let managers = [&local[0], &local[1]];
     settled(&managers, 3).unwrap();
 
     // Connections outlive the certificates that they were opened with, on either side.
-    let visitor = PeerClient::with_identity_of(&local[2]).unwrap();
-    let connections: Vec<_> = local
-        .iter()
-        .map(|to| visitor.connect(to).unwrap())
-        .collect();
+    let peer = PeerClient::with_identity_of(&local[2]).unwrap();
+    let connections: Vec<_> = local.iter().map(|to| peer.connect(to).unwrap()).collect();
     let first = local.iter().map(|node| identity(node).unwrap().not_after());
     let first = first.max().unwrap();
     eventually("all certificates are replaced", WAIT_LIMIT, || {
@@ -55,10 +52,14 @@ fn certificates_are_renewed_before_and_after_expiry() {
     })
     .unwrap();
     for connection in &connections {
-        visitor.ask(connection).unwrap();
+        peer.ping(connection).unwrap();
     }
-    let shown = inspect_node(&local[0], &id(&local[2]).unwrap()).unwrap();
-    assert_ne!(text(&shown, "/Swarmr/Certificate/ExpiresAt"), "", "{shown}");
+    let inspected = inspect_node(&local[0], &id(&local[2]).unwrap()).unwrap();
+    assert_ne!(
+        text(&inspected, "/Swarmr/Certificate/ExpiresAt"),
+        "",
+        "{inspected}"
+    );
 
     // One node is offline until its certificate expires.
     local[2].kill().unwrap();
@@ -89,31 +90,28 @@ fn removal_notices(node: &LocalNode) -> usize {
 #[test]
 fn a_removed_node_is_cut_off_everywhere() {
     let local = cluster(3, 5).unwrap();
-    let stays = PeerClient::with_identity_of(&local[3]).unwrap();
-    let kept = stays.connect(&local[0]).unwrap();
+    let member = PeerClient::with_identity_of(&local[3]).unwrap();
+    let member_connection = member.connect(&local[0]).unwrap();
     // Remove a worker, then a manager, whose vote may be needed until it has left the Raft group.
     for removed in [4, 2] {
-        let visitor = PeerClient::with_identity_of(&local[removed]).unwrap();
+        let peer = PeerClient::with_identity_of(&local[removed]).unwrap();
         let others: Vec<&LocalNode> = [0, 1, 3].map(|index| &local[index]).into();
-        let connections: Vec<_> = others
-            .iter()
-            .map(|to| visitor.connect(to).unwrap())
-            .collect();
-        let previous = id(&local[removed]).unwrap();
-        run(&local[0], &format!("node rm --force {previous}"));
+        let connections: Vec<_> = others.iter().map(|to| peer.connect(to).unwrap()).collect();
+        let node_id = id(&local[removed]).unwrap();
+        run(&local[0], &format!("node rm --force {node_id}"));
         for (connection, to) in connections.iter().zip(&others) {
-            let ended = visitor.ended(connection).unwrap();
+            let reason = peer.wait_for_close(connection).unwrap();
             // If the close is read so late that the peer has dropped the connection, it appears as
             // a reset without a reason.
-            let is_refused = match &ended {
+            let is_refused = match &reason {
                 ConnectionLost::ByPeer(refusal) => refusal.code == RefusalCode::NotAdmitted,
-                ended => *ended == ConnectionLost::Reset,
+                reason => *reason == ConnectionLost::Reset,
             };
-            assert!(is_refused, "{}: {ended:?}", to.name());
-            let again = visitor.connect(to).unwrap_err().to_string();
+            assert!(is_refused, "{}: {reason:?}", to.name());
+            let again = peer.connect(to).unwrap_err().to_string();
             assert!(again.contains("was removed"), "{again}");
             for protocol in protocols() {
-                let again = visitor.open(to, protocol).unwrap_err();
+                let again = peer.open(to, protocol).unwrap_err();
                 assert!(is_connection_refused(&again), "{protocol}: {again:#}");
             }
         }
@@ -128,7 +126,7 @@ fn a_removed_node_is_cut_off_everywhere() {
         })
         .unwrap();
     }
-    stays.ask(&kept).unwrap();
+    member.ping(&member_connection).unwrap();
     assert_eq!(nodes(&local[0]).unwrap().len(), 3);
 }
 
@@ -165,11 +163,8 @@ fn root_rotates_without_interruption() {
         "service create --detach --name web --replicas 4 app:1",
     );
     let before = converged(node, "web", 4).unwrap();
-    let visitor = PeerClient::with_identity_of(&local[3]).unwrap();
-    let connections: Vec<_> = local
-        .iter()
-        .map(|to| visitor.connect(to).unwrap())
-        .collect();
+    let peer = PeerClient::with_identity_of(&local[3]).unwrap();
+    let connections: Vec<_> = local.iter().map(|to| peer.connect(to).unwrap()).collect();
     let old_root = run(node, "ca");
     let old_token = run(node, "join-token -q worker");
 
@@ -177,13 +172,16 @@ fn root_rotates_without_interruption() {
     let root = run(node, "ca");
     assert_ne!(root, old_root);
     assert!(output.contains(root.trim()), "{output}");
-    let shown = swarm(node);
-    assert_eq!(shown["RootRotationInProgress"], json!(false));
+    let inspected = swarm(node);
+    assert_eq!(inspected["RootRotationInProgress"], json!(false));
     for other in nodes(node).unwrap() {
-        assert_eq!(other["Description"]["TLSInfo"], shown["TLSInfo"], "{other}");
+        assert_eq!(
+            other["Description"]["TLSInfo"], inspected["TLSInfo"],
+            "{other}"
+        );
     }
     for connection in &connections {
-        visitor.ask(connection).unwrap();
+        peer.ping(connection).unwrap();
     }
     let ids = |tasks: &[Value]| -> Vec<String> {
         let mut ids: Vec<_> = tasks.iter().map(|task| text(task, "/ID")).collect();
@@ -198,16 +196,16 @@ fn root_rotates_without_interruption() {
     assert_ne!(old[2], new[2], "the digest is another root's");
     assert_eq!(old[3], new[3], "the secret stays");
 
-    going_back_and_on(&local, &root);
+    abort_and_repeat_rotation(&local, &root);
 }
 
 /// Aborts and repeats a rotation, with a node down and a leader change.
-fn going_back_and_on(local: &Local, root: &str) {
-    let away = id(&local[3]).unwrap();
+fn abort_and_repeat_rotation(local: &Local, root: &str) {
+    let offline_id = id(&local[3]).unwrap();
     local[3].kill().unwrap();
     let node = &local[0];
     eventually("the node is down", WAIT_LIMIT, || {
-        let seen = inspect_node(node, &away)?;
+        let seen = inspect_node(node, &offline_id)?;
         ensure!(text(&seen, "/Status/State") == "down", "{seen}");
         Ok(())
     })
@@ -232,15 +230,18 @@ fn going_back_and_on(local: &Local, root: &str) {
     assert_eq!(swarm(node)["RootRotationInProgress"], json!(false));
 
     run(node, "ca --rotate --detach");
-    let leading = leader(local).unwrap();
-    local[leading].kill().unwrap();
-    local[leading].start().unwrap();
+    let leader_index = leader(local).unwrap();
+    local[leader_index].kill().unwrap();
+    local[leader_index].start().unwrap();
     local[3].start().unwrap();
     eventually("another leader ends it", WAIT_LIMIT, || {
-        let shown: Value = node.api().get("/swarm")?;
-        ensure!(shown["RootRotationInProgress"] == json!(false), "{shown}");
+        let inspected: Value = node.api().get("/swarm")?;
         ensure!(
-            text(&shown, "/TLSInfo/TrustRoot").trim() != root.trim(),
+            inspected["RootRotationInProgress"] == json!(false),
+            "{inspected}"
+        );
+        ensure!(
+            text(&inspected, "/TLSInfo/TrustRoot").trim() != root.trim(),
             "it went back"
         );
         Ok(())
@@ -281,15 +282,15 @@ fn a_token_for_one_node_lets_one_of_many_in() {
         "{listed}"
     );
 
-    let out = (1..5).find(|index| id(&local[*index]).is_err()).unwrap();
-    let says = |token: &str, word: &str| {
-        let refused = local[out].join(manager, token.trim()).unwrap_err();
+    let non_member = (1..5).find(|index| id(&local[*index]).is_err()).unwrap();
+    let assert_join_fails = |token: &str, word: &str| {
+        let refused = local[non_member].join(manager, token.trim()).unwrap_err();
         assert!(format!("{refused:#}").contains(word), "{refused:#}");
     };
-    says(&create(" --expires 1ms"), "expired");
-    let taken_back = create(" --label gone");
+    assert_join_fails(&create(" --expires 1ms"), "expired");
+    let revoked = create(" --label gone");
     run(manager, "token rm gone");
-    says(&taken_back, "not valid");
-    local[out].join(manager, create("").trim()).unwrap();
+    assert_join_fails(&revoked, "not valid");
+    local[non_member].join(manager, create("").trim()).unwrap();
     assert_eq!(nodes(manager).unwrap().len(), 3);
 }

@@ -7,7 +7,7 @@ use swarmr::daemon::saved_identity;
 use swarmr::spec::{Nanos, Timestamp};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, converged, create_config, id, leader, run, settled, tasks, text};
+use super::helpers::{WAIT_LIMIT, converged, create_config, id, leader, run, settled, tasks, text};
 use crate::api::receiver::Receiver;
 
 const HOUR: i64 = 3_600;
@@ -41,7 +41,7 @@ fn wait_for_certificate(node: &LocalNode, in_future: bool) {
 }
 
 /// Creates a service that fails, and waits for a restart of half an hour.
-fn create_waiting(node: &LocalNode) {
+fn create_service_with_restart_delay(node: &LocalNode) {
     run(
         node,
         "service create -d --name waits --restart-delay 30m broken:1",
@@ -53,7 +53,7 @@ fn create_waiting(node: &LocalNode) {
     .unwrap();
 }
 
-/// Checks that a short delay ends, and that the long one of `create_waiting` has not.
+/// Checks that a short delay ends, and that the long one of `create_service_with_restart_delay` has not.
 fn assert_delays_respected(node: &LocalNode, name: &str) {
     let create = format!("service create -q --name {name} --update-monitor 1s web:1");
     run(node, &create);
@@ -70,7 +70,7 @@ fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
     let node = &local[0];
     node.set_clock_error(0).unwrap();
     local.form(1).unwrap();
-    create_waiting(node);
+    create_service_with_restart_delay(node);
 
     node.set_clock_error(HOUR).unwrap();
     wait_for_timestamp_offset(node, HOUR);
@@ -129,7 +129,7 @@ fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
     // A task on the node that is killed would be replaced, whatever the clocks do.
     let drain = format!("node update --availability drain {}", id(first).unwrap());
     run(first, &drain);
-    create_waiting(first);
+    create_service_with_restart_delay(first);
     for node in &others {
         node.set_clock_error(HOUR).unwrap();
     }
@@ -153,8 +153,8 @@ fn tasks_stay_and_updates_proceed_when_only_the_clock_of_a_worker_jumps() {
             &format!("service create -q --name {name} {flags} web:1"),
         );
     }
-    let staying = || text(&converged(manager, "stays", 1).unwrap()[0], "/ID");
-    let before = staying();
+    let stable_task_id = || text(&converged(manager, "stays", 1).unwrap()[0], "/ID");
+    let before = stable_task_id();
     for (error, image) in [(HOUR, "web:2"), (-HOUR / 2, "web:3")] {
         worker.set_clock_error(error).unwrap();
         eventually("the worker's clock has jumped", WAIT_LIMIT, || {
@@ -167,8 +167,8 @@ fn tasks_stay_and_updates_proceed_when_only_the_clock_of_a_worker_jumps() {
         .unwrap();
         run(manager, &format!("service update -q --image {image} web"));
         let task = &converged(manager, "web", 1).unwrap()[0];
-        assert_eq!(super::look::image(task), image);
-        assert_eq!(staying(), before);
+        assert_eq!(super::helpers::image(task), image);
+        assert_eq!(stable_task_id(), before);
         wait_for_timestamp_offset(manager, 0);
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, converged, id, inspect_node, run, running, spread, tasks, text,
 };
 

@@ -9,7 +9,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, Output, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, config_names, containers_created_total, converged, image, run, settled,
 };
 

@@ -7,24 +7,24 @@ use serde_json::Value;
 use swarmr_net::quic::DialError;
 use testhosts::eventually;
 
-use super::leaving::is_down;
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, converged, id, run, settled, text, wait_for_engine_containers,
 };
+use super::leaving::wait_until_down;
+use super::peer_client::PeerClient;
 use super::refusal::command;
-use super::visitor::PeerClient;
 
 #[test]
 fn emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
     let local = cluster(3, 5).unwrap();
     let node = &local[0];
     // A manager and a worker.
-    let off = [&local[2], &local[4]].map(|node| (node, id(node).unwrap()));
-    for (node, _) in &off {
+    let offline = [&local[2], &local[4]].map(|node| (node, id(node).unwrap()));
+    for (node, _) in &offline {
         node.kill().unwrap();
     }
-    for (_, id) in &off {
-        is_down(node, id);
+    for (_, id) in &offline {
+        wait_until_down(node, id);
     }
     run(node, "service create -d --name web --replicas 6 web:1");
     let tasks = converged(node, "web", 6).unwrap();
@@ -43,7 +43,7 @@ fn emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
     let secret = |token: &str| token.rsplit('-').next().map(str::to_owned);
     let now = run(node, "join-token -q worker");
     assert_ne!(secret(&now), secret(&token), "it may be compromised");
-    stolen.ended(&connection).unwrap();
+    stolen.wait_for_close(&connection).unwrap();
     let error = stolen.connect(node).unwrap_err();
     // Neither side trusts the other's root, and either may notice first.
     let error: DialError = error.downcast().unwrap();
@@ -58,14 +58,14 @@ fn emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
     let cut_off = status.matches("trusts no manager").count();
     assert!(cut_off >= 2, "{status}");
 
-    let back = output
+    let rejoin_command = output
         .lines()
         .find_map(|line| line.trim().strip_prefix("swarmr "));
-    let back = back.unwrap_or_else(|| panic!("no command in {output}"));
-    for (node, was) in &off {
+    let rejoin_command = rejoin_command.unwrap_or_else(|| panic!("no command in {output}"));
+    for (node, previous_id) in &offline {
         node.start().unwrap();
-        run(node, back);
-        assert_eq!(id(node).unwrap(), *was);
+        run(node, rejoin_command);
+        assert_eq!(id(node).unwrap(), *previous_id);
     }
     settled(&[&local[0], &local[1], &local[2]], 5).unwrap();
     eventually("no node is locked out", WAIT_LIMIT, || {

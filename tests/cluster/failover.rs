@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, config, config_names, converged, create_config,
     create_config_with_retry, id, image, leader, others, run, running, settled, text,
 };
@@ -72,19 +72,19 @@ fn update_continues_under_the_next_leader() {
     let old = converged(first, "web", 6).unwrap();
     assert_eq!(old.len(), 6);
     run(first, "service update -d --image web:2 web");
-    let new_ones = |node: &LocalNode| -> Result<Vec<Value>> {
+    let updated_tasks = |node: &LocalNode| -> Result<Vec<Value>> {
         let mut tasks = running(&node.api().within(RESPONSE_TIMEOUT), "web")?;
         tasks.retain(|task| image(task) == "web:2");
         Ok(tasks)
     };
-    let begun = eventually("the update has begun", WAIT_LIMIT, || {
-        let new = new_ones(first)?;
+    let first_updated = eventually("the update has begun", WAIT_LIMIT, || {
+        let new = updated_tasks(first)?;
         ensure!(!new.is_empty(), "none yet");
         Ok(new)
     })
     .unwrap();
     assert!(
-        begun.len() < 6,
+        first_updated.len() < 6,
         "finished before the leader could be killed"
     );
     let leader_index = leader(&local).unwrap();
@@ -107,7 +107,7 @@ fn update_continues_under_the_next_leader() {
         new.iter().map(brief).collect::<Vec<_>>()
     );
     // The update resumed: tasks that the first leader had replaced were not replaced again.
-    for task in begun {
+    for task in first_updated {
         assert!(
             new.iter().any(|now| now.get("ID") == task.get("ID")),
             "replaced again: {}",
@@ -184,7 +184,7 @@ fn suspended_leader_never_serves_stale_reads() {
         // The read is sent after the write was acknowledged, and is handled when the old leader
         // resumes and still believes that it leads.
         thread::scope(|scope| {
-            let asking = scope.spawn(|| config_names(&local[leader_index]));
+            let read_thread = scope.spawn(|| config_names(&local[leader_index]));
             eventually("the request is sent", WAIT_LIMIT, || {
                 ensure!(has_pending_client(&local[leader_index])?, "not yet");
                 Ok(())
@@ -192,7 +192,7 @@ fn suspended_leader_never_serves_stale_reads() {
             .unwrap();
             signal(&local[leader_index], Signal::SIGCONT).unwrap();
             // An error is acceptable, but a stale state is not.
-            if let Ok(names) = asking.join().unwrap() {
+            if let Ok(names) = read_thread.join().unwrap() {
                 assert!(names.contains(&name), "an old state: {names:?}");
             }
         });
@@ -222,11 +222,11 @@ fn killed_leaders_tasks_are_rescheduled_and_it_rejoins() {
     let rest = others(&local, leader_index);
     eventually("the tasks run on other nodes", WAIT_LIMIT, || {
         let tasks = running(&rest[0].api().within(RESPONSE_TIMEOUT), "web")?;
-        let elsewhere = tasks
+        let rescheduled = tasks
             .iter()
             .filter(|task| text(task, "/NodeID") != node_id)
             .count();
-        ensure!(elsewhere == 6, "{elsewhere}");
+        ensure!(rescheduled == 6, "{rescheduled}");
         Ok(())
     })
     .unwrap();
@@ -237,7 +237,7 @@ fn killed_leaders_tasks_are_rescheduled_and_it_rejoins() {
         "its containers are removed from the node",
         WAIT_LIMIT,
         || {
-            let left = super::look::containers(&local[leader_index])?;
+            let left = super::helpers::containers(&local[leader_index])?;
             let tasks = running(&rest[0].api().within(RESPONSE_TIMEOUT), "web")?;
             let own = |task: &Value| text(task, "/NodeID") == node_id;
             let own: Vec<String> = tasks

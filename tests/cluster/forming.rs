@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::look::{cluster, id, inspect_node, leader, nodes, swarm_info, text};
+use super::helpers::{cluster, id, inspect_node, leader, nodes, swarm_info, text};
 use super::refusal::{BadRequest, command, request};
 
 #[test]
@@ -108,7 +108,7 @@ fn worker_serves_local_requests_and_refers_the_rest_to_managers() {
     assert_eq!(managers, [id(&local[0]).unwrap()]);
 
     let phrases = ["not a swarm manager", "on a manager node"];
-    let of_the_cluster: [BadRequest; 4] = [
+    let cluster_requests: [BadRequest; 4] = [
         request("GET", "/nodes", json!(null), 503, &phrases),
         request("GET", "/services", json!(null), 503, &phrases),
         request("GET", "/swarm", json!(null), 503, &phrases),
@@ -120,7 +120,7 @@ fn worker_serves_local_requests_and_refers_the_rest_to_managers() {
             &phrases,
         ),
     ];
-    for request in of_the_cluster {
+    for request in cluster_requests {
         request.verify(worker).unwrap();
     }
     for words in ["node ls", "service ls", "config ls", "join-token worker"] {
@@ -130,7 +130,7 @@ fn worker_serves_local_requests_and_refers_the_rest_to_managers() {
 
 #[test]
 fn daemon_outside_a_cluster_explains_how_to_join() {
-    let local = super::look::daemons(1).unwrap();
+    let local = super::helpers::daemons(1).unwrap();
     let phrases = ["not a swarm manager", "init", "join"];
     for path in ["/nodes", "/services", "/swarm", "/tasks", "/configs"] {
         request("GET", path, json!(null), 503, &phrases)

@@ -18,20 +18,20 @@ const SECONDS: &str = "40";
 fn api_survives_valid_and_invalid_fuzzed_requests() -> Result<()> {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1)?;
     local.form(1)?;
-    let message =
-        |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
+    let env_or =
+        |name: &str, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
     let runtime = Runtime::new()?;
     let url = runtime.block_on(serve(local[0].socket()))?;
     let fuzzed = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/fuzz-api"))
         .arg(url)
-        .arg(message("SWARMR_TEST_FUZZ_SECONDS", SECONDS))
-        .arg(message("PROPTEST_RNG_SEED", "1"))
+        .arg(env_or("SWARMR_TEST_FUZZ_SECONDS", SECONDS))
+        .arg(env_or("PROPTEST_RNG_SEED", "1"))
         .output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let output = text(&fuzzed.stdout) + &text(&fuzzed.stderr);
     // The fuzzer also succeeds if it had no time to send anything.
-    let has_asked = output.contains(" generated, ");
-    ensure!(fuzzed.status.success() && has_asked, "{output}");
+    let sent_requests = output.contains(" generated, ");
+    ensure!(fuzzed.status.success() && sent_requests, "{output}");
     println!("{output}");
     local[0].swarmr(&["status"])?.ok()?;
     let log = local[0].log(usize::MAX);

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use super::look::WAIT_LIMIT;
+use super::helpers::WAIT_LIMIT;
 
 const OPTIONS: &str = "/etc/systemd/system/swarmr.service.d/daemon-options.conf";
 /// Stands in for systemd: logs its calls, and runs the last `ExecStart=` of the unit and its drop-ins.

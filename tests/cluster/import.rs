@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde_json::Value;
 use testhosts::{LocalNode, Output};
 
-use super::look::{daemons, list, run, text};
+use super::helpers::{daemons, list, run, text};
 
 const SHOP: &str = "
 services:
@@ -21,16 +21,19 @@ configs: {site: {content: hello}}
 ";
 
 struct Fixture<'a> {
-    old: &'a LocalNode,
-    new: &'a LocalNode,
+    source: &'a LocalNode,
+    target: &'a LocalNode,
 }
 
 impl Fixture<'_> {
     fn import(&self, words: &str) -> Output {
-        let from = format!("--from-docker-swarm=unix://{}", self.old.socket().display());
+        let from = format!(
+            "--from-docker-swarm=unix://{}",
+            self.source.socket().display()
+        );
         let words = words.split(' ').filter(|word| !word.is_empty());
         let words: Vec<&str> = ["import", &from].into_iter().chain(words).collect();
-        self.new.swarmr(&words).unwrap()
+        self.target.swarmr(&words).unwrap()
     }
 }
 
@@ -51,15 +54,15 @@ fn versions(node: &LocalNode) -> Vec<Value> {
 fn services_go_over_and_come_back() {
     let local = daemons(2).unwrap();
     let fixture = Fixture {
-        old: &local[0],
-        new: &local[1],
+        source: &local[0],
+        target: &local[1],
     };
-    fixture.old.init().unwrap();
+    fixture.source.init().unwrap();
     // Two clusters with the same address pool cannot share an engine.
-    let address = fixture.new.address();
+    let address = fixture.target.address();
     let init = format!("init --advertise-addr {address} --listen-addr {address}");
     run(
-        fixture.new,
+        fixture.target,
         &format!("{init} --default-addr-pool 10.64.0.0/11"),
     );
     let folder = tempfile::tempdir().unwrap();
@@ -67,7 +70,7 @@ fn services_go_over_and_come_back() {
     fs::write(path("compose.yml"), SHOP).unwrap();
     fs::write(path("key"), "hunter2").unwrap();
     run(
-        fixture.old,
+        fixture.source,
         &format!("stack deploy -c {} shop", path("compose.yml")),
     );
 
@@ -79,14 +82,14 @@ fn services_go_over_and_come_back() {
         0o600
     );
     let planned = run(
-        fixture.new,
+        fixture.target,
         &format!("import --from-file {saved} --dry-run"),
     );
     assert!(
         planned.contains("= service shop_web: keeps running in Docker Swarm"),
         "{planned}"
     );
-    assert_eq!(services(fixture.new), "");
+    assert_eq!(services(fixture.target), "");
 
     // A stack is not moved partially when a secret is missing.
     let refused = fixture.import("--move shop");
@@ -95,35 +98,35 @@ fn services_go_over_and_come_back() {
         refused.stderr.contains("--secret shop_key=FILE"),
         "{refused:?}"
     );
-    assert_eq!(services(fixture.new), "");
+    assert_eq!(services(fixture.target), "");
 
     let secret = format!("--secret shop_key={}", path("key"));
     let moved = fixture.import(&format!("{secret} --move shop"));
     assert!(moved.succeeded(), "{moved:?}");
     assert_eq!(
-        services(fixture.new),
+        services(fixture.target),
         "shop_agent|1/1\nshop_data|1/1\nshop_web|2/2"
     );
     assert_eq!(
-        services(fixture.old),
+        services(fixture.source),
         "shop_agent|0/0\nshop_data|0/0\nshop_web|0/0"
     );
-    let configs = list(&fixture.new.api(), "/configs").unwrap();
+    let configs = list(&fixture.target.api(), "/configs").unwrap();
     assert_eq!(text(&configs[0], "/Spec/Data"), "aGVsbG8=");
 
-    let before = (versions(fixture.old), versions(fixture.new));
+    let before = (versions(fixture.source), versions(fixture.target));
     let again = fixture.import(&format!("{secret} --move shop"));
     assert!(
         again.succeeded() && again.stderr.contains("nothing to change"),
         "{again:?}"
     );
-    assert_eq!((versions(fixture.old), versions(fixture.new)), before);
+    assert_eq!((versions(fixture.source), versions(fixture.target)), before);
 
-    let back = fixture.import("--undo shop_web --undo shop_agent");
-    assert!(back.succeeded(), "{back:?}");
-    assert_eq!(services(fixture.new), "shop_data|1/1");
+    let undone = fixture.import("--undo shop_web --undo shop_agent");
+    assert!(undone.succeeded(), "{undone:?}");
+    assert_eq!(services(fixture.target), "shop_data|1/1");
     assert_eq!(
-        services(fixture.old),
+        services(fixture.source),
         "shop_agent|1/1\nshop_data|0/0\nshop_web|2/2"
     );
 
@@ -132,7 +135,7 @@ fn services_go_over_and_come_back() {
         finished.stdout, "- service shop_data in Docker Swarm\n",
         "{finished:?}"
     );
-    assert_eq!(services(fixture.old), "shop_agent|1/1\nshop_web|2/2");
+    assert_eq!(services(fixture.source), "shop_agent|1/1\nshop_web|2/2");
 }
 
 #[test]

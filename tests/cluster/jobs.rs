@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, eventually};
 
-use super::look::{cluster, containers_created_total, ended, leader, run, tasks, text};
+use super::helpers::{cluster, containers_created_total, ended, leader, run, tasks, text};
 
 /// Returns how many containers all nodes' engines have ever created.
 fn created(local: &Local) -> u64 {

@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::json;
 use testhosts::{LocalNode, Output};
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, create_config_with_retry, daemons, id, local_state, nodes, replicated_state,
     settled, text,
 };
@@ -38,7 +38,7 @@ fn join(
 
 #[test]
 fn a_member_can_neither_join_nor_init_again() {
-    let local = super::look::cluster(1, 2).unwrap();
+    let local = super::helpers::cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
     let token = manager
@@ -79,7 +79,7 @@ fn a_member_can_neither_join_nor_init_again() {
 fn an_address_that_leads_to_no_manager_is_named() {
     let local = daemons(3).unwrap();
     let manager = &local[0];
-    let free = &local[1];
+    let joiner = &local[1];
     let other = &local[2];
     manager.init().unwrap();
     let token = manager
@@ -87,19 +87,19 @@ fn an_address_that_leads_to_no_manager_is_named() {
         .unwrap()
         .ok()
         .unwrap();
-    let own = free.address();
+    let own = joiner.address();
     let try_remote = |remote: &str, code, phrases: &[&str]| {
         refused(
-            &join(free, &token, &own, &own, remote).unwrap(),
+            &join(joiner, &token, &own, &own, remote).unwrap(),
             code,
             phrases,
         )
         .unwrap();
-        assert_eq!(local_state(free).unwrap(), "inactive");
+        assert_eq!(local_state(joiner).unwrap(), "inactive");
     };
     // Nothing listens on the address of a daemon that is not in a cluster.
-    let nobody = other.address();
-    try_remote(&nobody, 6, &[&nobody, "UDP", "manager"]);
+    let unused_address = other.address();
+    try_remote(&unused_address, 6, &[&unused_address, "UDP", "manager"]);
     // The node's own address, in any notation.
     try_remote(&own, 1, &[&own, "own"]);
     let port = own.rsplit_once(':').unwrap().1;
@@ -114,14 +114,14 @@ fn an_address_that_leads_to_no_manager_is_named() {
     let request_to = |remote: &str, status, phrases: &[&str]| {
         let body = json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [remote], "JoinToken": token});
         request("POST", "/swarm/join", body, status, phrases)
-            .verify(free)
+            .verify(joiner)
             .unwrap();
-        assert_eq!(local_state(free).unwrap(), "inactive");
+        assert_eq!(local_state(joiner).unwrap(), "inactive");
     };
-    request_to(&nobody, 503, &[&nobody, "UDP"]);
+    request_to(&unused_address, 503, &[&unused_address, "UDP"]);
     request_to(&own, 400, &[&own, "own"]);
     request_to("", 400, &["RemoteAddr"]);
-    free.join(manager, &token).unwrap();
+    joiner.join(manager, &token).unwrap();
     assert_eq!(nodes(manager).unwrap().len(), 2);
 }
 
@@ -146,58 +146,58 @@ fn join_through_a_worker_is_rejected() {
 fn port_in_use_is_named() {
     let local = daemons(2).unwrap();
     let manager = &local[0];
-    let free = &local[1];
+    let joiner = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
         .unwrap()
         .ok()
         .unwrap();
-    let own = free.address();
+    let own = joiner.address();
     let holder = UdpSocket::bind(&own).unwrap();
     let phrases: [&str; 4] = [&own, "UDP", "in use", "--listen-addr"];
     refused(
-        &join(free, &token, &own, &own, &manager.address()).unwrap(),
+        &join(joiner, &token, &own, &own, &manager.address()).unwrap(),
         1,
         &phrases,
     )
     .unwrap();
-    let init = free
+    let init = joiner
         .swarmr(&["init", "--advertise-addr", &own, "--listen-addr", &own])
         .unwrap();
     refused(&init, 1, &phrases).unwrap();
-    assert_eq!(local_state(free).unwrap(), "inactive");
+    assert_eq!(local_state(joiner).unwrap(), "inactive");
     drop(holder);
-    free.join(manager, &token).unwrap();
+    joiner.join(manager, &token).unwrap();
 }
 
 #[test]
 fn unreachable_advertise_address_is_rejected() {
     let local = daemons(2).unwrap();
     let manager = &local[0];
-    let free = &local[1];
+    let joiner = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
         .unwrap()
         .ok()
         .unwrap();
-    let own = free.address();
+    let own = joiner.address();
     // A port that is bound but never responds.
-    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let wrong = silent.local_addr().unwrap().to_string();
-    let output = join(free, &token, &wrong, &own, &manager.address()).unwrap();
+    let unresponsive = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let wrong = unresponsive.local_addr().unwrap().to_string();
+    let output = join(joiner, &token, &wrong, &own, &manager.address()).unwrap();
     refused(&output, 6, &[&wrong, "UDP", "--advertise-addr"]).unwrap();
-    assert_eq!(local_state(free).unwrap(), "inactive");
+    assert_eq!(local_state(joiner).unwrap(), "inactive");
     assert_eq!(nodes(manager).unwrap().len(), 1);
-    free.join(manager, &token).unwrap();
+    joiner.join(manager, &token).unwrap();
 }
 
 #[test]
 fn invalid_addresses_are_rejected_with_the_local_alternatives() {
     let local = daemons(1).unwrap();
-    let free = &local[0];
-    let own = free.address();
+    let joiner = &local[0];
+    let own = joiner.address();
     // Errors that the CLI detects are usage errors, and those from the daemon are general errors.
     let usage = 2;
     let error = 1;
@@ -259,15 +259,15 @@ fn invalid_addresses_are_rejected_with_the_local_alternatives() {
                 words.extend([other, &own]);
             }
         }
-        refused(&free.swarmr(&words)?, *code, phrases)?;
+        refused(&joiner.swarmr(&words)?, *code, phrases)?;
         anyhow::ensure!(
-            local_state(free)? == "inactive",
+            local_state(joiner)? == "inactive",
             "a cluster was created with {flag} {value}"
         );
         Ok(())
     }))
     .unwrap();
-    free.init().unwrap();
+    joiner.init().unwrap();
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn init_and_join_are_atomic_when_the_daemon_is_killed() {
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(4).unwrap();
     let manager = &local[0];
-    let founder = &local[3];
+    let initializer = &local[3];
     manager.init().unwrap();
     local[2]
         .join(manager, &token_of(manager, "manager"))
@@ -289,42 +289,43 @@ fn init_and_join_are_atomic_when_the_daemon_is_killed() {
             "JoinToken": token, "Spec": {}})
     };
     // Use the API, because the commands start their own daemon if they find none.
-    let ask = |node: &LocalNode, path: &str| {
+    let post = |node: &LocalNode, path: &str| {
         let response = node
             .api()
             .within(RESPONSE_TIMEOUT)
             .post(path, &addresses(node));
         response.is_ok()
     };
-    let mut inside = 0;
-    let mut outside = 0;
+    let mut active_count = 0;
+    let mut inactive_count = 0;
     for _ in 0..8 {
         thread::scope(|scope| {
-            scope.spawn(|| ask(&local[1], "/swarm/join"));
-            scope.spawn(|| ask(founder, "/swarm/init"));
+            scope.spawn(|| post(&local[1], "/swarm/join"));
+            scope.spawn(|| post(initializer, "/swarm/init"));
             thread::sleep(Duration::from_millis(random.next() % 600));
-            for node in [&local[1], founder] {
+            for node in [&local[1], initializer] {
                 node.kill().unwrap();
             }
         });
-        for node in [&local[1], founder] {
+        for node in [&local[1], initializer] {
             node.start().unwrap();
             match local_state(node).unwrap().as_str() {
-                "active" => inside += 1,
-                "inactive" => outside += 1,
+                "active" => active_count += 1,
+                "inactive" => inactive_count += 1,
                 other => panic!("{} is {other}", node.name()),
             }
         }
         // The managers keep working, whatever the outcome.
-        create_config_with_retry(manager, &format!("after-{inside}-{outside}")).unwrap();
-        for node in [&local[1], founder] {
+        create_config_with_retry(manager, &format!("after-{active_count}-{inactive_count}"))
+            .unwrap();
+        for node in [&local[1], initializer] {
             if local_state(node).unwrap() == "active" {
                 node.swarmr(&["leave", "--force"]).unwrap().ok().unwrap();
             }
         }
     }
-    println!("{inside} were inside, {outside} outside");
-    founder.init().unwrap();
+    println!("{active_count} were inside, {inactive_count} outside");
+    initializer.init().unwrap();
     local[1].join(manager, &token).unwrap();
     let joined = id(&local[1]).unwrap();
     // Nodes that never returned can be removed.
@@ -349,16 +350,16 @@ fn token_of(node: &LocalNode, role: &str) -> String {
 fn concurrent_joins_create_one_member() {
     let local = daemons(2).unwrap();
     let manager = &local[0];
-    let free = &local[1];
+    let joiner = &local[1];
     manager.init().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
         .unwrap()
         .ok()
         .unwrap();
-    let own = free.address();
+    let own = joiner.address();
     let outputs: Vec<Output> = thread::scope(|scope| {
-        let attempt = || join(free, &token, &own, &own, &manager.address()).unwrap();
+        let attempt = || join(joiner, &token, &own, &own, &manager.address()).unwrap();
         let running = [scope.spawn(attempt), scope.spawn(attempt)];
         running.map(|thread| thread.join().unwrap()).into()
     });

@@ -6,13 +6,13 @@ use anyhow::ensure;
 use serde_json::json;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, config_names, create_config, daemons, id, inspect_node, leader,
     local_state, nodes, others, settled, text,
 };
 use super::refusal::{command, refused, request};
 
-pub(super) fn is_down(by: &LocalNode, node: &str) {
+pub(super) fn wait_until_down(by: &LocalNode, node: &str) {
     eventually("the node is down", WAIT_LIMIT, || {
         let node = inspect_node(by, node)?;
         ensure!(text(&node, "/Status/State") == "down", "{node}");
@@ -26,15 +26,15 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
-    let previous = id(worker).unwrap();
+    let node_id = id(worker).unwrap();
     let output = worker.swarmr(&["leave"]).unwrap().ok().unwrap();
     assert!(output.contains("left"), "{output}");
     assert_eq!(local_state(worker).unwrap(), "inactive");
     // The node is down when the command returns, and does not briefly become ready again.
-    let seen = inspect_node(manager, &previous).unwrap();
+    let seen = inspect_node(manager, &node_id).unwrap();
     assert_eq!(text(&seen, "/Status/State"), "down", "{seen}");
     manager
-        .swarmr(&["node", "rm", &previous])
+        .swarmr(&["node", "rm", &node_id])
         .unwrap()
         .ok()
         .unwrap();
@@ -50,7 +50,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
         .ok()
         .unwrap();
     worker.join(manager, &token).unwrap();
-    assert_ne!(id(worker).unwrap(), previous);
+    assert_ne!(id(worker).unwrap(), node_id);
     settled(&[manager], 2).unwrap();
 }
 
@@ -77,7 +77,7 @@ fn manager_leaves_only_by_force_and_the_others_continue() {
     let leaving = leader(&local).unwrap();
     let rest: Vec<usize> = (0..3).filter(|index| *index != leaving).collect();
     let node = &local[leaving];
-    let previous = id(node).unwrap();
+    let node_id = id(node).unwrap();
     let phrases = ["manager", "--force", "demote"];
     refused(&node.swarmr(&["leave"]).unwrap(), 5, &phrases).unwrap();
     request("POST", "/swarm/leave", json!(null), 503, &phrases)
@@ -90,11 +90,11 @@ fn manager_leaves_only_by_force_and_the_others_continue() {
     let first = &local[rest[0]];
     let second = &local[rest[1]];
     create_config(&second.api(), "after", "x").unwrap();
-    is_down(first, &previous);
-    let seen = inspect_node(first, &previous).unwrap();
+    wait_until_down(first, &node_id);
+    let seen = inspect_node(first, &node_id).unwrap();
     assert_eq!(text(&seen, "/Spec/Role"), "worker", "{seen}");
     first
-        .swarmr(&["node", "rm", &previous])
+        .swarmr(&["node", "rm", &node_id])
         .unwrap()
         .ok()
         .unwrap();
@@ -127,16 +127,16 @@ fn a_node_is_removed_when_it_is_down_or_by_force() {
     let local = cluster(1, 3).unwrap();
     let manager = &local[0];
     let [own, alive, dead] = [0, 1, 2].map(|index| id(&local[index]).unwrap());
-    let refuse = |node: &str, words: &[&str]| {
+    let assert_removal_refused = |node: &str, words: &[&str]| {
         refused(&manager.swarmr(&["node", "rm", node]).unwrap(), 4, words).unwrap();
         request("DELETE", format!("/nodes/{node}"), json!(null), 400, words)
             .verify(manager)
             .unwrap();
     };
-    refuse(&alive, &["not down", "--force"]);
-    refuse(&own, &["last manager"]);
+    assert_removal_refused(&alive, &["not down", "--force"]);
+    assert_removal_refused(&own, &["last manager"]);
     local[2].kill().unwrap();
-    is_down(manager, &dead);
+    wait_until_down(manager, &dead);
     manager
         .swarmr(&["node", "rm", &dead])
         .unwrap()
@@ -174,17 +174,17 @@ fn removed_manager_loses_its_role() {
     let local: Local = cluster(3, 3).unwrap();
     let removed = (leader(&local).unwrap() + 1) % 3;
     let rest = others(&local, removed);
-    let previous = id(&local[removed]).unwrap();
+    let node_id = id(&local[removed]).unwrap();
     local[removed].kill().unwrap();
-    is_down(rest[0], &previous);
+    wait_until_down(rest[0], &node_id);
     refused(
-        &rest[0].swarmr(&["node", "rm", &previous]).unwrap(),
+        &rest[0].swarmr(&["node", "rm", &node_id]).unwrap(),
         4,
         &["manager", "demote"],
     )
     .unwrap();
     rest[0]
-        .swarmr(&["node", "rm", "--force", &previous])
+        .swarmr(&["node", "rm", "--force", &node_id])
         .unwrap()
         .ok()
         .unwrap();
@@ -193,8 +193,10 @@ fn removed_manager_loses_its_role() {
     // It returns with its old log and certificate, and can neither write nor disrupt the cluster.
     local[removed].start().unwrap();
     create_config(&rest[0].api(), "before", "x").unwrap();
-    let body = super::look::config("intruder", "x").to_string();
-    let api = local[removed].api().within(super::look::RESPONSE_TIMEOUT);
+    let body = super::helpers::config("intruder", "x").to_string();
+    let api = local[removed]
+        .api()
+        .within(super::helpers::RESPONSE_TIMEOUT);
     let reply = api
         .send(
             "POST",

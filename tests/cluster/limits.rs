@@ -17,16 +17,18 @@ use swarmr::state::task::TaskState;
 use testhosts::http::{Api, Reply};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, converged, daemons, id, leader, list, run, settled, text};
+use super::helpers::{
+    WAIT_LIMIT, cluster, converged, daemons, id, leader, list, run, settled, text,
+};
+use super::peer_client::PeerClient;
 use super::random::Random;
-use super::visitor::PeerClient;
 
 /// A limit on one object.
 struct Limit {
     /// The API path of its kind, such as `services`.
     kind: &'static str,
     /// The largest amount that is accepted.
-    most: usize,
+    max: usize,
     /// The text with which a refusal names it.
     named: &'static str,
     /// Builds an object without a name, with this amount.
@@ -51,25 +53,25 @@ fn ports(count: usize) -> Value {
 const SIZES: [Limit; 4] = [
     Limit {
         kind: "services",
-        most: 2 << 20,
+        max: 2 << 20,
         named: "the limit is 2 MiB as JSON",
         build: |bytes| service(json!({"Labels": padded(bytes)})),
     },
     Limit {
         kind: "networks",
-        most: 256 << 10,
+        max: 256 << 10,
         named: "the limit is 256 KiB as JSON",
         build: |bytes| json!({"Driver": "overlay", "Labels": padded(bytes)}),
     },
     Limit {
         kind: "configs",
-        most: 256 << 10,
+        max: 256 << 10,
         named: "the limit is 256 KiB as JSON",
         build: |bytes| json!({"Data": "eA==", "Labels": padded(bytes)}),
     },
     Limit {
         kind: "secrets",
-        most: 256 << 10,
+        max: 256 << 10,
         named: "the limit is 256 KiB as JSON",
         build: |bytes| json!({"Data": "eA==", "Labels": padded(bytes)}),
     },
@@ -78,7 +80,7 @@ const SIZES: [Limit; 4] = [
 const COUNTS: [Limit; 4] = [
     Limit {
         kind: "services",
-        most: 32,
+        max: 32,
         named: "the limit is 32 levels of nesting",
         build: |depth| {
             // The spec, its task template and its container spec are the first three levels.
@@ -88,7 +90,7 @@ const COUNTS: [Limit; 4] = [
     },
     Limit {
         kind: "services",
-        most: 16_384,
+        max: 16_384,
         named: "the limit is 16384 entries in one list or map",
         build: |count| {
             let labels: Map<_, _> = (0..count).map(|it| (format!("l{it}"), "".into())).collect();
@@ -97,13 +99,13 @@ const COUNTS: [Limit; 4] = [
     },
     Limit {
         kind: "services",
-        most: 16_384,
+        max: 16_384,
         named: "the limit is 16384 entries in one list or map",
         build: |count| service(json!({"EndpointSpec": ports(count)})),
     },
     Limit {
         kind: "services",
-        most: 256,
+        max: 256,
         named: "the limit is 256 networks per service",
         build: |count| {
             let networks: Vec<_> = (0..count)
@@ -134,10 +136,10 @@ fn refusal(api: &Api, limit: &Limit, name: &str, amount: usize) -> String {
 
 /// Returns the padding with which an object has exactly the maximum size.
 fn largest_padding(api: &Api, limit: &Limit, name: &str) -> usize {
-    let error = refusal(api, limit, name, limit.most);
+    let error = refusal(api, limit, name, limit.max);
     let (_, size) = error.split_once("got ").unwrap();
     let size: usize = size.split_once(" bytes").unwrap().0.parse().unwrap();
-    limit.most - (size - limit.most)
+    limit.max - (size - limit.max)
 }
 
 fn names(api: &Api, kind: &str) -> BTreeSet<String> {
@@ -180,15 +182,15 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     let mut created = Vec::new();
     for (number, (limit, is_size)) in limits.enumerate() {
         let name = format!("object{number}");
-        let most = if is_size {
+        let max = if is_size {
             largest_padding(&api, limit, &name)
         } else {
-            limit.most
+            limit.max
         };
         for beyond in [1, 2 + random.below(50)] {
-            refusal(&api, limit, &name, most + beyond);
+            refusal(&api, limit, &name, max + beyond);
         }
-        let reply = create(&api, limit, &name, most);
+        let reply = create(&api, limit, &name, max);
         assert_eq!(reply.status, 201, "{name}: {}", reply.text());
         created.push((limit.kind, name));
     }
@@ -206,15 +208,15 @@ fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
         assert!(!names(&api, kind).contains(&name), "{name} was not removed");
     }
     // The lost manager counts as ready for a few more seconds, and must not get the task.
-    let here = format!("--constraint node.id=={}", id(second).unwrap());
+    let constraint = format!("--constraint node.id=={}", id(second).unwrap());
     run(
         second,
-        &format!("service create -d --name last {here} web:1"),
+        &format!("service create -d --name last {constraint} web:1"),
     );
     converged(second, "last", 1).unwrap();
 }
 
-fn hello(node: &LocalNode, hostname_bytes: usize) -> ToManager {
+fn hello_message(node: &LocalNode, hostname_bytes: usize) -> ToManager {
     ToManager::Hello {
         addr: node.address(),
         description: NodeDescription {
@@ -232,14 +234,14 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     let manager = &local[0];
     let worker = &local[1];
     worker.kill().unwrap();
-    let visitor = PeerClient::with_identity_of(worker).unwrap();
+    let peer = PeerClient::with_identity_of(worker).unwrap();
 
     let oversized = ToManager::Described(NodeDescription {
         hostname: "x".repeat(AGENT_FRAME_BYTES_MAX),
         ..NodeDescription::default()
     });
-    let session = visitor
-        .hold_session(manager, vec![hello(worker, 1), oversized])
+    let session = peer
+        .hold_session(manager, vec![hello_message(worker, 1), oversized])
         .unwrap();
     eventually("the leader ends the session", WAIT_LIMIT, || {
         ensure!(session.is_finished(), "it is still open");
@@ -249,8 +251,8 @@ fn an_oversized_message_ends_the_session_and_an_unusable_one_raises_an_alert() {
     })
     .unwrap();
 
-    let _session = visitor
-        .hold_session(manager, vec![hello(worker, 100 << 10)])
+    let _session = peer
+        .hold_session(manager, vec![hello_message(worker, 100 << 10)])
         .unwrap();
     let alert = eventually("the failure raises an alert", WAIT_LIMIT, || {
         let status = manager.api().get("/swarmr/v1/status")?;
@@ -292,10 +294,10 @@ fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
 #[ignore = "any busy host has elections: scripts/nightly"]
 fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
     let local = cluster(3, 4).unwrap();
-    let leading = &local[leader(&local).unwrap()];
+    let leader_node = &local[leader(&local).unwrap()];
     let worker = &local[3];
     let term = || {
-        let metrics = leading
+        let metrics = leader_node
             .api()
             .send("GET", "/metrics", "", b"")
             .unwrap()
@@ -319,10 +321,10 @@ fn a_worker_that_sends_the_largest_messages_does_not_unseat_the_leader() {
         container: None,
     };
     let count = AGENT_FRAME_BYTES_MAX / codec::encode(&report).unwrap().len();
-    let mut messages = vec![hello(worker, 1)];
+    let mut messages = vec![hello_message(worker, 1)];
     messages.extend(vec![ToManager::Reports(vec![report; count]); 12]);
     let before = term();
-    let visitor = PeerClient::with_identity_of(worker).unwrap();
-    visitor.report(leading, &messages).unwrap();
+    let peer = PeerClient::with_identity_of(worker).unwrap();
+    peer.report(leader_node, &messages).unwrap();
     assert_eq!(term(), before);
 }

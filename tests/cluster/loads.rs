@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, run};
+use super::helpers::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, run};
 
 fn load(node: &LocalNode) -> Result<Value> {
     node.api().within(RESPONSE_TIMEOUT).get("/swarmr/v1/load")

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, containers, converged, create_config, daemons, local_state, run, settled,
     swarm_info,
 };
@@ -30,7 +30,7 @@ fn encodings(text: &str) -> Vec<Vec<u8>> {
     shifted.chain([text.as_bytes().to_vec()]).collect()
 }
 
-/// Returns the files under `folder` that contain any of `wanted`.
+/// Returns the files under `folder` that contain any of `expected`.
 fn files_containing(folder: &Path, expected: &[Vec<u8>]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -44,8 +44,8 @@ fn files_containing(folder: &Path, expected: &[Vec<u8>]) -> Vec<String> {
             found.extend(files_containing(&path, expected));
         } else if path.is_file() {
             let bytes = fs::read(&path).unwrap();
-            let holds = |text: &Vec<u8>| bytes.windows(text.len()).any(|part| part == text);
-            if expected.iter().any(holds) {
+            let contains = |text: &Vec<u8>| bytes.windows(text.len()).any(|part| part == text);
+            if expected.iter().any(contains) {
                 found.push(path.display().to_string());
             }
         }
@@ -55,7 +55,7 @@ fn files_containing(folder: &Path, expected: &[Vec<u8>]) -> Vec<String> {
 
 fn assert_no_plaintext(node: &LocalNode, keys: &[&str]) {
     let folder = node.state_dir();
-    let showing = |text: &str| files_containing(&folder, &[text.as_bytes().to_vec()]);
+    let files_with = |text: &str| files_containing(&folder, &[text.as_bytes().to_vec()]);
     for secret in [&[CANARY], keys].concat() {
         assert_eq!(
             files_containing(&folder, &encodings(secret)),
@@ -65,9 +65,9 @@ fn assert_no_plaintext(node: &LocalNode, keys: &[&str]) {
     }
     // The CA's and the node's private keys, join tokens, and service specs.
     for secret in ["BEGIN PRIVATE KEY", "SWMTKN-1-", "registry.example"] {
-        assert_eq!(showing(secret), [""; 0], "{secret}");
+        assert_eq!(files_with(secret), [""; 0], "{secret}");
     }
-    let certificates = showing("BEGIN CERTIFICATE");
+    let certificates = files_with("BEGIN CERTIFICATE");
     assert!(!certificates.is_empty(), "the search finds nothing at all");
 }
 
@@ -107,7 +107,7 @@ fn unlock(node: &LocalNode, key: &str) {
     assert_eq!(local_state(node).unwrap(), "active");
 }
 
-fn refuses(node: &LocalNode, key: &str) {
+fn assert_unlock_fails(node: &LocalNode, key: &str) {
     let (unlocked, output) = swarmr(node, "unlock", key);
     assert!(
         !unlocked && output.contains("invalid key provided"),
@@ -117,7 +117,7 @@ fn refuses(node: &LocalNode, key: &str) {
 }
 
 /// Stores a secret, a config and a registry login that each contain the canary.
-fn entrust(node: &LocalNode) {
+fn store_canary_secrets(node: &LocalNode) {
     let api = node.api();
     let secret = json!({"Name": "password", "Data": STANDARD.encode(CANARY)});
     api.post("/secrets/create", &secret).unwrap();
@@ -137,7 +137,7 @@ fn entrust(node: &LocalNode) {
     assert!(created.status.success(), "{created:?}");
 }
 
-fn is_all_there(node: &LocalNode, tasks: &[Value]) {
+fn assert_state_intact(node: &LocalNode, tasks: &[Value]) {
     let ids = |tasks: &[Value]| -> Vec<Value> {
         let mut ids: Vec<Value> = tasks.iter().map(|task| task["ID"].clone()).collect();
         ids.sort_by_key(Value::to_string);
@@ -152,17 +152,17 @@ fn is_all_there(node: &LocalNode, tasks: &[Value]) {
 }
 
 #[test]
-fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
+fn manager_disk_is_encrypted_and_autolock_requires_the_unlock_key() {
     let local = daemons(3).unwrap();
     let first = &local[0];
     let second = &local[1];
     let third = &local[2];
     first.init().unwrap();
-    entrust(first);
+    store_canary_secrets(first);
     let tasks = converged(first, "web", 2).unwrap();
     assert_no_plaintext(first, &[]);
     restart(first, "active");
-    is_all_there(first, &tasks);
+    assert_state_intact(first, &tasks);
 
     let output = run(first, "update --autolock");
     let key = run(first, "unlock-key -q").trim().to_owned();
@@ -187,7 +187,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     );
     let (_, output) = swarmr(first, "status", "");
     assert!(output.contains("swarmr unlock"), "{output}");
-    refuses(
+    assert_unlock_fails(
         first,
         "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8",
     );
@@ -202,7 +202,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
         "running containers are not affected"
     );
     unlock(first, &key);
-    is_all_there(first, &tasks);
+    assert_state_intact(first, &tasks);
     assert_eq!(containers(first).unwrap(), engine);
     assert_no_plaintext(first, &[&key]);
 
@@ -215,7 +215,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     let rotated = run(first, "unlock-key -q --rotate").trim().to_owned();
     assert_ne!(rotated, key);
     third.start().unwrap();
-    refuses(third, &rotated);
+    assert_unlock_fails(third, &rotated);
     unlock(third, &key);
     settled(&[first, second, third], 3).unwrap();
     for node in [first, second, third] {
@@ -234,18 +234,18 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
         assert_no_plaintext(node, &[&key, &rotated]);
     }
     restart(first, "locked");
-    refuses(first, &key);
+    assert_unlock_fails(first, &key);
     unlock(first, &rotated);
     settled(&[first, second, third], 3).unwrap();
 
     run(first, "update --autolock=false");
-    let (shown, output) = swarmr(first, "unlock-key", "");
+    let (succeeded, output) = swarmr(first, "unlock-key", "");
     assert!(
-        !shown && output.contains("no unlock key is set"),
+        !succeeded && output.contains("no unlock key is set"),
         "{output}"
     );
     restart(first, "active");
-    is_all_there(first, &tasks);
+    assert_state_intact(first, &tasks);
 }
 
 #[test]
@@ -255,38 +255,42 @@ fn dockers_client_locks_and_unlocks_managers() {
         let local = daemons(1).unwrap();
         let node = &local[0];
         let address = local[0].address();
-        let ask = |words: &str, input: &str| run_with_stdin(docker, node, words, input);
-        let done = |words: &str, input: &str| {
-            let (is_done, output) = ask(words, input);
-            assert!(is_done, "{docker} {words}: {output}");
+        let try_docker = |words: &str, input: &str| run_with_stdin(docker, node, words, input);
+        let docker_ok = |words: &str, input: &str| {
+            let (succeeded, output) = try_docker(words, input);
+            assert!(succeeded, "{docker} {words}: {output}");
             output
         };
         let addresses = format!("--advertise-addr {address} --listen-addr {address}");
-        let output = done(&format!("swarm init --autolock {addresses}"), "");
-        let key = done("swarm unlock-key -q", "").trim().to_owned();
+        let output = docker_ok(&format!("swarm init --autolock {addresses}"), "");
+        let key = docker_ok("swarm unlock-key -q", "").trim().to_owned();
         assert!(
             key.starts_with("SWMKEY-1-") && output.contains(&key),
             "{output}"
         );
-        assert!(ask("swarm unlock", &key).1.contains("swarm is not locked"));
+        assert!(
+            try_docker("swarm unlock", &key)
+                .1
+                .contains("swarm is not locked")
+        );
         restart(node, "locked");
-        assert!(done("info", "").contains("Swarm: locked"));
-        assert!(ask("node ls", "").1.contains("needs to be unlocked"));
-        done("swarm unlock", &format!("{key}\n"));
-        assert!(done("node ls", "").contains("Leader"));
+        assert!(docker_ok("info", "").contains("Swarm: locked"));
+        assert!(try_docker("node ls", "").1.contains("needs to be unlocked"));
+        docker_ok("swarm unlock", &format!("{key}\n"));
+        assert!(docker_ok("node ls", "").contains("Leader"));
 
-        let output = done("swarm unlock-key --rotate", "");
+        let output = docker_ok("swarm unlock-key --rotate", "");
         assert!(
             output.contains("rotated") && !output.contains(&key),
             "{output}"
         );
-        done("swarm update --autolock=false", "");
+        docker_ok("swarm update --autolock=false", "");
         restart(node, "active");
-        let output = done("swarm update --autolock=true", "");
+        let output = docker_ok("swarm update --autolock=true", "");
         assert!(output.contains("SWMKEY-1-"), "{output}");
         restart(node, "locked");
-        done("swarm leave --force", "");
+        docker_ok("swarm leave --force", "");
         assert_eq!(swarm_info(node).unwrap()["LocalNodeState"], "inactive");
-        done(&format!("swarm init {addresses}"), "");
+        docker_ok(&format!("swarm init {addresses}"), "");
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use testhosts::{Host, Hosts, Output, Setup, config_body, eventually};
 
-use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, check_converged, spread, text};
+use super::helpers::{RESPONSE_TIMEOUT, WAIT_LIMIT, check_converged, spread, text};
 
 const MANAGERS: usize = 3;
 /// Where a daemon's disk is mounted on its host.
@@ -72,15 +72,15 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
 
 /// Shrinks the leader's disk and waits until it has transferred leadership.
 fn shrink_leader_disk(hosts: &Hosts) -> Result<&Host> {
-    let crowded = eventually("a leader is elected", WAIT_LIMIT, || leader(hosts))?;
-    resize_disk(crowded, 200)?;
+    let low_disk = eventually("a leader is elected", WAIT_LIMIT, || leader(hosts))?;
+    resize_disk(low_disk, 200)?;
     eventually(
         "a manager with more free disk space is the leader",
         WAIT_LIMIT,
         || {
-            let leads = leader(hosts)?.name();
-            ensure!(leads != crowded.name(), "{leads} does");
-            Ok(crowded)
+            let leader_name = leader(hosts)?.name();
+            ensure!(leader_name != low_disk.name(), "{leader_name} does");
+            Ok(low_disk)
         },
     )
 }
@@ -98,7 +98,7 @@ fn disk_pressure_on_most_managers_blocks_only_deferrable_writes() {
 
     shrink_leader_disk(&hosts).unwrap();
     api.create_config("two-can-write").unwrap();
-    let crowded = shrink_leader_disk(&hosts).unwrap();
+    let low_disk = shrink_leader_disk(&hosts).unwrap();
     wait_for_status_text(node, "too many managers").unwrap();
     let path = "/configs/create";
     let body = config_body("refused");
@@ -123,7 +123,7 @@ fn disk_pressure_on_most_managers_blocks_only_deferrable_writes() {
     })
     .unwrap();
 
-    resize_disk(crowded, 1024).unwrap();
+    resize_disk(low_disk, 1024).unwrap();
     let again = || api.create_config("with-room-again");
     eventually("everything is written again", WAIT_LIMIT, again).unwrap();
     wait_for_status_text(node, "behind the leader's").unwrap();

@@ -1,7 +1,7 @@
 //! Tests of daemon processes with the fake engine, driven through the CLI and through the Docker
 //! API on their sockets.
 //!
-//! Each test creates its own daemons and shares nothing with the others. `look` reads a cluster's
+//! Each test creates its own daemons and shares nothing with the others. `helpers` reads a cluster's
 //! state; `refusal` checks the errors for bad input.
 
 mod autopilot;
@@ -15,6 +15,8 @@ mod emergency;
 mod failover;
 mod forming;
 mod fuzz;
+mod health_status;
+pub(crate) mod helpers;
 mod host_setup;
 mod import;
 mod jobs;
@@ -24,10 +26,11 @@ mod leaving;
 mod limits;
 mod loads;
 mod locking;
-pub(crate) mod look;
 mod machines;
 mod namespaces;
 mod operations;
+mod peer_client;
+mod peer_permissions;
 mod quorum;
 pub(crate) mod random;
 mod reads;
@@ -38,7 +41,6 @@ mod remote;
 mod rescue;
 mod restart;
 mod retained_logs;
-mod rights;
 mod roles;
 mod rollout;
 mod rounds;
@@ -53,8 +55,6 @@ mod tokens;
 mod twins;
 pub(crate) mod upgrade;
 mod users;
-mod verdict;
-mod visitor;
 mod volume_archives;
 mod volume_deletion;
 mod volumes;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, config, config_names, create_config, daemons, leader,
     list, others, run, settled, text,
 };
@@ -19,12 +19,12 @@ const KEY: &str = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 fn write(node: &LocalNode, key: &str, name: &str) -> Result<(u16, Value)> {
     let api = node.api().within(RESPONSE_TIMEOUT).named(key);
     let body = config(name, "x").to_string();
-    let kind = "application/json";
-    let reply = api.send("POST", "/configs/create", kind, body.as_bytes())?;
+    let content_type = "application/json";
+    let reply = api.send("POST", "/configs/create", content_type, body.as_bytes())?;
     Ok((reply.status, serde_json::from_slice(&reply.body)?))
 }
 
-fn told(node: &LocalNode, key: &str) -> Result<Value> {
+fn inspect_operation(node: &LocalNode, key: &str) -> Result<Value> {
     let path = format!("/swarmr/v1/operations/{key}");
     node.api().within(RESPONSE_TIMEOUT).get(&path)
 }
@@ -32,16 +32,19 @@ fn told(node: &LocalNode, key: &str) -> Result<Value> {
 #[test]
 fn idempotency_key_holds_across_managers_and_restarts() {
     let local = cluster(3, 3).unwrap();
-    let (status, made) = write(&local[0], KEY, "once").unwrap();
-    assert_eq!(status, 201, "{made}");
-    assert_eq!(write(&local[1], KEY, "once").unwrap(), (201, made.clone()));
+    let (status, created) = write(&local[0], KEY, "once").unwrap();
+    assert_eq!(status, 201, "{created}");
+    assert_eq!(
+        write(&local[1], KEY, "once").unwrap(),
+        (201, created.clone())
+    );
     let (status, refused) = write(&local[2], KEY, "other").unwrap();
     assert_eq!(status, 409, "{refused}");
 
     let leader_index = leader(&local).unwrap();
     local[leader_index].kill().unwrap();
     let rest = others(&local, leader_index);
-    assert_eq!(write(rest[0], KEY, "once").unwrap(), (201, made.clone()));
+    assert_eq!(write(rest[0], KEY, "once").unwrap(), (201, created.clone()));
     rest[1].kill().unwrap();
     for node in [&local[leader_index], rest[1]] {
         node.start().unwrap();
@@ -49,7 +52,7 @@ fn idempotency_key_holds_across_managers_and_restarts() {
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert_eq!(
         write(&local[leader_index], KEY, "once").unwrap(),
-        (201, made)
+        (201, created)
     );
     assert_eq!(config_names(&local[0]).unwrap(), ["once".to_owned()].into());
     let output = run(rest[0], &format!("op {KEY}"));
@@ -86,24 +89,24 @@ fn operation_id_gives_the_outcome_after_the_leader_dies() {
         let rest = others(&local, leader_index);
         let key = format!("key-{round}");
         let name = format!("lost-{round}");
-        let answered = thread::scope(|scope| {
+        let response = thread::scope(|scope| {
             let sent = scope.spawn(|| write(&local[leader_index], &key, &name));
             // Kill the leader before, during or after the write.
             thread::sleep(Duration::from_millis(3 * round));
             local[leader_index].kill().unwrap();
             sent.join().unwrap()
         });
-        let known = told(rest[0], &key).unwrap();
-        let is_there = config_names(rest[1]).unwrap().contains(&name);
-        let expected = if is_there { "done" } else { "never-taken" };
-        assert_eq!(text(&known, "/Outcome"), expected, "{known}");
-        assert!(is_there || answered.is_err(), "{answered:?}");
+        let operation = inspect_operation(rest[0], &key).unwrap();
+        let exists = config_names(rest[1]).unwrap().contains(&name);
+        let expected = if exists { "done" } else { "never-taken" };
+        assert_eq!(text(&operation, "/Outcome"), expected, "{operation}");
+        assert!(exists || response.is_err(), "{response:?}");
 
         // In either case the write can be retried, and takes effect once.
-        let (status, made) = write(rest[1], &key, &name).unwrap();
-        assert_eq!(status, 201, "{made}");
-        let known = told(rest[0], &key).unwrap();
-        assert_eq!(text(&known, "/Record/ID"), text(&made, "/ID"));
+        let (status, created) = write(rest[1], &key, &name).unwrap();
+        assert_eq!(status, 201, "{created}");
+        let operation = inspect_operation(rest[0], &key).unwrap();
+        assert_eq!(text(&operation, "/Record/ID"), text(&created, "/ID"));
         local[leader_index].start().unwrap();
         settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     }
@@ -118,10 +121,10 @@ fn audit_log_is_on_every_manager_and_reveals_tampering() {
         create_config(&node.api(), name, "a secret thing").unwrap();
     }
     run(node, "config rm second");
-    let shown = run(node, "audit");
+    let audit = run(node, "audit");
     let uid = format!("uid:{}", nix::unistd::getuid());
     for words in [uid.as_str(), "config create", "config rm", "second", "done"] {
-        assert!(shown.contains(words), "{words}: {shown}");
+        assert!(audit.contains(words), "{words}: {audit}");
     }
     let records = list(&node.api(), "/swarmr/v1/audit").unwrap();
     assert_eq!(records.len(), 4, "{records:?}");

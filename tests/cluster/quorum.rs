@@ -7,7 +7,7 @@ use anyhow::Result;
 use serde_json::json;
 use testhosts::LocalNode;
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, cluster, config, config_names, create_config, create_config_with_retry,
     leader, settled, swarm_info, text,
 };
@@ -92,13 +92,13 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
     verify_all(late.iter().map(|request| request.verify(node))).unwrap();
     let report = node.api().get("/swarmr/v1/status").unwrap().to_string();
     assert!(report.contains("is unreachable since 20"), "{report}");
-    let known = node.swarmr(&["--stale", "config", "ls"]).unwrap();
-    assert!(known.stdout.contains("before"), "{known}");
+    let stale = node.swarmr(&["--stale", "config", "ls"]).unwrap();
+    assert!(stale.stdout.contains("before"), "{stale}");
     assert!(
-        known
+        stale
             .stderr
             .contains("Last contact with the other managers"),
-        "{known}"
+        "{stale}"
     );
 
     let commands = [
@@ -141,7 +141,7 @@ fn without_a_quorum_reads_and_writes_fail_in_bounded_time() {
 }
 
 #[test]
-fn many_writers_without_a_quorum_are_all_answered() {
+fn concurrent_writes_without_a_quorum_all_fail_without_hanging() {
     let local = cluster(3, 3).unwrap();
     let leader_index = leader(&local).unwrap();
     for index in (0..3).filter(|index| *index != leader_index) {

@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::look::{RESPONSE_TIMEOUT, cluster, config, create_config, list, text};
+use super::helpers::{RESPONSE_TIMEOUT, cluster, config, create_config, list, text};
 
 const WRITES: usize = 60;
 

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use testhosts::{LocalNode, Output};
 
-use super::look::{RESPONSE_TIMEOUT, text};
+use super::helpers::{RESPONSE_TIMEOUT, text};
 
 /// A command line that must be refused.
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ pub(crate) struct BadRequest<'a> {
 
 /// A mistake that can be made on the command line, through the API, or both.
 #[derive(Debug, Clone)]
-pub(crate) struct Mistake<'a> {
+pub(crate) struct BadInput<'a> {
     what: &'a str,
     command: Option<BadCommand<'a>>,
     request: Option<BadRequest<'a>>,
@@ -54,19 +54,19 @@ pub(crate) fn command_of<'a>(
     }
 }
 
-pub(crate) fn mistake<'a>(
+pub(crate) fn bad_input<'a>(
     what: &'a str,
     command: impl Into<Option<BadCommand<'a>>>,
     request: impl Into<Option<BadRequest<'a>>>,
-) -> Mistake<'a> {
-    Mistake {
+) -> BadInput<'a> {
+    BadInput {
         what,
         command: command.into(),
         request: request.into(),
     }
 }
 
-impl Mistake<'_> {
+impl BadInput<'_> {
     pub(crate) fn verify(&self, node: &LocalNode) -> Result<()> {
         let command = self.command.as_ref().map(|it| it.verify(node));
         let request = self.request.as_ref().map(|it| it.verify(node));
@@ -117,7 +117,7 @@ impl BadRequest<'_> {
         );
         let json: Value = serde_json::from_slice(&reply.body)?;
         let message = text(&json, "/message");
-        mentions(&what, &message, self.phrases)
+        ensure_mentions(&what, &message, self.phrases)
     }
 }
 
@@ -134,23 +134,23 @@ pub(crate) fn refused(output: &Output, code: i32, phrases: &[&str]) -> Result<()
         "diagnostics belong on standard error: {output}"
     );
     ensure!(!output.stderr.contains("panicked"), "{output}");
-    mentions(&output.command, &output.stderr, phrases)
+    ensure_mentions(&output.command, &output.stderr, phrases)
 }
 
 /// Collects all results and reports every failure.
-pub(crate) fn verify_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Result<()> {
-    let wrong: Vec<String> = verdicts
+pub(crate) fn verify_all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+    let failures: Vec<String> = results
         .into_iter()
         .filter_map(Result::err)
         .map(|error| format!("{error:#}"))
         .collect();
-    if !wrong.is_empty() {
-        bail!("{} failed:\n{}", wrong.len(), wrong.join("\n"));
+    if !failures.is_empty() {
+        bail!("{} failed:\n{}", failures.len(), failures.join("\n"));
     }
     Ok(())
 }
 
-fn mentions(what: &str, message: &str, phrases: &[&str]) -> Result<()> {
+fn ensure_mentions(what: &str, message: &str, phrases: &[&str]) -> Result<()> {
     let lower = message.to_lowercase();
     let missing: Vec<&&str> = phrases
         .iter()

@@ -9,19 +9,19 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, run};
+use super::helpers::{WAIT_LIMIT, cluster, run};
 
 /// Creates a service with a private image and waits until it runs. The fake engine requires the
 /// password `WORD` for images named `private-WORD`.
-fn pulls(node: &LocalNode, name: &str, password: &str) -> Result<()> {
+fn create_with_private_image(node: &LocalNode, name: &str, password: &str) -> Result<()> {
     run(
         node,
         &format!("service create -d --name {name} reg.example/private-{password}:1"),
     );
-    runs(node, name)
+    wait_until_running(node, name)
 }
 
-fn runs(node: &LocalNode, name: &str) -> Result<()> {
+fn wait_until_running(node: &LocalNode, name: &str) -> Result<()> {
     eventually(&format!("{name} runs"), WAIT_LIMIT, || {
         let listed = run(
             node,
@@ -48,18 +48,18 @@ fn a_node_pulls_with_the_clusters_login_where_a_service_has_none() -> Result<()>
         "service create -d --name early --restart-delay 100ms reg.example/private-hunter2:1",
     );
     login(node, "reg.example", "hunter2")?;
-    runs(node, "early")?;
-    pulls(node, "late", "hunter2")?;
+    wait_until_running(node, "early")?;
+    create_with_private_image(node, "late", "hunter2")?;
     login(node, "reg.example", "hunter3")?;
-    pulls(node, "later", "hunter3")?;
+    create_with_private_image(node, "later", "hunter3")?;
     let listed = run(node, "registry ls");
     ensure!(
         listed.contains("reg.example") && listed.contains("robot"),
         "{listed}"
     );
-    let shown =
+    let visible_text =
         listed + &node.log(usize::MAX) + &node.api().get("/swarmr/v1/registries")?.to_string();
-    ensure!(!shown.contains("hunter3"), "{shown}");
+    ensure!(!visible_text.contains("hunter3"), "{visible_text}");
     run(node, "registry logout reg.example");
     ensure!(!run(node, "registry ls").contains("reg.example"));
     Ok(())
@@ -73,9 +73,9 @@ fn a_helpers_new_password_is_used_for_the_next_pull() -> Result<()> {
     write_helper(&node.programs().join("docker-credential-cloud"), &password)?;
     fs::write(&password, "one")?;
     run(node, "registry login reg.example --helper cloud");
-    pulls(node, "first", "one")?;
+    create_with_private_image(node, "first", "one")?;
     fs::write(&password, "two")?;
-    pulls(node, "second", "two")
+    create_with_private_image(node, "second", "two")
 }
 
 /// Writes a credential helper that returns the password from a file, only for the right registry.

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, image, run, running, tasks, text};
+use super::helpers::{WAIT_LIMIT, cluster, image, run, running, tasks, text};
 use crate::api::docker_clients;
 
 fn write(node: &LocalNode, services: &Value) -> Result<String> {
@@ -243,7 +243,7 @@ fn the_secret_of_a_rollback_target_does_not_vanish_silently() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     node.api()
-        .post("/secrets/create", &super::look::config("old", "value"))?;
+        .post("/secrets/create", &super::helpers::config("old", "value"))?;
     run(
         node,
         "service create -q --update-monitor 100ms --name web --secret old web:1",

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
-use super::look::{WAIT_LIMIT, daemons};
+use super::helpers::{WAIT_LIMIT, daemons};
 
 /// Runs `swarmr` against `address` with the client certificate in `folder`.
 fn as_remote_client(folder: &str, address: &str, words: &[&str]) -> Result<String> {
@@ -20,7 +20,7 @@ fn as_remote_client(folder: &str, address: &str, words: &[&str]) -> Result<Strin
 }
 
 #[test]
-fn every_manager_lets_a_client_in_and_locks_it_out() {
+fn every_manager_accepts_a_client_certificate_until_it_is_revoked() {
     let local = daemons(2).unwrap();
     let first = &local[0];
     let second = &local[1];

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{LocalNode, Output, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, config_names, converged, create_config, create_config_with_retry, id,
     leader, run, settled, text,
 };
@@ -36,9 +36,9 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     for index in [1, 2] {
         local[index].kill().unwrap();
     }
-    let without = ["would continue without", "127.0.0.1", "recover --yes"];
+    let no_quorum_phrases = ["would continue without", "127.0.0.1", "recover --yes"];
     eventually("the lost quorum is reported", WAIT_LIMIT, || {
-        command("recover", 6, &without).verify(survivor)
+        command("recover", 6, &no_quorum_phrases).verify(survivor)
     })
     .unwrap();
     let on_worker = command("recover --yes", 1, &["this node is a worker"]);
@@ -52,13 +52,15 @@ fn one_manager_recovers_alone_and_the_others_rejoin() {
     let after = converged(survivor, "web", 8).unwrap();
     for node in [survivor, worker] {
         let node = id(node).unwrap();
-        let was = containers_on(&node, &before);
-        let is = containers_on(&node, &after);
-        assert!(!was.is_empty());
-        let stayed = was.iter().all(|(task, at)| is.get(task) == Some(at));
+        let previous = containers_on(&node, &before);
+        let current = containers_on(&node, &after);
+        assert!(!previous.is_empty());
+        let stayed = previous
+            .iter()
+            .all(|(task, at)| current.get(task) == Some(at));
         assert!(
             stayed,
-            "the containers on {node} keep running: {was:?}, now {is:?}"
+            "the containers on {node} keep running: {previous:?}, now {current:?}"
         );
     }
 
@@ -126,7 +128,7 @@ fn backup_restores_a_cluster_whose_only_manager_lost_its_disk() {
     let local = cluster(1, 2).unwrap();
     let manager = &local[0];
     let worker = &local[1];
-    let was = id(manager).unwrap();
+    let previous = id(manager).unwrap();
     run(manager, "service create -d --name web --replicas 4 web:1");
     let before = converged(manager, "web", 4).unwrap();
     create_config(&manager.api(), "kept", "canary-in-a-config").unwrap();
@@ -138,8 +140,8 @@ fn backup_restores_a_cluster_whose_only_manager_lost_its_disk() {
     let other = path("other");
     fs::write(&key, run(manager, "backup key")).unwrap();
     fs::write(&other, run(manager, "backup key")).unwrap();
-    let made = run(manager, &format!("backup create --key-file {key} {file}"));
-    assert!(made.contains("1 services with 4 tasks"), "{made}");
+    let created = run(manager, &format!("backup create --key-file {key} {file}"));
+    assert!(created.contains("1 services with 4 tasks"), "{created}");
     let bytes = fs::read(&file).unwrap();
     let canary = b"canary-in-a-config";
     assert!(!bytes.windows(canary.len()).any(|part| part == canary));
@@ -168,7 +170,7 @@ fn backup_restores_a_cluster_whose_only_manager_lost_its_disk() {
     let words = [&["restore", "--key-file", &key, &file][..], &words].concat();
     let output = manager.swarmr(&words).and_then(Output::ok).unwrap();
     assert!(
-        output.contains(&was),
+        output.contains(&previous),
         "the node replaces its previous entry: {output}"
     );
 
@@ -178,9 +180,9 @@ fn backup_restores_a_cluster_whose_only_manager_lost_its_disk() {
     let after = converged(manager, "web", 4).unwrap();
     for node in [manager, worker] {
         let node = id(node).unwrap();
-        let was = containers_on(&node, &before);
-        let is = containers_on(&node, &after);
-        assert_eq!(was, is, "the containers on {node} keep running");
+        let previous = containers_on(&node, &before);
+        let current = containers_on(&node, &after);
+        assert_eq!(previous, current, "the containers on {node} keep running");
     }
 }
 
@@ -225,9 +227,9 @@ fn leadership_is_transferred_to_the_requested_manager() {
     let local = cluster(3, 4).unwrap();
     let leader_index = leader(&local).unwrap();
     for index in [(leader_index + 1) % 3, (leader_index + 2) % 3, leader_index] {
-        let asked = &local[(leader_index + 1) % 3];
+        let via = &local[(leader_index + 1) % 3];
         let expected = id(&local[index]).unwrap();
-        run(asked, &format!("node lead {expected}"));
+        run(via, &format!("node lead {expected}"));
         eventually("it leads", WAIT_LIMIT, || {
             let now = leader(&local)?;
             ensure!(now == index, "{now} leads");

@@ -6,13 +6,13 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, config_names, containers, containers_created_total, converged,
     create_config, id, inspect_node, run, settled, swarm_info, text,
 };
 
 /// Returns the state that must survive a restart: IDs, specs, and tasks with their containers.
-fn identity(node: &LocalNode, services: &[(&str, usize)]) -> Value {
+fn persistent_state(node: &LocalNode, services: &[(&str, usize)]) -> Value {
     let mut tasks: BTreeMap<String, String> = BTreeMap::new();
     for (service, count) in services {
         for task in converged(node, service, *count).unwrap() {
@@ -23,7 +23,7 @@ fn identity(node: &LocalNode, services: &[(&str, usize)]) -> Value {
         }
     }
     let api = node.api();
-    let services: Vec<Value> = super::look::list(&api, "/services")
+    let services: Vec<Value> = super::helpers::list(&api, "/services")
         .unwrap()
         .iter()
         .map(|service| {
@@ -75,9 +75,9 @@ fn full_cluster_restart_preserves_state() {
     );
     create_config(&local[1].api(), "kept", "data").unwrap();
     let services = [("web", 6), ("every", 4)];
-    let before = identity(&local[0], &services);
+    let before = persistent_state(&local[0], &services);
     let ids: Vec<String> = local.iter().map(|node| id(node).unwrap()).collect();
-    let held = || -> Vec<_> {
+    let engine_state = || -> Vec<_> {
         local
             .iter()
             .map(|node| {
@@ -88,7 +88,7 @@ fn full_cluster_restart_preserves_state() {
             })
             .collect()
     };
-    let engines = held();
+    let engines = engine_state();
     for _ in 0..2 {
         kill_and_start_all(&local);
         settled(&managers, 4).unwrap();
@@ -100,10 +100,10 @@ fn full_cluster_restart_preserves_state() {
             ids
         );
         for manager in managers {
-            assert_eq!(identity(manager, &services), before);
+            assert_eq!(persistent_state(manager, &services), before);
             assert!(config_names(manager).unwrap().contains("kept"));
         }
-        assert_eq!(held(), engines, "containers were created or lost");
+        assert_eq!(engine_state(), engines, "containers were created or lost");
     }
     // A complete change shows that the cluster still schedules and runs tasks, and keeps the
     // existing ones.
@@ -127,11 +127,11 @@ fn single_manager_recovers_after_restart() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     run(node, "service create -d --name web --replicas 2 web:1");
-    let before = identity(node, &[("web", 2)]);
+    let before = persistent_state(node, &[("web", 2)]);
     for _ in 0..3 {
         kill_and_start_all(&local);
         settled(&[node], 1).unwrap();
-        assert_eq!(identity(node, &[("web", 2)]), before);
+        assert_eq!(persistent_state(node, &[("web", 2)]), before);
     }
     assert_eq!(containers_created_total(node).unwrap(), 2);
 }
@@ -145,7 +145,7 @@ fn worker_restarted_without_managers_keeps_its_containers() {
         manager,
         "service create -d --name web --replicas 4 --constraint node.role==worker web:1",
     );
-    let before = identity(manager, &[("web", 4)]);
+    let before = persistent_state(manager, &[("web", 4)]);
     let engine = containers(worker).unwrap();
     manager.kill().unwrap();
     worker.kill().unwrap();
@@ -157,7 +157,7 @@ fn worker_restarted_without_managers_keeps_its_containers() {
     assert_eq!(containers(worker).unwrap(), engine);
     manager.start().unwrap();
     settled(&[manager], 2).unwrap();
-    assert_eq!(identity(manager, &[("web", 4)]), before);
+    assert_eq!(persistent_state(manager, &[("web", 4)]), before);
     assert_eq!(containers(worker).unwrap(), engine);
 }
 
@@ -168,31 +168,34 @@ fn node_timeout_follows_the_dispatcher_heartbeat() {
         node.kill().unwrap();
         id
     };
-    let is = |manager: &LocalNode, node: &str, state: &str| {
+    let check_node_state = |manager: &LocalNode, node: &str, state: &str| {
         let seen = text(&inspect_node(manager, node)?, "/Status/State");
         ensure!(seen == state, "it is {seen}");
         Ok(())
     };
-    let patient = cluster(1, 2).unwrap();
-    let usual = cluster(1, 3).unwrap();
-    run(&patient[0], "update --dispatcher-heartbeat 1h");
-    let silent = kill(&patient[1]);
+    let long_heartbeat = cluster(1, 2).unwrap();
+    let default_heartbeat = cluster(1, 3).unwrap();
+    run(&long_heartbeat[0], "update --dispatcher-heartbeat 1h");
+    let unresponsive = kill(&long_heartbeat[1]);
     // Use the other cluster as a clock: it declares two nodes down in sequence meanwhile.
-    for worker in usual.iter().skip(1) {
+    for worker in default_heartbeat.iter().skip(1) {
         let lost = kill(worker);
-        eventually("it is down", WAIT_LIMIT, || is(&usual[0], &lost, "down")).unwrap();
+        eventually("it is down", WAIT_LIMIT, || {
+            check_node_state(&default_heartbeat[0], &lost, "down")
+        })
+        .unwrap();
     }
-    is(&patient[0], &silent, "ready").unwrap();
-    run(&patient[0], "update --dispatcher-heartbeat 5s");
+    check_node_state(&long_heartbeat[0], &unresponsive, "ready").unwrap();
+    run(&long_heartbeat[0], "update --dispatcher-heartbeat 5s");
     eventually("it is down", WAIT_LIMIT, || {
-        is(&patient[0], &silent, "down")
+        check_node_state(&long_heartbeat[0], &unresponsive, "down")
     })
     .unwrap();
 }
 
 #[test]
 fn a_daemon_refuses_a_state_directory_of_another_version_or_in_use() {
-    let local = super::look::daemons(2).unwrap();
+    let local = super::helpers::daemons(2).unwrap();
     let folder = local[0].state_dir();
     let start_other = || {
         let words = [
@@ -225,7 +228,7 @@ fn a_daemon_refuses_a_state_directory_of_another_version_or_in_use() {
 
 #[test]
 fn uncreatable_state_directory_fails_with_advice() {
-    let local = super::look::daemons(1).unwrap();
+    let local = super::helpers::daemons(1).unwrap();
     // Not even root can create directories there.
     let words = "daemon --engine fake --state-dir /sys/swarmr --socket /nonexistent-folder/x.sock";
     let phrases = ["/sys/swarmr", "run swarmr as root", "--state-dir"];

@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, converged, id, inspect_node, run};
+use super::helpers::{WAIT_LIMIT, cluster, converged, id, inspect_node, run};
 
 fn wait_for_lines(node: &LocalNode, command: &str, expected: &[&str]) -> Result<()> {
     let words: Vec<&str> = command.split(' ').collect();

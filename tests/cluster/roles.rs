@@ -4,7 +4,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, config_names, create_config, create_config_with_retry, id, inspect_node,
     leader, others, settled, swarm_info, text,
 };
@@ -86,10 +86,10 @@ fn a_demoted_manager_is_a_worker_and_may_be_promoted_again() {
 #[test]
 fn manager_demoted_while_down_restarts_as_a_worker() {
     let local = cluster(3, 3).unwrap();
-    let away = (leader(&local).unwrap() + 1) % 3;
-    let rest = others(&local, away);
-    let node_id = id(&local[away]).unwrap();
-    local[away].kill().unwrap();
+    let offline = (leader(&local).unwrap() + 1) % 3;
+    let rest = others(&local, offline);
+    let node_id = id(&local[offline]).unwrap();
+    local[offline].kill().unwrap();
     rest[0]
         .swarmr(&["node", "demote", &node_id])
         .unwrap()
@@ -105,12 +105,12 @@ fn manager_demoted_while_down_restarts_as_a_worker() {
         },
     )
     .unwrap();
-    local[away].start().unwrap();
-    wait_for_role(&local[away], false);
+    local[offline].start().unwrap();
+    wait_for_role(&local[offline], false);
     settled(&rest, 3).unwrap();
     create_config(&rest[1].api(), "undisturbed", "x").unwrap();
     eventually("a worker keeps no log", WAIT_LIMIT, || {
-        let left = std::fs::read_dir(local[away].state_dir().join("raft"))?.count();
+        let left = std::fs::read_dir(local[offline].state_dir().join("raft"))?.count();
         ensure!(left == 0, "{left} of its files remain");
         Ok(())
     })

@@ -8,12 +8,12 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, image, run, running, tasks, text,
 };
 
 /// Waits until the rollout of `web` is in this state.
-fn rollout_is(node: &LocalNode, state: &str) -> Value {
+fn wait_for_rollout_state(node: &LocalNode, state: &str) -> Value {
     eventually(&format!("the update is {state}"), WAIT_LIMIT, || {
         let service = node.api().within(RESPONSE_TIMEOUT).get("/services/web")?;
         ensure!(
@@ -32,18 +32,18 @@ fn spec_image(service: &Value) -> String {
 
 /// Polls `web` while `work` runs, and returns the lowest number of running tasks.
 fn fewest_running<T>(node: &LocalNode, work: impl FnOnce() -> T) -> (usize, T) {
-    let over = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let watching = scope.spawn(|| -> Result<usize> {
             let mut fewest = usize::MAX;
             let api = node.api().within(RESPONSE_TIMEOUT);
-            while !over.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) {
                 fewest = fewest.min(running(&api, "web")?.len());
             }
             Ok(fewest)
         });
         let done = work();
-        over.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
         (watching.join().unwrap().unwrap(), done)
     })
 }
@@ -76,7 +76,7 @@ fn an_update_rolls_two_at_a_time_with_its_delay_in_between() {
             node,
             "service update -d --image web:2 --update-parallelism 2 --update-delay 1s web",
         );
-        rollout_is(node, "completed");
+        wait_for_rollout_state(node, "completed");
     });
     assert!(fewest >= 4, "only {fewest} of 6 ran with two at a time");
     let mut new = converged(node, "web", 6).unwrap();
@@ -159,7 +159,7 @@ fn failed_update_rolls_back_automatically_and_the_old_version_serves() {
         "{output}"
     );
     assert!(fewest >= 3, "only {fewest} of 4 ran with one at a time");
-    let service = rollout_is(&local[1], "rollback_completed");
+    let service = wait_for_rollout_state(&local[1], "rollback_completed");
     assert_eq!(spec_image(&service), "web:1");
     let serving = converged(node, "web", 4).unwrap();
     assert!(serving.iter().all(|task| image(task) == "web:1"));
@@ -197,7 +197,7 @@ fn failed_update_pauses_and_resumes_with_a_fixed_spec() {
         .unwrap();
     assert_eq!(output.code, Some(8), "{output}");
     assert!(output.stderr.contains("paused"), "{output}");
-    let service = rollout_is(node, "paused");
+    let service = wait_for_rollout_state(node, "paused");
     assert!(!text(&service, "/UpdateStatus/Message").is_empty());
     assert_eq!(spec_image(&service), "broken:1");
     let old = running(&node.api(), "web")
@@ -214,7 +214,7 @@ fn failed_update_pauses_and_resumes_with_a_fixed_spec() {
             .iter()
             .all(|task| image(task) == "web:2")
     );
-    rollout_is(node, "completed");
+    wait_for_rollout_state(node, "completed");
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn manual_rollback_swaps_current_and_previous_spec() {
     run(node, "service update -q --image web:2 web");
     for to in ["web:1", "web:2"] {
         run(node, "service rollback -q web");
-        let service = rollout_is(node, "rollback_completed");
+        let service = wait_for_rollout_state(node, "rollback_completed");
         assert_eq!(spec_image(&service), to);
         let tasks = converged(node, "web", 2).unwrap();
         assert!(tasks.iter().all(|task| image(task) == to));

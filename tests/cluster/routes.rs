@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, list, run, text};
+use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
 use super::refusal::{request, verify_all};
 
 fn service(name: &str, routes: Value) -> Value {

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testhosts::eventually;
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, containers, converged, id, image, run, running,
     runs, settled, spread, text, wait_for_engine_containers,
 };
@@ -51,14 +51,14 @@ fn replicas_run_spread_over_the_nodes_and_scale_up_and_down() {
         spread(&twelve).values().copied().collect::<Vec<_>>(),
         [4, 4, 4]
     );
-    let of = |tasks: &[Value]| {
+    let ids_of = |tasks: &[Value]| {
         tasks
             .iter()
             .map(|task| text(task, "/ID"))
             .collect::<BTreeSet<_>>()
     };
     assert!(
-        of(&six).is_subset(&of(&twelve)),
+        ids_of(&six).is_subset(&ids_of(&twelve)),
         "scaling up replaced a task"
     );
     wait_for_engine_containers(&local, &twelve).unwrap();
@@ -66,7 +66,7 @@ fn replicas_run_spread_over_the_nodes_and_scale_up_and_down() {
     run(node, "service scale -d web=4");
     let four = converged(&local[2], "web", 4).unwrap();
     assert!(
-        of(&four).is_subset(&of(&twelve)),
+        ids_of(&four).is_subset(&ids_of(&twelve)),
         "scaling down replaced a task"
     );
     assert!(
@@ -114,7 +114,7 @@ fn a_removed_service_leaves_nothing_behind() {
     assert_eq!(run(node, "service rm web"), "web");
     wait_for_engine_containers(&local, &other).unwrap();
     eventually("its tasks are gone", WAIT_LIMIT, || {
-        let left = super::look::list(&node.api().within(RESPONSE_TIMEOUT), "/tasks")?;
+        let left = super::helpers::list(&node.api().within(RESPONSE_TIMEOUT), "/tasks")?;
         ensure!(
             left.len() == 1,
             "{:?}",
@@ -124,11 +124,12 @@ fn a_removed_service_leaves_nothing_behind() {
     })
     .unwrap();
     for node in local.iter() {
-        let held = containers(node).unwrap();
+        let remaining = containers(node).unwrap();
         assert!(
-            held.values()
+            remaining
+                .values()
                 .all(|container| container.task == text(&other[0], "/ID")),
-            "{held:?}"
+            "{remaining:?}"
         );
     }
     assert_eq!(run(node, "service ls --format {{.Name}}"), "other");
@@ -144,23 +145,23 @@ fn a_global_service_runs_once_on_every_node_that_takes_tasks() {
         &format!("node update --availability drain {}", ids[2]),
     );
     run(node, "service create -d --name every --mode global every:1");
-    let once_on = |nodes: &[&String]| {
+    let assert_runs_once_on = |nodes: &[&String]| {
         let tasks = converged(node, "every", nodes.len()).unwrap();
         let on: BTreeSet<String> = spread(&tasks).into_keys().collect();
         assert_eq!(on, nodes.iter().copied().cloned().collect());
         wait_for_engine_containers(&local, &tasks).unwrap();
     };
-    once_on(&[&ids[0], &ids[1]]);
+    assert_runs_once_on(&[&ids[0], &ids[1]]);
     run(
         node,
         &format!("node update --availability active {}", ids[2]),
     );
-    once_on(&[&ids[0], &ids[1], &ids[2]]);
+    assert_runs_once_on(&[&ids[0], &ids[1], &ids[2]]);
     run(
         node,
         &format!("node update --availability drain {}", ids[1]),
     );
-    once_on(&[&ids[0], &ids[2]]);
+    assert_runs_once_on(&[&ids[0], &ids[2]]);
     assert_eq!(
         run(node, "service ls --format {{.Mode}}|{{.Replicas}}"),
         "global|2/2"

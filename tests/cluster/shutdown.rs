@@ -11,7 +11,7 @@ use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
 use super::failover::signal;
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, containers, converged, id, inspect_node, leader, list, run, runs, settled,
     spread, text, wait_for_engine_containers,
 };

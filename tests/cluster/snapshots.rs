@@ -7,7 +7,7 @@ use std::thread;
 use testhosts::LocalNode;
 use testhosts::http::Api;
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, cluster, config, config_names, converged, id, run, settled, text,
 };
 
@@ -37,9 +37,9 @@ fn write_many(node: &LocalNode) {
 #[test]
 fn new_or_restarted_manager_catches_up_from_a_snapshot() {
     let local = cluster(3, 4).unwrap();
-    let away = &local[2];
+    let offline = &local[2];
     let late = &local[3];
-    let all = [&local[0], &local[1], away, late];
+    let all = [&local[0], &local[1], offline, late];
     run(&local[0], "service create -d --name web --replicas 4 web:1");
     let tasks = |node: &LocalNode| -> BTreeSet<String> {
         let tasks = converged(node, "web", 4).unwrap();
@@ -47,30 +47,30 @@ fn new_or_restarted_manager_catches_up_from_a_snapshot() {
     };
     run(
         &local[0],
-        &format!("node update --availability pause {}", id(away).unwrap()),
+        &format!("node update --availability pause {}", id(offline).unwrap()),
     );
     tasks(&local[0]);
-    away.kill().unwrap();
+    offline.kill().unwrap();
     write_many(&local[0]);
 
-    away.start().unwrap();
+    offline.start().unwrap();
     settled(&all[..3], 4).unwrap();
     run(&local[0], &format!("node promote {}", id(late).unwrap()));
     settled(&all, 4).unwrap();
-    for node in [away, late] {
+    for node in [offline, late] {
         let snapshots = fs::read_dir(node.state_dir().join("raft").join("snapshots")).unwrap();
         assert!(snapshots.count() > 0, "{} has no snapshot", node.name());
     }
     let expected: BTreeSet<String> = (0..WRITES).map(|number| format!("c{number}")).collect();
     let running = tasks(&local[0]);
-    let everything_is_there = || {
+    let assert_state_complete = || {
         for node in all {
             let names = config_names(node).unwrap();
             assert!(names == expected, "{} lacks some", node.name());
             assert_eq!(tasks(node), running);
         }
     };
-    everything_is_there();
+    assert_state_complete();
 
     // Each manager can restart from its own disk.
     for node in all {
@@ -80,7 +80,7 @@ fn new_or_restarted_manager_catches_up_from_a_snapshot() {
         node.start().unwrap();
     }
     settled(&all, 4).unwrap();
-    everything_is_there();
+    assert_state_complete();
     for node in all {
         assert!(!node.log(usize::MAX).contains("panicked"));
     }

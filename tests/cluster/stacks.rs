@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use testhosts::{LocalNode, Output};
 
-use super::look::{cluster, converged, list, run, text};
+use super::helpers::{cluster, converged, list, run, text};
 use crate::api::docker_clients;
 use crate::api::harness::encoded;
 
@@ -31,7 +31,7 @@ fn stack(node: &LocalNode, folder: &Path, words: &[&str]) -> Output {
 }
 
 /// Returns the stack's objects of one kind.
-fn members(node: &LocalNode, kind: &str) -> Vec<Value> {
+fn stack_objects(node: &LocalNode, kind: &str) -> Vec<Value> {
     let filters = json!({"label": ["com.docker.stack.namespace=shop"]}).to_string();
     list(
         &node.api(),
@@ -42,7 +42,7 @@ fn members(node: &LocalNode, kind: &str) -> Vec<Value> {
 
 fn names(node: &LocalNode, kind: &str) -> Vec<String> {
     let name = |object: &Value| text(object, "/Spec/Name") + &text(object, "/Name");
-    let mut names: Vec<String> = members(node, kind).iter().map(name).collect();
+    let mut names: Vec<String> = stack_objects(node, kind).iter().map(name).collect();
     names.sort();
     names
 }
@@ -60,11 +60,11 @@ fn stack_converges_to_its_files_and_is_removed_completely() {
     assert!(output.stdout.contains("+ service shop_web\n"), "{output:?}");
     assert_eq!(names(node, "services"), [""; 0]);
 
-    let made = stack(node, folder.path(), &["deploy", "shop"]);
-    assert!(made.succeeded(), "{made:?}");
+    let deployed = stack(node, folder.path(), &["deploy", "shop"]);
+    assert!(deployed.succeeded(), "{deployed:?}");
     assert!(
-        made.stdout.contains("Creating network shop_back\n"),
-        "{made:?}"
+        deployed.stdout.contains("Creating network shop_back\n"),
+        "{deployed:?}"
     );
     // The deploy waited for all services.
     let listed = run(node, "stack services --format {{.Name}}|{{.Replicas}} shop");
@@ -80,11 +80,11 @@ fn stack_converges_to_its_files_and_is_removed_completely() {
     assert_eq!(names(node, "networks"), ["shop_back", "shop_default"]);
 
     let kinds = ["services", "networks", "configs"];
-    let before = kinds.map(|kind| members(node, kind));
+    let before = kinds.map(|kind| stack_objects(node, kind));
     let again = stack(node, folder.path(), &["deploy", "shop"]);
     assert!(again.succeeded() && again.stdout.is_empty(), "{again:?}");
     assert!(again.stderr.contains("nothing to change"), "{again:?}");
-    assert_eq!(kinds.map(|kind| members(node, kind)), before);
+    assert_eq!(kinds.map(|kind| stack_objects(node, kind)), before);
 
     // Manual scaling is kept if the file sets no replica count, and the changes are printed.
     run(node, "service scale -d shop_db=2");
@@ -127,7 +127,7 @@ fn failed_service_rolls_back_the_whole_stack() {
         std::fs::write(folder.path().join("compose.yml"), file).unwrap();
     };
     let images = || -> Vec<String> {
-        let mut images: Vec<String> = members(node, "services")
+        let mut images: Vec<String> = stack_objects(node, "services")
             .iter()
             .map(|it| {
                 text(it, "/Spec/Name") + " " + &text(it, "/Spec/TaskTemplate/ContainerSpec/Image")
@@ -141,8 +141,8 @@ fn failed_service_rolls_back_the_whole_stack() {
         "  web: {{{}}}\n  db: {{image: 'db:1'}}\n",
         web.replace("IMAGE", "1")
     ));
-    let made = stack(node, folder.path(), &["deploy", "shop"]);
-    assert!(made.succeeded(), "{made:?}");
+    let deployed = stack(node, folder.path(), &["deploy", "shop"]);
+    assert!(deployed.succeeded(), "{deployed:?}");
     let before = images();
     assert_eq!(before.len(), 2);
 

@@ -4,7 +4,7 @@
 use anyhow::ensure;
 use testhosts::eventually;
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, ended, id, run, tasks, text,
 };
 
@@ -42,7 +42,7 @@ fn unschedulable_task_reports_why_and_runs_once_it_fits() {
         "service create -d --name hungry --reserve-memory 64g web:1",
     );
     eventually("the task that needs too much waits", WAIT_LIMIT, || {
-        let tasks = super::look::tasks(&node.api().within(RESPONSE_TIMEOUT), "hungry")?;
+        let tasks = super::helpers::tasks(&node.api().within(RESPONSE_TIMEOUT), "hungry")?;
         let err = tasks
             .first()
             .map(|task| text(task, "/Status/Err"))
@@ -69,7 +69,7 @@ fn exited_container_is_restarted_according_to_its_policy() {
         node,
         "service create -d --name never --restart-condition none broken:1",
     );
-    let ends = |service: &str, states: &[&str]| {
+    let wait_for_final_states = |service: &str, states: &[&str]| {
         eventually(&format!("{service} ends"), WAIT_LIMIT, || {
             let mut tasks = tasks(&node.api().within(RESPONSE_TIMEOUT), service)?;
             tasks.sort_by_key(|task| text(task, "/CreatedAt"));
@@ -83,9 +83,9 @@ fn exited_container_is_restarted_according_to_its_policy() {
         })
         .unwrap()
     };
-    ends("done", &["complete"]);
-    let tried = ends("tries", &["failed", "failed", "failed"]);
-    ends("never", &["failed"]);
+    wait_for_final_states("done", &["complete"]);
+    let tried = wait_for_final_states("tries", &["failed", "failed", "failed"]);
+    wait_for_final_states("never", &["failed"]);
     assert!(
         tried
             .iter()
@@ -95,8 +95,8 @@ fn exited_container_is_restarted_according_to_its_policy() {
     // No further tasks appear, although a later write has been planned and run in the meantime.
     run(node, "service create -d --name later web:1");
     converged(node, "later", 1).unwrap();
-    ends("done", &["complete"]);
-    ends("tries", &["failed", "failed", "failed"]);
+    wait_for_final_states("done", &["complete"]);
+    wait_for_final_states("tries", &["failed", "failed", "failed"]);
 }
 
 #[test]

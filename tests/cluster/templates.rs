@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::look::{cluster, converged, run};
+use super::helpers::{cluster, converged, run};
 
 const SERVICE: &[&str] = &[
     "{{if .Spec.Mode.Global}}global{{else}}replicated {{.Spec.Mode.Replicated.Replicas}}{{end}}",

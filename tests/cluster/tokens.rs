@@ -8,7 +8,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use testhosts::{Local, LocalNode};
 
-use super::look::{WAIT_LIMIT, daemons, id, local_state, nodes, replicated_state, text};
+use super::helpers::{WAIT_LIMIT, daemons, id, local_state, nodes, replicated_state, text};
 use super::refusal::{refused, request, verify_all};
 
 /// A token that must be refused.
@@ -26,7 +26,7 @@ fn bad_token_is_rejected_and_leaves_nothing_behind() {
     let local = daemons(3).unwrap();
     let manager = &local[0];
     let other = &local[1];
-    let free = &local[2];
+    let joiner = &local[2];
     manager.init().unwrap();
     other.init().unwrap();
     let token = |node: &LocalNode, words: &[&str]| node.swarmr(words).unwrap().ok().unwrap();
@@ -109,24 +109,24 @@ fn bad_token_is_rejected_and_leaves_nothing_behind() {
         },
     ];
     let before = replicated_state(manager).unwrap();
-    let disk = files(&free.state_dir()).unwrap();
+    let disk = files(&joiner.state_dir()).unwrap();
     verify_all(bad.iter().map(|bad| try_to_join(&local, bad))).unwrap();
     assert_eq!(replicated_state(manager).unwrap(), before);
     assert_eq!(nodes(manager).unwrap().len(), 1);
-    assert_eq!(files(&free.state_dir()).unwrap(), disk);
+    assert_eq!(files(&joiner.state_dir()).unwrap(), disk);
 
     // The failed attempts do not prevent a valid join.
-    free.join(manager, &good).unwrap();
+    joiner.join(manager, &good).unwrap();
     assert_eq!(nodes(manager).unwrap().len(), 2);
 }
 
 /// Tries a bad token on the command line and through the API.
 fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
     let manager = local[0].address();
-    let free = &local[2];
-    let own = free.address();
-    let phrases = |error| anyhow::Error::context(error, format!("a token {}", bad.name));
-    let output = free.swarmr(&[
+    let joiner = &local[2];
+    let own = joiner.address();
+    let add_context = |error| anyhow::Error::context(error, format!("a token {}", bad.name));
+    let output = joiner.swarmr(&[
         "join",
         "--token",
         &bad.token,
@@ -136,7 +136,7 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
         &own,
         &manager,
     ])?;
-    refused(&output, bad.code, bad.phrases).map_err(phrases)?;
+    refused(&output, bad.code, bad.phrases).map_err(add_context)?;
     let body = json!({
         "ListenAddr": own,
         "AdvertiseAddr": own,
@@ -144,10 +144,10 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
         "JoinToken": bad.token,
     });
     request("POST", "/swarm/join", body, bad.status, bad.phrases)
-        .verify(free)
-        .map_err(phrases)?;
+        .verify(joiner)
+        .map_err(add_context)?;
     anyhow::ensure!(
-        local_state(free)? == "inactive",
+        local_state(joiner)? == "inactive",
         "it is in a cluster after a token {}",
         bad.name
     );
@@ -204,18 +204,18 @@ fn token_rotation_affects_neither_members_nor_the_other_token() {
     local[1].kill().unwrap();
     local[1].start().unwrap();
     testhosts::eventually("the worker is ready", WAIT_LIMIT, || {
-        let node = super::look::inspect_node(manager, &worker)?;
+        let node = super::helpers::inspect_node(manager, &worker)?;
         anyhow::ensure!(text(&node, "/Status/State") == "ready", "{node}");
         Ok(())
     })
     .unwrap();
     local[2].join(manager, &manager_token).unwrap();
-    super::look::settled(&[&local[0], &local[2]], 3).unwrap();
+    super::helpers::settled(&[&local[0], &local[2]], 3).unwrap();
 }
 
 #[test]
 fn a_worker_is_not_shown_the_tokens() {
-    let local = super::look::cluster(1, 2).unwrap();
+    let local = super::helpers::cluster(1, 2).unwrap();
     let response = local[1]
         .api()
         .send("GET", "/swarm", "application/json", b"")

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use super::disks::copy;
-use super::look::{
+use super::helpers::{
     WAIT_LIMIT, cluster, containers, converged, create_config_with_retry, id, inspect_node, leader,
     local_state, others, run, settled, text, wait_for_engine_containers,
 };
@@ -74,29 +74,29 @@ fn cloned_worker_is_rejected_with_advice() {
     cloned_node.start().unwrap();
     wait_until_clone_is_inactive(cloned_node);
     let address = original.address();
-    let both: [&str; 3] = [
+    let phrases: [&str; 3] = [
         "two hosts share this node's identity",
         &address,
         "swarmr leave",
     ];
-    let named = |output: &str| both.iter().all(|word| output.contains(*word));
+    let mentions_clone = |output: &str| phrases.iter().all(|word| output.contains(*word));
     eventually("both are named", WAIT_LIMIT, || {
         let output = status_message(manager, &node);
-        ensure!(named(&output), "{output:?}");
+        ensure!(mentions_clone(&output), "{output:?}");
         Ok(())
     })
     .unwrap();
     let status = manager.swarmr(&["status"]).unwrap().stdout;
-    assert!(named(&status), "{status}");
+    assert!(mentions_clone(&status), "{status}");
     let listed = manager.swarmr(&["node", "ls"]).unwrap().stderr;
-    assert!(named(&listed), "{listed}");
-    for told in [manager, original, cloned_node] {
+    assert!(mentions_clone(&listed), "{listed}");
+    for daemon in [manager, original, cloned_node] {
         eventually("the clone is logged", WAIT_LIMIT, || {
-            let log = told.log(200);
+            let log = daemon.log(200);
             ensure!(
                 log.contains("runs with a copy of"),
                 "{}: {log}",
-                told.name()
+                daemon.name()
             );
             Ok(())
         })
@@ -111,8 +111,8 @@ fn cloned_worker_is_rejected_with_advice() {
     cloned_node.start().unwrap();
     assert_eq!(local_state(cloned_node).unwrap(), "error");
     let join = format!("join --token x {}", manager.address());
-    let in_the_way = command(&join, 4, &["leave"]);
-    in_the_way.verify(cloned_node).unwrap();
+    let rejected_join = command(&join, 4, &["leave"]);
+    rejected_join.verify(cloned_node).unwrap();
     run(cloned_node, "leave");
     cloned_node
         .join(manager, &run(manager, "join-token -q worker"))

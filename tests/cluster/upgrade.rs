@@ -16,7 +16,7 @@ use serde_json::Value;
 use swarmr::state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
-use super::look::{
+use super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, config_names, containers_created_total, converged, create_config,
     id, leader, run, settled, text,
 };
@@ -92,8 +92,8 @@ fn replace(local: &Local, index: usize, program: &Path) {
 /// Replaces the binary on all managers in turn, and then on the worker.
 fn replace_all(local: &Local, order: [usize; 3], program: &Path) {
     let leader_index = leader(local).unwrap();
-    let places = order.map(|index| (leader_index + index) % 3);
-    for index in places.into_iter().chain([WORKER]) {
+    let indexes = order.map(|index| (leader_index + index) % 3);
+    for index in indexes.into_iter().chain([WORKER]) {
         replace(local, index, program);
     }
 }
@@ -328,16 +328,16 @@ fn same_level_joins_in_any_role() {
 
     // Every manager accepts writes, whichever release leads.
     let mut written = BTreeSet::new();
-    for (index, leading) in local.iter().enumerate() {
-        let leading_id = id(leading).unwrap();
+    for (index, leader_node) in local.iter().enumerate() {
+        let leader_id = id(leader_node).unwrap();
         eventually("the leadership is transferred", WAIT_LIMIT, || {
-            first.swarmr(&["node", "lead", &leading_id])?.ok()?;
+            first.swarmr(&["node", "lead", &leader_id])?.ok()?;
             ensure!(leader(&local)? == index, "another manager leads");
             Ok(())
         })
         .unwrap();
         for writer in local.iter() {
-            let name = format!("{}-through-{}", leading.name(), writer.name());
+            let name = format!("{}-through-{}", leader_node.name(), writer.name());
             create_config(&writer.api().within(RESPONSE_TIMEOUT), &name, "x").unwrap();
             written.insert(name);
         }

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value, json};
 use testhosts::{LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, list, run, settled, text};
+use super::helpers::{WAIT_LIMIT, cluster, list, run, settled, text};
 use super::refusal::request;
 
 const PASSWORD: &str = "canary-password";
@@ -135,7 +135,7 @@ fn create(node: &LocalNode, name: &str, role: &str) -> Result<Value> {
     node.api().post(&path, &user(name, role, PASSWORD))
 }
 
-/// Reads an event stream up to the line that starts with `wanted`.
+/// Reads an event stream up to the line that starts with `expected`.
 fn read_events_until(events: &mut BufReader<Box<dyn Stream>>, expected: &str) -> Result<()> {
     let mut lines = events.lines().take(100).map_while(Result::ok);
     let found = lines.find(|line| line.starts_with(expected));
@@ -153,35 +153,35 @@ fn session_works_on_every_manager_and_survives_a_restart() -> Result<()> {
     let mut browser = Browser::on_loopback(first, 1)?;
     let form = browser.get("/page/nodes")?.expect(401)?;
     assert_eq!(form.between("name=\"next\" value=\"", "\"")?, "/page/nodes");
-    let entered = browser.sign_in("alice")?;
-    assert_eq!(entered.between("location: ", "\r")?, "/page/nodes");
-    let attributes = entered.between("; Path=/page; ", "\r")?;
+    let signed_in = browser.sign_in("alice")?;
+    assert_eq!(signed_in.between("location: ", "\r")?, "/page/nodes");
+    let attributes = signed_in.between("; Path=/page; ", "\r")?;
     assert_eq!(attributes, "Max-Age=604800; HttpOnly; SameSite=Strict");
     let page = browser.get("/page")?;
     let form = format!("token={}", page.between("name=\"token\" value=\"", "\"")?);
-    let elsewhere = Browser::on_loopback(second, 1)?.with_cookie_of(&browser);
-    assert_eq!(elsewhere.signed_in_as()?, "alice (operator)");
+    let on_second = Browser::on_loopback(second, 1)?.with_cookie_of(&browser);
+    assert_eq!(on_second.signed_in_as()?, "alice (operator)");
 
     second.kill()?;
     second.start()?;
     settled(&[first, second], 2)?;
-    let elsewhere = Browser::on_loopback(second, 2)?.with_cookie_of(&browser);
+    let on_second = Browser::on_loopback(second, 2)?.with_cookie_of(&browser);
     let stop = "/page/services/web/stop";
-    elsewhere.send("POST", stop, "token=x")?.expect(403)?;
-    elsewhere.send("POST", stop, &form)?.expect(303)?;
+    on_second.send("POST", stop, "token=x")?.expect(403)?;
+    on_second.send("POST", stop, &form)?.expect(303)?;
 
     // A new role ends open streams, and applies to the next request.
-    let live = elsewhere.open("GET", "/page/live?of=%2Fpage%2Fnodes", "")?;
+    let live = on_second.open("GET", "/page/live?of=%2Fpage%2Fnodes", "")?;
     let mut live = BufReader::new(live);
     read_events_until(&mut live, "event: part")?;
     let update = format!("{USERS}/alice/update");
     api.post(&update, &json!({"Role": "viewer"}))?;
-    assert_eq!(elsewhere.signed_in_as()?, "alice (viewer)");
+    assert_eq!(on_second.signed_in_as()?, "alice (viewer)");
     read_events_until(&mut live, "event: over")?;
     let start = "/page/services/web/start";
-    elsewhere.send("POST", start, &form)?.expect(403)?;
+    on_second.send("POST", start, &form)?.expect(403)?;
 
-    elsewhere.send("POST", "/page/logout", &form)?.expect(303)?;
+    on_second.send("POST", "/page/logout", &form)?.expect(303)?;
     browser.get("/page")?.expect(401)?;
     let records = list(&api, "/swarmr/v1/audit?by=user:alice")?;
     let done = records.iter().filter(|it| it["Refused"].is_null());
@@ -256,8 +256,8 @@ fn tls_port_serves_only_the_ui_without_a_certificate() -> Result<()> {
     eventually("the form is served", WAIT_LIMIT, || {
         browser.get("/page")?.expect(401)
     })?;
-    let entered = browser.sign_in("alice")?;
-    assert!(entered.0.contains("; Secure\r\n"), "{entered:?}");
+    let signed_in = browser.sign_in("alice")?;
+    assert!(signed_in.0.contains("; Secure\r\n"), "{signed_in:?}");
 
     node.kill()?;
     node.start()?;

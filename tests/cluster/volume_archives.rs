@@ -9,7 +9,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, converged, id, run, text};
+use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
 
 /// A manager, and a worker on which the service `db` runs with the volume `data`.
 struct Fixture {
@@ -66,7 +66,7 @@ impl Fixture {
     }
 
     /// Begins a backup and reads no more than its status.
-    fn stalled_backup(&self, query: &str) -> UnixStream {
+    fn start_stalled_backup(&self, query: &str) -> UnixStream {
         let mut stream = UnixStream::connect(self.local[0].socket()).unwrap();
         stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let path = format!("/swarmr/v1/volumes/data/backup?{query}");
@@ -168,19 +168,19 @@ fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
     let fixture = Fixture::new();
     fixture.add_large_file();
     let task = fixture.task();
-    drop(fixture.stalled_backup("stop=1"));
+    drop(fixture.start_stalled_backup("stop=1"));
     assert_ne!(fixture.task(), task);
 
     let is_unpaused = || {
         ensure!(!fixture.is_paused(), "a container is paused");
         Ok(())
     };
-    let stream = fixture.stalled_backup("pause=1");
+    let stream = fixture.start_stalled_backup("pause=1");
     assert!(fixture.is_paused());
     drop(stream);
     eventually("the client's end unpauses", WAIT_LIMIT, is_unpaused).unwrap();
 
-    let mut stream = fixture.stalled_backup("pause=1");
+    let mut stream = fixture.start_stalled_backup("pause=1");
     fixture.local[1].kill().unwrap();
     fixture.local[1].start().unwrap();
     eventually("the restart unpauses", WAIT_LIMIT, is_unpaused).unwrap();
@@ -197,7 +197,7 @@ fn a_volume_cannot_be_removed_during_its_backup_without_failing_it() {
     let fixture = Fixture::new();
     fixture.add_large_file();
     run(&fixture.local[0], "service rm db");
-    let mut stream = fixture.stalled_backup("");
+    let mut stream = fixture.start_stalled_backup("");
     fixture.expect("volume rm data", 4, "a backup is reading volume data");
 
     // A client of the engine itself can still remove it.
@@ -215,12 +215,12 @@ fn a_stopped_service_starts_again_if_the_manager_dies_but_not_if_a_user_stops_it
     let fixture = Fixture::new();
     fixture.add_large_file();
     let manager = &fixture.local[0];
-    let _stream = fixture.stalled_backup("stop=1");
+    let _stream = fixture.start_stalled_backup("stop=1");
     manager.kill().unwrap();
     manager.start().unwrap();
     fixture.task();
 
-    let mut stream = fixture.stalled_backup("stop=1");
+    let mut stream = fixture.start_stalled_backup("stop=1");
     run(manager, "service stop db");
     stream.shutdown(std::net::Shutdown::Read).unwrap();
     let _ = stream.read_to_end(&mut Vec::new());

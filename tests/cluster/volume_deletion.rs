@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, LocalNode, Setup, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, converged, run};
-use super::volumes::{CREATE, database_on, directory, listed, stderr, two_named_nodes};
+use super::helpers::{WAIT_LIMIT, cluster, converged, run};
+use super::volumes::{CREATE, database_on, directory, stderr, two_named_nodes, wait_for_copies};
 
 /// Returns the name and the reason of each deleted volume, newest first.
 fn deleted(node: &LocalNode) -> String {
@@ -50,7 +50,7 @@ fn a_removed_volume_is_undeleted_after_a_restart_and_after_its_name_was_reused()
     converged(manager, "db", 1).unwrap();
     assert_eq!(fs::read_dir(directory(worker)).unwrap().count(), 0);
     fs::write(directory(worker).join("row"), "second").unwrap();
-    listed(manager, "n2 bound");
+    wait_for_copies(manager, "n2 bound");
     let refusal = stderr(manager, "volume undelete --force rows", 4);
     assert!(refusal.contains("stop it"), "{refusal}");
     run(manager, "service stop db");

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{
+use super::helpers::{
     ClusterBackup, WAIT_LIMIT, cluster, containers_created_total, converged, id, leader, run, text,
     wait_for_engine_containers,
 };
@@ -41,7 +41,7 @@ pub(super) fn database_on(local: &Local, home: usize) -> Value {
     let task = converged(first, "db", 1).unwrap().remove(0);
     assert_eq!(text(&task, "/NodeID"), node);
     fs::write(directory(&local[home]).join("row"), "precious").unwrap();
-    listed(first, &format!("{} bound", hostname(&local[home])));
+    wait_for_copies(first, &format!("{} bound", hostname(&local[home])));
     task
 }
 
@@ -67,7 +67,7 @@ fn hostname(node: &LocalNode) -> String {
 }
 
 /// Waits until `volume ls` shows exactly these copies, each with a size.
-pub(super) fn listed(by: &LocalNode, expected: &str) {
+pub(super) fn wait_for_copies(by: &LocalNode, expected: &str) {
     eventually(&format!("the copies are {expected}"), WAIT_LIMIT, || {
         let rows = by
             .swarmr(&[
@@ -119,17 +119,17 @@ fn a_drain_names_the_bound_task_and_can_move_it() {
     );
     run(manager, "service update -d --update-order stop-first db");
 
-    let held = stderr(manager, &format!("node drain --wait {worker_name}"), 9);
+    let blocked = stderr(manager, &format!("node drain --wait {worker_name}"), 9);
     assert!(
-        held.contains("db.1 (volume rows)") && held.contains("--move-volumes"),
-        "{held}"
+        blocked.contains("db.1 (volume rows)") && blocked.contains("--move-volumes"),
+        "{blocked}"
     );
     for command in ["status", "service ps --no-trunc db", "service explain db"] {
-        let shown = run(manager, command);
+        let output = run(manager, command);
         let reason = format!("volume rows is on node {worker_name}, which is drained");
         assert!(
-            shown.contains(&reason) && shown.contains("swarmr volume move rows"),
-            "{shown}"
+            output.contains(&reason) && output.contains("swarmr volume move rows"),
+            "{output}"
         );
     }
     assert_eq!(converged(manager, "db", 1).unwrap()[0]["ID"], task["ID"]);
@@ -143,12 +143,12 @@ fn a_drain_names_the_bound_task_and_can_move_it() {
     for node in [manager, worker] {
         assert_eq!(fs::read(directory(node).join("row")).unwrap(), b"precious");
     }
-    listed(
+    wait_for_copies(
         manager,
         &format!("{manager_name} bound, {worker_name} outdated"),
     );
     run(manager, &format!("volume rm --node {worker_name} rows"));
-    listed(manager, &format!("{manager_name} bound"));
+    wait_for_copies(manager, &format!("{manager_name} bound"));
     assert!(!directory(worker).exists());
 
     let stopped = stderr(manager, &format!("node drain --force {manager_name}"), 0);
@@ -183,9 +183,9 @@ fn changing_the_pin_restarts_nothing() {
     let manager = &local[0];
     let task = database_on(&local, 1);
     run(manager, "service update --volume-pin rows=false db");
-    listed(manager, &format!("{} unbound", hostname(&local[1])));
+    wait_for_copies(manager, &format!("{} unbound", hostname(&local[1])));
     run(manager, "service update --volume-pin /data=true db");
-    listed(manager, &format!("{} bound", hostname(&local[1])));
+    wait_for_copies(manager, &format!("{} bound", hostname(&local[1])));
     assert_eq!(converged(manager, "db", 1).unwrap()[0]["ID"], task["ID"]);
     stderr(manager, "service update --volume-pin other=false db", 2);
 }
@@ -239,7 +239,7 @@ fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
 }
 
 /// Waits until `status` mentions `text`.
-fn status_shows(manager: &LocalNode, text: &str) {
+fn wait_for_status_text(manager: &LocalNode, text: &str) {
     eventually(&format!("the status shows {text:?}"), WAIT_LIMIT, || {
         let status = manager.swarmr(&["status"])?.stdout;
         ensure!(status.contains(text), "{status}");
@@ -317,7 +317,7 @@ fn a_move_overwrites_the_source_of_a_move_but_not_released_data() {
     })
     .unwrap();
     run(manager, "service start db");
-    status_shows(manager, "node n2 keeps a released copy");
+    wait_for_status_text(manager, "node n2 keeps a released copy");
     for command in ["volume move rows n2", "node drain --move-volumes n1"] {
         let refusal = stderr(manager, command, 4);
         assert!(refusal.contains("has a released copy"), "{refusal}");
@@ -358,7 +358,7 @@ fn a_task_does_not_start_on_a_volume_that_was_recreated_unnoticed() {
     fs::create_dir_all(directory(worker)).unwrap();
     run(manager, "service start -d db");
     worker.start().unwrap();
-    status_shows(manager, "another volume has taken its name");
+    wait_for_status_text(manager, "another volume has taken its name");
     assert_eq!(containers_created_total(worker).unwrap(), created);
     run(manager, "volume bind rows n2");
     converged(manager, "db", 1).unwrap();
@@ -415,7 +415,7 @@ fn a_namespace_that_a_restore_has_lost_is_created_again_with_its_volumes() {
     fs::write(volume.join("_data/row"), "precious").unwrap();
 
     backup.restore(manager);
-    listed(manager, &format!("{} unbound", hostname(manager)));
+    wait_for_copies(manager, &format!("{} unbound", hostname(manager)));
     eventually("the namespace is created", WAIT_LIMIT, || {
         manager.swarmr(&["namespace", "create", "team"])?.ok()
     })
@@ -445,7 +445,7 @@ fn a_task_waits_if_two_copies_may_have_been_written() {
 
     backup.restore(manager);
     worker.start().unwrap();
-    status_shows(
+    wait_for_status_text(
         manager,
         "two copies of volume rows may have been written: on node n2 since 2",
     );

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::ensure;
 use testhosts::{LocalNode, eventually};
 
-use super::look::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, id, run, tasks, text};
+use super::helpers::{RESPONSE_TIMEOUT, WAIT_LIMIT, cluster, converged, id, run, tasks, text};
 use crate::api::docker_clients;
 
 const CREATE: &str = "service create -q --no-resolve-image --update-monitor 100ms";
@@ -48,7 +48,7 @@ fn every_client(node: &LocalNode) -> impl Iterator<Item = Client<'_>> {
 }
 
 #[test]
-fn a_change_that_replaces_no_task_ends() {
+fn update_command_returns_when_no_task_is_replaced() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     for client in every_client(node) {
@@ -76,7 +76,7 @@ fn a_change_that_replaces_no_task_ends() {
 }
 
 #[test]
-fn a_command_ends_when_no_further_task_will_run() {
+fn waiting_command_returns_when_no_further_task_will_run() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];
     for client in every_client(node) {

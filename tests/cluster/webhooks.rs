@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use testhosts::eventually;
 
-use super::look::{WAIT_LIMIT, cluster, create_config, leader, others, run};
+use super::helpers::{WAIT_LIMIT, cluster, create_config, leader, others, run};
 use crate::api::receiver::Receiver;
 
 #[test]
@@ -33,16 +33,16 @@ fn undelivered_event_survives_its_leader() {
     assert_eq!(accepted.header("webhook-id"), refused.header("webhook-id"));
     assert!(accepted.is_signed_with(&key), "{accepted:?}");
 
-    let left = others(&local, leader_index);
+    let survivors = others(&local, leader_index);
     eventually("it is reported as healthy", WAIT_LIMIT, || {
-        let listed = run(left[0], "webhook ls");
-        let is_well = listed.contains("ok") && !listed.contains("failing");
-        is_well.then_some(()).context(listed)
+        let listed = run(survivors[0], "webhook ls");
+        let is_healthy = listed.contains("ok") && !listed.contains("failing");
+        is_healthy.then_some(()).context(listed)
     })
     .unwrap();
     assert_eq!(
-        run(left[1], "webhook test ops"),
+        run(survivors[1], "webhook test ops"),
         "test event delivered to ops"
     );
-    assert_eq!(run(left[1], "webhook rm ops"), "ops");
+    assert_eq!(run(survivors[1], "webhook rm ops"), "ops");
 }

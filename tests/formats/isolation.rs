@@ -261,10 +261,10 @@ pub(super) fn state_after(operations: Vec<Op>) -> State {
 fn isolation_state_format_is_compatible_with_releases() {
     let state = state_after(operations());
     let mut group = Group::open("isolation", Form::Named);
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
     let assignment = assignment.unwrap();
     let counts = [

@@ -136,10 +136,10 @@ pub(super) fn operations() -> Vec<Op> {
 fn document_and_pod_formats_are_compatible_with_releases() {
     let state = super::isolation::state_after(operations());
     let mut group = Group::open("kubernetes", Form::Named);
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let mut assignment = state
         .assignment(node(1), Stamp::default(), &BTreeSet::new())
         .unwrap();

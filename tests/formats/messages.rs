@@ -35,9 +35,9 @@ use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
 use super::states::assignment;
-use super::{check_sample, hold_all};
+use super::{check_all_variants, check_sample};
 
-const JOINING: &str = "protocol/join.rs";
+const JOIN_SOURCE_FILE: &str = "protocol/join.rs";
 const STAMP: Stamp = Stamp {
     term: 3,
     revision: 4,
@@ -77,7 +77,7 @@ fn unhealthy_description() -> NodeDescription {
 fn call_format_is_compatible_with_releases() {
     let mut group = Group::open("calls", Form::Named);
     let level = ClusterVersion::SECOND;
-    let asks = [
+    let requests = [
         ControlRequest::Ping,
         ControlRequest::Propose(Box::new(Op::RemoveNode {
             id: node(2),
@@ -133,7 +133,7 @@ fn call_format_is_compatible_with_releases() {
         part: text("overlay"),
         what: text("the bridge is missing"),
     };
-    let answers = [
+    let responses = [
         ControlResponse::Done,
         ControlResponse::Proposed {
             reply: Reply::Written { version: 12 },
@@ -216,8 +216,8 @@ fn call_format_is_compatible_with_releases() {
         }]),
         ControlResponse::RetainedLogPart(b"ab".to_vec().into()),
     ];
-    hold_all(&mut group, ("protocol/control.rs", "Ask"), &asks);
-    hold_all(&mut group, ("protocol/control.rs", "Answer"), &answers);
+    check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
+    check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);
     group.finish();
 }
 
@@ -275,12 +275,12 @@ fn session_format_is_compatible_with_releases() {
             is_last: true,
         },
     ];
-    hold_all(
+    check_all_variants(
         &mut group,
         ("protocol/session.rs", "ToManager"),
         &to_manager,
     );
-    hold_all(&mut group, ("protocol/session.rs", "ToAgent"), &to_agent);
+    check_all_variants(&mut group, ("protocol/session.rs", "ToAgent"), &to_agent);
     group.finish();
 }
 
@@ -306,7 +306,7 @@ fn join_format_is_compatible_with_releases() {
         JoinReply::Denied(text("no")),
         JoinReply::Unavailable(text("later")),
     ];
-    hold_all(&mut group, (JOINING, "JoinReply"), &replies);
+    check_all_variants(&mut group, (JOIN_SOURCE_FILE, "JoinReply"), &replies);
     let request = AdmitRequest {
         addr: text("192.0.2.4:2377"),
         data_path_addr: Ipv4Addr::new(192, 0, 2, 4),
@@ -321,7 +321,7 @@ fn join_format_is_compatible_with_releases() {
         AdmitReply::Unreachable(text("a firewall")),
         AdmitReply::Refused(text("no")),
     ];
-    hold_all(&mut group, (JOINING, "AdmitReply"), &replies);
+    check_all_variants(&mut group, (JOIN_SOURCE_FILE, "AdmitReply"), &replies);
     let request = ReturnRequest {
         node: node(4),
         csr_pem: text("request"),
@@ -336,7 +336,7 @@ fn join_format_is_compatible_with_releases() {
         ReturnReply::Refused(text("no")),
         ReturnReply::Unavailable(text("later")),
     ];
-    hold_all(&mut group, (JOINING, "ReturnReply"), &replies);
+    check_all_variants(&mut group, (JOIN_SOURCE_FILE, "ReturnReply"), &replies);
     group.finish();
 }
 
@@ -376,36 +376,36 @@ fn usage_format_is_compatible_with_releases() {
         routes: Vec::new(),
         proxy: None,
     };
-    hold_json(&mut group, "load", &load);
-    hold_json(&mut group, "load-with-routes", &super::routing::load(load));
+    check_json_sample(&mut group, "load", &load);
+    check_json_sample(&mut group, "load-with-routes", &super::routing::load(load));
     let history = LoadHistory {
         since,
         step_s: 60,
         steps: vec![usage, Usage::default()],
     };
-    hold_json(&mut group, "history", &history);
+    check_json_sample(&mut group, "history", &history);
     let subjects = [
         Subject::Node,
         Subject::Service(ServiceId::from_bits(1)),
         Subject::Task(TaskId::from_bits(1)),
     ];
     for (number, of) in subjects.into_iter().enumerate() {
-        let want = HistoryQuery {
+        let query = HistoryQuery {
             of,
             since,
             step_s: 60,
         };
-        hold_json(&mut group, &format!("want-{number}"), &want);
+        check_json_sample(&mut group, &format!("want-{number}"), &query);
     }
     group.finish();
 }
 
-fn hold_json<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
-    let again = |bytes: &[u8]| {
+fn check_json_sample<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
+    let reencode = |bytes: &[u8]| {
         let value: T = serde_json::from_slice(bytes)?;
         serde_json::to_vec(&value)
     };
-    group.check_sample(name, serde_json::to_vec(value).unwrap(), again);
+    group.check_sample(name, serde_json::to_vec(value).unwrap(), reencode);
 }
 
 #[test]
@@ -417,7 +417,7 @@ fn image_transfer_format_is_compatible_with_releases() {
         os: text("linux"),
         variant: text("v7"),
     };
-    let asks = [
+    let requests = [
         image::ImageRequest::Find {
             reference: text("a:1"),
         },
@@ -437,7 +437,7 @@ fn image_transfer_format_is_compatible_with_releases() {
             platform: Some(platform.clone()),
         },
     ];
-    let answers = [
+    let responses = [
         image::ImageResponse::Found(Box::new(Found {
             image: digest,
             hostname: text("n1"),
@@ -481,8 +481,8 @@ fn image_transfer_format_is_compatible_with_releases() {
             manifests: vec![(&b"{}"[..]).into()],
         })),
     ];
-    hold_all(&mut group, ("protocol/image/mod.rs", "Ask"), &asks);
-    hold_all(&mut group, ("protocol/image/mod.rs", "Answer"), &answers);
+    check_all_variants(&mut group, ("protocol/image/mod.rs", "Ask"), &requests);
+    check_all_variants(&mut group, ("protocol/image/mod.rs", "Answer"), &responses);
     group.finish();
 }
 
@@ -490,7 +490,7 @@ fn image_transfer_format_is_compatible_with_releases() {
 fn volume_stream_format_is_compatible_with_releases() {
     let mut group = Group::open("volume-streams", Form::Named);
     let volume = text("data");
-    let code = "protocol/volume.rs";
+    let source_file = "protocol/volume.rs";
     let request = TransferRequest {
         volume: volume.clone(),
         id: 7,
@@ -504,7 +504,7 @@ fn volume_stream_format_is_compatible_with_releases() {
         },
         TransferReply::Refused(TransferRefusal::permanent(text("no"))),
     ];
-    hold_all(&mut group, (code, "TransferReply"), &replies);
+    check_all_variants(&mut group, (source_file, "TransferReply"), &replies);
     let messages = [
         ArchiveMessage::Backup {
             volume: volume.clone(),
@@ -523,6 +523,6 @@ fn volume_stream_format_is_compatible_with_releases() {
         ArchiveMessage::End,
         ArchiveMessage::Error(ArchiveError::Conflict(text("in use"))),
     ];
-    hold_all(&mut group, (code, "ArchiveMessage"), &messages);
+    check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();
 }

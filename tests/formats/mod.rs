@@ -27,15 +27,15 @@ use swarmr::state::codec;
 
 /// Checks a value that is encoded with the state's codec.
 fn check_sample<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         let value: T = codec::decode(bytes)?;
         Ok(codec::encode(&value)?)
     };
-    group.check_sample(name, codec::encode(value).unwrap(), again);
+    group.check_sample(name, codec::encode(value).unwrap(), reencode);
 }
 
 /// Checks the values of an enum, and that every variant has a sample.
-fn hold_all<T: Serialize + DeserializeOwned + Debug>(
+fn check_all_variants<T: Serialize + DeserializeOwned + Debug>(
     group: &mut Group,
     (code, name): (&str, &str),
     values: &[T],
@@ -48,9 +48,9 @@ fn hold_all<T: Serialize + DeserializeOwned + Debug>(
 }
 
 fn assert_all_variants_sampled<T: Debug>((code, name): (&str, &str), values: &[T]) {
-    let there: BTreeSet<String> = values.iter().map(variant).collect();
+    let sampled: BTreeSet<String> = values.iter().map(variant).collect();
     assert_eq!(
-        there,
+        sampled,
         variants(code, name),
         "each needs a sample, at the end"
     );

@@ -107,9 +107,9 @@ fn state() -> State {
     let mut state = State::default();
     let mut apply = |op: Op| {
         let index = state.index() + 1;
-        let output = format!("{op:?}");
+        let op_text = format!("{op:?}");
         let reply = state.apply(index, Command::new(Timestamp(1_000), op));
-        assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{op_text}: {reply:?}");
         index
     };
     let seen = setup_ops().into_iter().map(&mut apply).last().unwrap();
@@ -170,10 +170,10 @@ fn networking_state_format_is_compatible_with_releases() {
     let mut group = Group::open("networking", Form::Named);
     assert_eq!(state.level(), ClusterVersion::THIRD);
     assert!(state.has_blocked_networks());
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let assignment = state.assignment(node(2), Stamp::default(), &BTreeSet::new());
     check_sample(&mut group, "assignment", &assignment.unwrap());
     check_sample(

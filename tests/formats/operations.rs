@@ -6,9 +6,9 @@ use swarmr::state::{Change, Command, Op};
 
 use super::later::later;
 use super::samples::{origin, setup_ops};
-use super::{assert_all_variants_sampled, check_sample, hold_all, networking, volumes};
+use super::{assert_all_variants_sampled, check_all_variants, check_sample, networking, volumes};
 
-const CODE: &str = "state/command/mod.rs";
+const SOURCE_FILE: &str = "state/command/mod.rs";
 
 #[test]
 fn operation_format_is_compatible_with_releases() {
@@ -33,27 +33,27 @@ fn operation_format_is_compatible_with_releases() {
     ]
     .concat();
     let mut changes = Vec::<Change>::new();
-    let mut steers = Vec::new();
+    let mut actions = Vec::new();
     for op in &ops {
         match op {
             Op::Plan(plan) => changes.extend_from_slice(plan),
-            Op::SteerService { steer, .. } => steers.push(*steer),
+            Op::SteerService { steer, .. } => actions.push(*steer),
             _ => {}
         }
     }
     assert_all_variants_sampled(("state/command/change.rs", "Change"), &changes);
-    assert_all_variants_sampled((CODE, "Steer"), &steers);
-    hold_all(&mut group, (CODE, "Op"), &ops);
+    assert_all_variants_sampled((SOURCE_FILE, "Steer"), &actions);
+    check_all_variants(&mut group, (SOURCE_FILE, "Op"), &ops);
     let op = Op::RemoveNetwork {
         id: swarmr::spec::NetworkId::from_bits(2),
     };
     let at = Timestamp(1_000);
     let command = Command::new(at, op);
     check_sample(&mut group, "Command", &command);
-    let asked = Command {
+    let with_origin = Command {
         origin: Some(Box::new(origin(1))),
         ..command
     };
-    check_sample(&mut group, "Command-asked-for", &asked);
+    check_sample(&mut group, "Command-asked-for", &with_origin);
     group.finish();
 }

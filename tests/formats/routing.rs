@@ -258,7 +258,7 @@ fn state() -> State {
 fn routing_state_format_is_compatible_with_releases() {
     let state = state();
     let mut group = Group::open("routing", Form::Named);
-    let code = ("state/objects/routing.rs", "CertificateChange");
+    let source_file = ("state/objects/routing.rs", "CertificateChange");
     // `state` is at level 3, which has no renewals.
     let renew = CertificateChange::Renew {
         host: HOST.to_owned(),
@@ -268,11 +268,11 @@ fn routing_state_format_is_compatible_with_releases() {
         },
     };
     check_sample(&mut group, "renew", &renew);
-    assert_all_variants_sampled(code, &[certificate_changes(), vec![renew]].concat());
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    assert_all_variants_sampled(source_file, &[certificate_changes(), vec![renew]].concat());
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let assignment = state.assignment(node(1), Stamp::default(), &BTreeSet::new());
     let assignment = assignment.unwrap();
     let routing = &assignment.routing;

@@ -100,7 +100,7 @@ pub(super) fn origin(operation: u128) -> Origin {
     }
 }
 
-fn observed(number: u128, description: Option<NodeDescription>) -> Op {
+fn observe_ready(number: u128, description: Option<NodeDescription>) -> Op {
     Op::ObserveNodes(vec![NodeObservation {
         node: node(number),
         state: Some((NodeState::Ready, "it answers".to_owned())),
@@ -198,9 +198,9 @@ pub(super) fn setup_ops() -> Vec<Op> {
             first_node: add_node(1, Role::Manager),
             first_raft_id: 1,
         })),
-        observed(1, None),
+        observe_ready(1, None),
         Op::AddNode(Box::new(add_node(2, Role::Worker))),
-        observed(2, Some(description("renamed"))),
+        observe_ready(2, Some(description("renamed"))),
         Op::CreateNetwork {
             id: network(),
             spec: Box::new(spec(json!({

@@ -24,11 +24,11 @@ fn state() -> State {
         state.apply(index, command)
     };
     for op in setup_ops() {
-        let output = format!("{op:?}");
+        let op_text = format!("{op:?}");
         let reply = apply(op, None);
-        assert!(!matches!(reply, Reply::Rejected(_)), "{output}: {reply:?}");
+        assert!(!matches!(reply, Reply::Rejected(_)), "{op_text}: {reply:?}");
         if let Reply::Planned { skipped, .. } = reply {
-            assert_eq!(skipped, 0, "{output}");
+            assert_eq!(skipped, 0, "{op_text}");
         }
     }
     // A client's request leaves an audit record even if it is rejected.
@@ -58,10 +58,10 @@ pub(super) fn assignment(of: u128) -> Assignment {
 fn snapshot_and_assignment_formats_are_compatible_with_releases() {
     let state = state();
     let mut group = Group::open("states", Form::Named);
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     for (name, number) in [("assignment-manager", 1), ("assignment-worker", 2)] {
         check_sample(&mut group, name, &assignment(number));
     }
@@ -80,10 +80,10 @@ fn backups_of_every_release_are_opened() {
     let salt = [9; SALT_BYTES];
     let write = |state: &State, term, at| Backup::write(state, term, at, &key, salt);
     let written = write(&state(), 3, Timestamp(50_000)).unwrap();
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         let (backup, state) = Backup::read(bytes, &key)?;
         Ok(write(&state, backup.term, backup.taken_at)?)
     };
-    group.check_sample("backup", written, again);
+    group.check_sample("backup", written, reencode);
     group.finish();
 }

@@ -22,7 +22,7 @@ use swarmr_state::objects::volume::{
 };
 
 use super::samples::{add_node, description, node, setup_ops, spec, task};
-use super::{check_sample, hold_all};
+use super::{check_all_variants, check_sample};
 
 pub(super) fn transfer_report() -> TransferReport {
     TransferReport {
@@ -212,10 +212,10 @@ fn volume_state_format_is_compatible_with_releases() {
     cluster.apply(operations().remove(0));
     let state = cluster.state;
     let mut group = Group::open("volumes", Form::Named);
-    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+    let reencode = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)
     };
-    group.check_sample("snapshot", state.to_snapshot().unwrap(), again);
+    group.check_sample("snapshot", state.to_snapshot().unwrap(), reencode);
     let assignment = state
         .assignment(node(3), Stamp::default(), &BTreeSet::new())
         .unwrap();
@@ -234,7 +234,7 @@ fn volume_state_format_is_compatible_with_releases() {
         VolumeAction::Undelete { node: node(1) },
         VolumeAction::Purge,
     ];
-    hold_all(
+    check_all_variants(
         &mut group,
         ("state/objects/volume/mod.rs", "VolumeAction"),
         &actions,
@@ -293,7 +293,7 @@ fn volume_record_format_is_compatible_with_releases() {
         CopyRecord::Partial,
         CopyRecord::Restored,
     ];
-    hold_all(
+    check_all_variants(
         &mut group,
         ("state/objects/volume/record.rs", "CopyRecord"),
         &records,
@@ -302,7 +302,7 @@ fn volume_record_format_is_compatible_with_releases() {
 
     let mut files = Group::open("volume-record-files", Form::Json);
     for (number, record) in records.iter().enumerate() {
-        let again =
+        let reencode =
             |bytes: &[u8]| serde_json::to_vec(&serde_json::from_slice::<StoredRecord>(bytes)?);
         let stored = StoredRecord {
             state: *record,
@@ -310,7 +310,7 @@ fn volume_record_format_is_compatible_with_releases() {
             since: Timestamp(1_000),
         };
         let written = serde_json::to_vec(&stored).unwrap();
-        files.check_sample(&format!("record-{number}"), written, again);
+        files.check_sample(&format!("record-{number}"), written, reencode);
     }
     files.finish();
 }

@@ -9,7 +9,7 @@ use swarmr::spec::secret::SecretPayload;
 use swarmr::spec::{ClientId, NetworkId, NetworkSpec, NodeId, SecretId, SecretSpec, Timestamp};
 use swarmr::state::Op;
 
-use super::visitor::{UiClient, text};
+use super::ui_client::{UiClient, text};
 use super::{views, with_web};
 use crate::api::remote::RemoteManager;
 
@@ -18,19 +18,19 @@ const ROLES: [&str; 3] = ["viewer", "operator", "admin"];
 #[tokio::test]
 async fn login_link_works_once_and_expires() {
     let (server, _) = with_web().await;
-    let (mut visitor, code) = UiClient::invited(&server, "viewer").await;
-    visitor.get("/page").await.expect(401);
+    let (mut client, code) = UiClient::with_sign_in_code(&server, "viewer").await;
+    client.get("/page").await.expect(401);
     // Opening the link does not consume it.
     for _ in 0..2 {
-        let asked = visitor.get(&format!("/page/login?code={code}")).await;
-        let asked = text(&asked.expect(200));
+        let response = client.get(&format!("/page/login?code={code}")).await;
+        let response = text(&response.expect(200));
         assert!(
-            asked.contains("<strong>viewer</strong> for about an hour"),
-            "{asked}"
+            response.contains("<strong>viewer</strong> for about an hour"),
+            "{response}"
         );
     }
-    let entered = visitor.enter(&code).await.expect(303);
-    let cookie = entered.headers["set-cookie"].to_str().unwrap();
+    let signed_in = client.sign_in(&code).await.expect(303);
+    let cookie = signed_in.headers["set-cookie"].to_str().unwrap();
     for rule in [
         "; Path=/page; Max-Age=3600",
         "; HttpOnly",
@@ -38,26 +38,24 @@ async fn login_link_works_once_and_expires() {
     ] {
         assert!(cookie.contains(rule), "{cookie}");
     }
-    visitor.get("/page").await.expect(200);
+    client.get("/page").await.expect(200);
     let mut second = UiClient {
-        host: visitor.host.clone(),
+        host: client.host.clone(),
         cookie: None,
     };
-    second.enter(&code).await.expect(403);
+    second.sign_in(&code).await.expect(403);
     second.get("/page").await.expect(401);
     // This listener does not serve the API.
     second.get("/services").await.expect(404);
 
-    let token = visitor.token().await;
-    let left = visitor
-        .post("/page/logout", &format!("token={token}"))
-        .await;
-    left.expect(303);
-    visitor.get("/page").await.expect(401);
+    let token = client.token().await;
+    let signed_out = client.post("/page/logout", &format!("token={token}")).await;
+    signed_out.expect(303);
+    client.get("/page").await.expect(401);
 
-    let (mut visitor, code) = UiClient::invited_for(&server, "admin", 1).await;
-    visitor.enter(&code).await.expect(303);
-    visitor.get("/page").await.expect(401);
+    let (mut client, code) = UiClient::with_sign_in_code_for(&server, "admin", 1).await;
+    client.sign_in(&code).await.expect(303);
+    client.get("/page").await.expect(401);
 }
 
 #[tokio::test]
@@ -86,7 +84,7 @@ async fn users_cannot_grant_more_than_their_own_role() {
 }
 
 #[tokio::test]
-async fn every_role_sees_everything_and_does_what_it_is_for() {
+async fn every_role_can_view_all_pages_and_make_only_permitted_changes() {
     let (server, task) = with_web().await;
     let node = NodeId::from_bits(77);
     server.control.add_worker(node, "eco2");
@@ -153,10 +151,10 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
     ];
     let mut mismatches = Vec::new();
     for (rank, role) in ROLES.into_iter().enumerate() {
-        let visitor = UiClient::with_role(&server, role).await;
-        let token = visitor.token().await;
+        let client = UiClient::with_role(&server, role).await;
+        let token = client.token().await;
         for view in views(&server, task) {
-            let page = text(&visitor.get(&view).await.expect(200));
+            let page = text(&client.get(&view).await.expect(200));
             for (change, _, _, results) in &changes {
                 let is_offered = page.contains(&format!("href=\"{change}"));
                 assert!(
@@ -165,14 +163,14 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
                 );
             }
         }
-        let page = text(&visitor.get("/page/services/web").await);
+        let page = text(&client.get("/page/services/web").await);
         assert_eq!(page.contains("/web/scale\""), rank >= operator, "{role}");
-        let page = text(&visitor.get(&format!("/page/nodes/{node}")).await);
+        let page = text(&client.get(&format!("/page/nodes/{node}")).await);
         assert_eq!(page.contains("/promote\""), rank >= admin, "{role}");
         for (change, params, previews, results) in &changes {
-            let preview = visitor.get(&format!("{change}?{params}")).await;
+            let preview = client.get(&format!("{change}?{params}")).await;
             let form = format!("token={token}&{params}");
-            let result = visitor.post(change, &form).await;
+            let result = client.post(change, &form).await;
             for (method, response, expected) in [
                 ("GET", preview, previews[rank]),
                 ("POST", result, results[rank]),
@@ -190,15 +188,15 @@ async fn every_role_sees_everything_and_does_what_it_is_for() {
         }
     }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-    let stranger = UiClient {
+    let anonymous = UiClient {
         cookie: None,
         ..UiClient::with_role(&server, "viewer").await
     };
     for path in views(&server, task) {
-        stranger.get(&path).await.expect(401);
+        anonymous.get(&path).await.expect(401);
     }
     for form in ["", &"x".repeat(100_000)] {
-        let asked = stranger.post("/page/services/web/stop", form);
+        let asked = anonymous.post("/page/services/web/stop", form);
         asked.await.expect(401);
     }
 }
@@ -230,8 +228,8 @@ async fn removal_follows_the_api_permissions() {
         expires_at: Timestamp(i64::MAX),
     });
     let viewer = UiClient::with_role(&server, "viewer").await;
-    let shown = text(&viewer.get("/page/secrets/key").await.expect(200));
-    assert!(!shown.contains("canary"), "{shown}");
+    let html = text(&viewer.get("/page/secrets/key").await.expect(200));
+    assert!(!html.contains("canary"), "{html}");
     let operator = 1;
     let admin = 2;
     let objects = [
@@ -241,8 +239,8 @@ async fn removal_follows_the_api_permissions() {
         ("clients", "alice", admin),
     ];
     for (rank, role) in ROLES.into_iter().enumerate() {
-        let visitor = UiClient::with_role(&server, role).await;
-        let form = format!("token={}", visitor.token().await);
+        let client = UiClient::with_role(&server, role).await;
+        let form = format!("token={}", client.token().await);
         for (kind, name, needs) in objects {
             let remove = format!("/page/{kind}/{name}/remove");
             let expected = match rank.cmp(&needs) {
@@ -251,10 +249,10 @@ async fn removal_follows_the_api_permissions() {
                 // A lower role has already removed it.
                 Ordering::Greater => 404,
             };
-            let response = visitor.post(&remove, &form).await;
+            let response = client.post(&remove, &form).await;
             assert_eq!(response.status.as_u16(), expected, "{role}: {remove}");
         }
-        let rotate = visitor.post("/page/access/worker/rotate", &form).await;
+        let rotate = client.post("/page/access/worker/rotate", &form).await;
         let expected = if rank < admin { 403 } else { 303 };
         rotate.expect(expected);
     }
@@ -267,13 +265,13 @@ async fn removal_follows_the_api_permissions() {
 async fn cross_site_form_posts_are_rejected() {
     let (server, _) = with_web().await;
     let is_stopped = || server.control.state().find_service("web").unwrap().stopped;
-    let visitor = UiClient::with_role(&server, "operator").await;
+    let client = UiClient::with_role(&server, "operator").await;
     let other = UiClient::with_role(&server, "operator").await;
     let stop = "/page/services/web/stop";
-    let token = visitor.token().await;
-    visitor.post(stop, "").await.expect(403);
+    let token = client.token().await;
+    client.post(stop, "").await.expect(403);
     let stolen = format!("token={}", other.token().await);
-    visitor.post(stop, &stolen).await.expect(403);
+    client.post(stop, &stolen).await.expect(403);
     let form = format!("token={token}&key=once");
     for (name, value) in [
         ("origin", "https://evil.example".to_owned()),
@@ -281,20 +279,20 @@ async fn cross_site_form_posts_are_rejected() {
         ("sec-fetch-site", "cross-site".to_owned()),
     ] {
         let request = Request::post(stop).header(name, value);
-        visitor.http_request(request, &form).await.expect(403);
+        client.http_request(request, &form).await.expect(403);
     }
     assert!(!is_stopped());
-    let origin = format!("http://{}", visitor.host);
+    let origin = format!("http://{}", client.host);
     let request = || Request::post(stop).header("origin", &origin);
-    let made = visitor.http_request(request(), &form).await.expect(303);
-    assert_eq!(made.headers["location"], "/page/services/web");
+    let response = client.http_request(request(), &form).await.expect(303);
+    assert_eq!(response.headers["location"], "/page/services/web");
     assert!(is_stopped());
     // A form that is submitted twice is applied once.
     let start = format!("token={token}&key=other");
-    visitor
+    client
         .post("/page/services/web/start", &start)
         .await
         .expect(303);
-    visitor.http_request(request(), &form).await.expect(303);
+    client.http_request(request(), &form).await.expect(303);
     assert!(!is_stopped());
 }

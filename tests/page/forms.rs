@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarmr::spec::ServiceSpec;
 
+use super::ui_client::{UiClient, assert_shows, attribute, form, text};
 use super::upgrade;
-use super::visitor::{UiClient, assert_shows, attribute, form, text};
 use crate::api::harness::{Server, TestResponse, version_of};
 use crate::api::pods::Pod;
 
@@ -15,17 +15,17 @@ const EDIT: &str = "/page/services/web/edit";
 
 /// A page with the service form, and the values that a browser would submit from it.
 struct Form<'a> {
-    visitor: &'a UiClient,
+    client: &'a UiClient,
     page: String,
     fields: BTreeMap<String, String>,
 }
 
 impl<'a> Form<'a> {
-    async fn open(visitor: &'a UiClient, path: &str) -> Self {
-        Self::read(visitor, &visitor.get(path).await.expect(200))
+    async fn open(client: &'a UiClient, path: &str) -> Self {
+        Self::read(client, &client.get(path).await.expect(200))
     }
 
-    fn read(visitor: &'a UiClient, response: &TestResponse) -> Self {
+    fn read(client: &'a UiClient, response: &TestResponse) -> Self {
         let page = text(response);
         let (_, editor) = page.split_once("<form class=\"editor\"").unwrap();
         let mut fields = BTreeMap::new();
@@ -38,7 +38,7 @@ impl<'a> Form<'a> {
             fields.insert(attribute(tag, " name=\""), value.replace("&quot;", "\""));
         }
         Self {
-            visitor,
+            client,
             page,
             fields,
         }
@@ -56,12 +56,12 @@ impl<'a> Form<'a> {
         let fields = self.fields.iter();
         let mut fields: Vec<_> = fields.map(|(name, value)| (&**name, &**value)).collect();
         fields.push(("do", button));
-        self.visitor.post(&action, &form(&fields)).await
+        self.client.post(&action, &form(&fields)).await
     }
 
     /// Presses a button that leads to the form again.
     async fn next(&self, button: &str, status: u16) -> Self {
-        Self::read(self.visitor, &self.press(button).await.expect(status))
+        Self::read(self.client, &self.press(button).await.expect(status))
     }
 
     async fn preview_and_apply(&self) {
@@ -86,8 +86,8 @@ async fn with_service() -> (Server, UiClient) {
         "Swarmr": {"Routes": [{"Host": "own.test", "Port": 80, "Sticky": true}]},
     });
     server.post("/services/create", &spec).await.expect(201);
-    let visitor = UiClient::with_role(&server, "operator").await;
-    (server, visitor)
+    let client = UiClient::with_role(&server, "operator").await;
+    (server, client)
 }
 
 fn stored(server: &Server, name: &str) -> ServiceSpec {
@@ -105,9 +105,9 @@ async fn update(server: &Server, change: impl FnOnce(&mut Value)) {
 
 #[tokio::test]
 async fn an_edit_is_previewed_and_changes_only_the_edited_fields() {
-    let (server, visitor) = with_service().await;
+    let (server, client) = with_service().await;
     let before = stored(&server, "web");
-    let form = Form::open(&visitor, EDIT).await;
+    let form = Form::open(&client, EDIT).await;
     assert_shows(&form.next("preview", 200).await.page, &["No changes."]);
     let env = form.fields["env"].replace("A=1", "A=2");
     let form = form.with(&[
@@ -144,9 +144,9 @@ async fn an_edit_is_previewed_and_changes_only_the_edited_fields() {
 
 #[tokio::test]
 async fn only_the_previewed_change_is_applied() {
-    let (server, visitor) = with_service().await;
+    let (server, client) = with_service().await;
     let before = stored(&server, "web");
-    let form = Form::open(&visitor, EDIT).await;
+    let form = Form::open(&client, EDIT).await;
     let previewed = form.with(&[("image", "nginx:2")]).next("apply", 409).await;
     let changed = previewed.with(&[("image", "nginx:3")]);
     let again = changed.next("apply", 409).await;
@@ -156,8 +156,8 @@ async fn only_the_previewed_change_is_applied() {
 
 #[tokio::test]
 async fn a_concurrent_change_is_kept_or_reported() {
-    let (server, visitor) = with_service().await;
-    let form = Form::open(&visitor, EDIT).await;
+    let (server, client) = with_service().await;
+    let form = Form::open(&client, EDIT).await;
     let form = form.with(&[("image", "nginx:2")]);
     let previewed = form.next("preview", 200).await;
     update(&server, |spec| {
@@ -172,7 +172,7 @@ async fn a_concurrent_change_is_kept_or_reported() {
     assert_eq!(container.image, "nginx:2");
     assert_eq!(container.env, ["THEIRS=1"]);
 
-    let form = Form::open(&visitor, EDIT).await.with(&[("env", "MINE=1")]);
+    let form = Form::open(&client, EDIT).await.with(&[("env", "MINE=1")]);
     let previewed = form.next("preview", 200).await;
     update(&server, |spec| {
         spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["THEIRS=2"]);
@@ -191,8 +191,8 @@ async fn a_concurrent_change_is_kept_or_reported() {
 
 #[tokio::test]
 async fn routes_from_labels_are_shown_and_neither_repeated_nor_lost() {
-    let (server, visitor) = with_service().await;
-    let form = Form::open(&visitor, EDIT).await;
+    let (server, client) = with_service().await;
+    let form = Form::open(&client, EDIT).await;
     assert_eq!(form.fields["routes"], "own.test=80,sticky");
     assert_shows(&form.page, &["A label also defines <code>label.test=80<"]);
     let form = form.with(&[("routes", "LABEL.test=81")]);
@@ -205,8 +205,8 @@ async fn routes_from_labels_are_shown_and_neither_repeated_nor_lost() {
 
 #[tokio::test]
 async fn a_service_is_created_once_with_every_field() {
-    let (server, visitor) = with_service().await;
-    let form = Form::open(&visitor, CREATE).await.with(&[
+    let (server, client) = with_service().await;
+    let form = Form::open(&client, CREATE).await.with(&[
         ("name", "shop"),
         ("image", "shop:1"),
         ("replicas", "3"),
@@ -256,7 +256,7 @@ async fn a_service_is_created_once_with_every_field() {
 
 #[tokio::test]
 async fn refused_input_is_kept() {
-    let (server, visitor) = with_service().await;
+    let (server, client) = with_service().await;
     let input = [
         ("name", "web"),
         ("image", "shop:1"),
@@ -264,7 +264,7 @@ async fn refused_input_is_kept() {
         ("volumes", "/etc:/host"),
         ("memory-limit", "lots"),
     ];
-    let form = Form::open(&visitor, CREATE).await.with(&input);
+    let form = Form::open(&client, CREATE).await.with(&input);
     let refused = form.next("preview", 400).await;
     assert_shows(&refused.page, &["invalid size &quot;lots&quot;"]);
     for (name, value) in input {
@@ -296,7 +296,7 @@ async fn viewers_get_no_forms() {
         .with(&[("image", "nginx:2")])
         .next("preview", 200)
         .await;
-    form.visitor = &viewer;
+    form.client = &viewer;
     let form = form.with(&[("token", &viewer.token().await)]);
     let refused = text(&form.press("apply").await.expect(403));
     assert_shows(&refused, &["requires the operator role"]);
@@ -306,9 +306,9 @@ async fn viewers_get_no_forms() {
 #[tokio::test]
 async fn probes_priority_and_budget_are_edited_beside_settings_that_the_form_does_not_show() {
     let pod = Pod::start().await;
-    let visitor = UiClient::with_role(&pod.server, "operator").await;
+    let client = UiClient::with_role(&pod.server, "operator").await;
     let mut expected = stored(&pod.server, "web");
-    let form = Form::open(&visitor, EDIT).await;
+    let form = Form::open(&client, EDIT).await;
     assert_eq!(form.fields["readiness-probe"], "tcp=80");
     let form = form.with(&[("liveness-probe", "ping")]);
     assert_shows(

@@ -3,7 +3,7 @@
 use hyper::Request;
 use swarmr::state::task::{Slot, TaskState};
 
-use super::visitor::{UiClient, attribute, read_stream_until, text};
+use super::ui_client::{UiClient, attribute, read_stream_until, text};
 use super::{Recorded, Server, spec};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
@@ -30,9 +30,9 @@ async fn with_logs() -> (FakeEngine, Server) {
 #[tokio::test]
 async fn logs_of_many_tasks_are_merged() {
     let (_engine, server) = with_logs().await;
-    let visitor = UiClient::with_role(&server, "viewer").await;
+    let client = UiClient::with_role(&server, "viewer").await;
     let lines = async |query: &str| {
-        let page = visitor.get(&format!("/page/logs?{query}")).await;
+        let page = client.get(&format!("/page/logs?{query}")).await;
         let page = text(&page.expect(200));
         let names = ["web.1</a>", "web.2</a>", "db.1</a>"];
         names.map(|name| page.matches(name).count())
@@ -41,10 +41,10 @@ async fn logs_of_many_tasks_are_merged() {
     assert_eq!(lines("of=web.1,db&q=ERR").await, [1, 0, 1]);
     assert_eq!(lines("of=web+db&q=err").await, [1, 1, 1]);
     assert_eq!(lines("of=eco1").await, [2, 2, 2]);
-    let page = visitor.get("/page/logs?of=nobody").await;
+    let page = client.get("/page/logs?of=nobody").await;
     assert!(text(&page.expect(200)).contains("No service, stack, node or task is named nobody."));
 
-    let file = visitor.get("/page/logs/download?of=db").await.expect(200);
+    let file = client.get("/page/logs/download?of=db").await.expect(200);
     let file = text(&file);
     let lines: Vec<&str> = file.lines().collect();
     assert!(
@@ -54,30 +54,30 @@ async fn logs_of_many_tasks_are_merged() {
     assert_eq!(lines.len(), 2, "{file}");
 }
 
-/// Reads a page's feed until it contains `wanted`.
-async fn read_feed_until(visitor: &UiClient, page: &str, expected: &str) -> String {
+/// Reads a page's feed until it contains `expected`.
+async fn read_feed_until(client: &UiClient, page: &str, expected: &str) -> String {
     // Read from the beginning, regardless of when the page was rendered.
     let feed = attribute(page, "data-feed=\"") + "&since=0";
-    let mut lines = visitor.open(Request::get(feed), "").await;
+    let mut lines = client.open(Request::get(feed), "").await;
     read_stream_until(&mut lines, expected).await
 }
 
 #[tokio::test]
 async fn logs_and_events_are_streamed_to_viewers() {
     let (_engine, server) = with_logs().await;
-    let visitor = UiClient::with_role(&server, "viewer").await;
-    let page = text(&visitor.get("/page/logs?of=db&q=err").await);
-    let received = read_feed_until(&visitor, &page, "err</span>").await;
+    let client = UiClient::with_role(&server, "viewer").await;
+    let page = text(&client.get("/page/logs?of=db&q=err").await);
+    let received = read_feed_until(&client, &page, "err</span>").await;
     assert!(
         received.contains("event: lines\ndata: {\"html\":"),
         "{received}"
     );
     assert!(!received.contains("out</span>"), "{received}");
 
-    let page = text(&visitor.get("/page/events?kind=service").await);
+    let page = text(&client.get("/page/events?kind=service").await);
     let created = server.post("/services/create", &spec("new", 1)).await;
     created.expect(201);
-    let received = read_feed_until(&visitor, &page, "new</a>").await;
+    let received = read_feed_until(&client, &page, "new</a>").await;
     assert!(!received.contains("task <b>"), "{received}");
     server.stop().await;
 }

@@ -12,10 +12,10 @@ mod forms;
 mod logs;
 pub(crate) mod objects;
 mod pods;
+mod rendering;
 pub(crate) mod routes;
 pub(crate) mod shell;
-mod shown;
-pub(crate) mod visitor;
+pub(crate) mod ui_client;
 mod volumes;
 
 use serde_json::{Value, json};
@@ -38,10 +38,10 @@ async fn with_web() -> (Server, TaskId) {
     let created = server.post("/services/create", &spec("web", 2)).await;
     created.expect(201);
     let web = server.control.state().find_service("web").unwrap().id;
-    let here = Recorded::load("api-1.41").node;
+    let local_node = Recorded::load("api-1.41").node;
     let slot = Slot::Replica(1);
     let running = TaskState::Running;
-    let task = server.control.run_task(web, slot, here, running);
+    let task = server.control.run_task(web, slot, local_node, running);
     (server, task)
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::visitor::{UiClient, assert_shows, attribute, form, text};
+use super::ui_client::{UiClient, assert_shows, attribute, form, text};
 use crate::api::harness::{Server, TestResponse};
 use crate::api::objects::{NAMESPACE, POLICY, SELECTOR, with_team};
 
@@ -13,19 +13,19 @@ pub(crate) async fn team_link(server: &Server, role: &str) -> String {
     opened.json()["Links"][0].as_str().unwrap().to_owned()
 }
 
-async fn of_team(server: &Server, role: &str) -> UiClient {
-    let (mut visitor, code) = UiClient::with_link(&team_link(server, role).await);
-    visitor.enter(&code).await.expect(303);
-    visitor
+async fn team_client(server: &Server, role: &str) -> UiClient {
+    let (mut client, code) = UiClient::with_link(&team_link(server, role).await);
+    client.sign_in(&code).await.expect(303);
+    client
 }
 
-async fn page(visitor: &UiClient, path: &str) -> String {
-    text(&visitor.get(&format!("/page{path}")).await.expect(200))
+async fn page(client: &UiClient, path: &str) -> String {
+    text(&client.get(&format!("/page{path}")).await.expect(200))
 }
 
 /// Submits a form as it was rendered in `page`, with these fields.
 async fn submit(
-    visitor: &UiClient,
+    client: &UiClient,
     path: &str,
     page: &str,
     fields: &[(&str, &str)],
@@ -34,7 +34,7 @@ async fn submit(
         .map(|name| (name, attribute(page, &format!("name=\"{name}\" value=\""))));
     let hidden = hidden.iter().map(|(name, value)| (*name, value.as_str()));
     let fields: Vec<_> = hidden.chain(fields.iter().copied()).collect();
-    visitor.post(&format!("/page{path}"), &form(&fields)).await
+    client.post(&format!("/page{path}"), &form(&fields)).await
 }
 
 async fn spec(server: &Server, path: &str) -> Value {
@@ -44,7 +44,7 @@ async fn spec(server: &Server, path: &str) -> Value {
 #[tokio::test]
 async fn objects_have_lists_and_pages_and_are_found() {
     let server = with_team().await;
-    let visitor = UiClient::with_role(&server, "viewer").await;
+    let client = UiClient::with_role(&server, "viewer").await;
     for (path, texts) in [
         ("/namespaces", ["2 namespaces", ">team</a>"]),
         ("/namespaces/team", ["2/3", ">team_green</a>"]),
@@ -66,16 +66,16 @@ async fn objects_have_lists_and_pages_and_are_found() {
             [">team_shop</a>", ">team_closed</a>"],
         ),
     ] {
-        let page = page(&visitor, path).await;
+        let page = page(&client, path).await;
         assert_shows(&page, &texts);
         assert!(
             !page.contains("/edit\"") && !page.contains("/page/new/"),
             "{page}"
         );
     }
-    visitor.get("/page/namespaces/nobody").await.expect(404);
-    visitor.get("/page/new/selector-services").await.expect(403);
-    let found = visitor.get("/page/find?q=team_sh").await.expect(303);
+    client.get("/page/namespaces/nobody").await.expect(404);
+    client.get("/page/new/selector-services").await.expect(403);
+    let found = client.get("/page/find?q=team_sh").await.expect(303);
     assert_eq!(
         found.headers["location"],
         "/page/selector-services/team_shop"
@@ -85,10 +85,10 @@ async fn objects_have_lists_and_pages_and_are_found() {
 #[tokio::test]
 async fn a_selector_is_previewed_and_switched_without_changing_anything_else() {
     let server = with_team().await;
-    let visitor = of_team(&server, "operator").await;
+    let client = team_client(&server, "operator").await;
     let path = "/selector-services/team_shop/edit";
     let mut expected = spec(&server, SELECTOR).await;
-    let opened = page(&visitor, path).await;
+    let opened = page(&client, path).await;
     let ports = opened
         .split_once("</textarea>")
         .unwrap()
@@ -98,7 +98,7 @@ async fn a_selector_is_previewed_and_switched_without_changing_anything_else() {
         .1;
     let press = async |button, selector| {
         let fields = [("do", button), ("selector", selector), ("ports", ports)];
-        submit(&visitor, path, &opened, &fields).await
+        submit(&client, path, &opened, &fields).await
     };
     assert_shows(
         &text(&press("preview", "name=green").await.expect(200)),
@@ -115,18 +115,18 @@ async fn a_selector_is_previewed_and_switched_without_changing_anything_else() {
     );
     assert_eq!(spec(&server, SELECTOR).await, expected);
 
-    let stale = page(&visitor, path).await;
+    let stale = page(&client, path).await;
     press("apply", "name=green").await.expect(303);
     expected["Selector"]["MatchLabels"]["name"] = json!("green");
     assert_eq!(spec(&server, SELECTOR).await, expected);
     let fields = [("do", "apply"), ("selector", "name=red"), ("ports", ports)];
-    submit(&visitor, path, &stale, &fields).await.expect(409);
+    submit(&client, path, &stale, &fields).await.expect(409);
 }
 
 #[tokio::test]
 async fn objects_are_created_and_removed() {
     let server = with_team().await;
-    let visitor = UiClient::with_role(&server, "admin").await;
+    let client = UiClient::with_role(&server, "admin").await;
     for (kind, fields, pointer, value) in [
         (
             "namespaces",
@@ -150,14 +150,14 @@ async fn objects_are_created_and_removed() {
         let path = format!("/new/{kind}");
         let api = format!("/swarmr/v1/{kind}/new");
         let fields = [fields[0], fields[1], ("name", "new"), ("do", "apply")];
-        let created = submit(&visitor, &path, &page(&visitor, &path).await, &fields).await;
+        let created = submit(&client, &path, &page(&client, &path).await, &fields).await;
         assert_eq!(
             created.expect(303).headers["location"],
             format!("/page/{kind}/new")
         );
         assert_eq!(spec(&server, &api).await.pointer(pointer), Some(&value));
-        let token = format!("token={}", visitor.token().await);
-        visitor
+        let token = format!("token={}", client.token().await);
+        client
             .post(&format!("/page/{kind}/new/remove"), &token)
             .await
             .expect(303);
@@ -168,8 +168,8 @@ async fn objects_are_created_and_removed() {
 #[tokio::test]
 async fn a_user_of_one_namespace_sees_and_changes_only_that() {
     let server = with_team().await;
-    let visitor = of_team(&server, "operator").await;
-    let start = page(&visitor, "").await;
+    let client = team_client(&server, "operator").await;
+    let start = page(&client, "").await;
     assert_shows(&start, &["as operator in team<"]);
     assert!(!start.contains("/page/images"), "{start}");
     let state = server.control.state();
@@ -195,39 +195,39 @@ async fn a_user_of_one_namespace_sees_and_changes_only_that() {
         .skip(1)
         .map(|rest| rest.split('"').next().unwrap());
     for path in linked.chain(others) {
-        let page = page(&visitor, path).await;
+        let page = page(&client, path).await;
         assert!(
             !page.contains("private") && !page.contains("denied:"),
             "{path}: {page}"
         );
     }
-    assert!(!page(&visitor, &node).await.contains("/drain"));
+    assert!(!page(&client, &node).await.contains("/drain"));
     for path in [
         "/services/private",
         "/services/private/edit",
         "/namespaces/default",
     ] {
-        visitor.get(&format!("/page{path}")).await.expect(404);
+        client.get(&format!("/page{path}")).await.expect(404);
     }
-    visitor.get("/page/namespaces/team/edit").await.expect(403);
+    client.get("/page/namespaces/team/edit").await.expect(403);
     assert_shows(
-        &page(&visitor, "/new/service").await,
+        &page(&client, "/new/service").await,
         &["<code>team_</code>"],
     );
 
-    let token = format!("token={}", visitor.token().await);
-    visitor
+    let token = format!("token={}", client.token().await);
+    client
         .post("/page/namespaces/team/remove", &token)
         .await
         .expect(403);
     server.get(NAMESPACE).await.expect(200);
-    let viewer = of_team(&server, "viewer").await;
+    let viewer = team_client(&server, "viewer").await;
     let removal = "/page/network-policies/team_closed/remove";
     viewer
         .post(removal, &format!("token={}", viewer.token().await))
         .await
         .expect(403);
-    visitor.post(removal, &token).await.expect(303);
+    client.post(removal, &token).await.expect(303);
     server.get(POLICY).await.expect(404);
 }
 
@@ -248,10 +248,10 @@ async fn grants_and_taints_are_shown() {
         server.get(&path).await.json()["Swarmr"]["Taints"],
         json!(["gpu=yes:NoSchedule"])
     );
-    let visitor = UiClient::with_role(&server, "admin").await;
-    assert_shows(&page(&visitor, "/access").await, &["<td>team=viewer</td>"]);
+    let client = UiClient::with_role(&server, "admin").await;
+    assert_shows(&page(&client, "/access").await, &["<td>team=viewer</td>"]);
     assert_shows(
-        &page(&visitor, &path).await,
+        &page(&client, &path).await,
         &["<dt>Taints</dt><dd>gpu=yes:NoSchedule<"],
     );
 }

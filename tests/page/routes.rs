@@ -7,7 +7,7 @@ use swarmr::spec::NodeId;
 use swarmr::state::task::{Slot, TaskState};
 use swarmr_protocol::load::{DiskLoad, NodeLoad, RouteLoad, TaskLoad, Traffic, Usage};
 
-use super::visitor::{UiClient, assert_shows, text};
+use super::ui_client::{UiClient, assert_shows, text};
 use super::{spec, upgrade};
 use crate::api::harness::{Recorded, Server};
 
@@ -68,7 +68,7 @@ pub(crate) async fn with_traffic() -> Server {
 #[tokio::test]
 async fn traffic_is_summed_over_the_nodes() {
     let server = with_traffic().await;
-    let visitor = UiClient::with_role(&server, "viewer").await;
+    let client = UiClient::with_role(&server, "viewer").await;
     let metrics = "<td>40</td><td>2.5%</td><td>24 ms</td>";
     for (path, texts) in [
         ("/page", ["92GiB of 100GiB", "second</strong> 40 now"]),
@@ -79,21 +79,21 @@ async fn traffic_is_summed_over_the_nodes() {
         ),
         ("/page/services/web", ["<td>8080</td>", "15 ms average"]),
     ] {
-        let page = text(&visitor.get(path).await.expect(200));
+        let page = text(&client.get(path).await.expect(200));
         assert_shows(&page, &texts);
         assert_shows(&page, &[metrics]);
     }
-    visitor.get("/page/routes/other.test").await.expect(404);
-    let found = visitor.get("/page/find?q=shop").await.expect(303);
+    client.get("/page/routes/other.test").await.expect(404);
+    let found = client.get("/page/find?q=shop").await.expect(303);
     assert_eq!(found.headers["location"], "/page/routes/shop.test");
 }
 
 #[tokio::test]
 async fn routes_are_shown_without_a_quorum() {
     let server = with_traffic().await;
-    let visitor = UiClient::with_role(&server, "viewer").await;
+    let client = UiClient::with_role(&server, "viewer").await;
     let faults = &server.control.faults;
     faults.no_quorum.store(true, Ordering::Relaxed);
-    let page = text(&visitor.get("/page/routes/shop.test").await.expect(200));
+    let page = text(&client.get("/page/routes/shop.test").await.expect(200));
     assert_shows(&page, &["web.1</a> on eco1", "Cannot get the traffic"]);
 }

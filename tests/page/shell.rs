@@ -7,7 +7,7 @@ use swarmr::state::task::{Slot, TaskState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::visitor::UiClient;
+use super::ui_client::UiClient;
 use super::{Recorded, Server, TaskId, spec, upgrade};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
@@ -31,7 +31,7 @@ pub(crate) async fn with_container() -> (FakeEngine, Server, TaskId) {
 }
 
 async fn http_request(
-    visitor: &UiClient,
+    client: &UiClient,
     task: TaskId,
     origin: &str,
 ) -> hyper::Response<hyper::body::Incoming> {
@@ -41,36 +41,36 @@ async fn http_request(
         .header("upgrade", "websocket")
         .header("sec-websocket-version", "13")
         .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
-    visitor.open(request, "").await
+    client.open(request, "").await
 }
 
-async fn open(visitor: &UiClient, task: TaskId) -> Socket {
-    let response = http_request(visitor, task, &format!("http://{}", visitor.host)).await;
+async fn open(client: &UiClient, task: TaskId) -> Socket {
+    let response = http_request(client, task, &format!("http://{}", client.host)).await;
     assert_eq!(response.status(), 101);
     TokioIo::new(hyper::upgrade::on(response).await.unwrap())
 }
 
-/// Reads until `wanted` has arrived.
-async fn hear(socket: &mut Socket, expected: &str) -> String {
+/// Reads until `expected` has arrived.
+async fn read_until_expected(socket: &mut Socket, expected: &str) -> String {
     let mut received = Vec::new();
-    let hear = async {
+    let reading = async {
         while !String::from_utf8_lossy(&received).contains(expected) {
             let read = socket.read_buf(&mut received).await.unwrap();
             assert!(read > 0, "{:?}", String::from_utf8_lossy(&received));
         }
     };
-    timeout(WAIT_LIMIT, hear).await.unwrap();
+    timeout(WAIT_LIMIT, reading).await.unwrap();
     String::from_utf8_lossy(&received).into_owned()
 }
 
 #[tokio::test]
-async fn shell_echoes_input_until_the_user_leaves() {
+async fn shell_echoes_input_until_the_user_signs_out() {
     let (engine, server, task) = with_container().await;
-    let visitor = UiClient::with_role(&server, "admin").await;
-    let mut socket = open(&visitor, task).await;
+    let client = UiClient::with_role(&server, "admin").await;
+    let mut socket = open(&client, task).await;
     // A binary frame with an all-zero mask.
     socket.write_all(b"\x82\x85\0\0\0\0hello").await.unwrap();
-    hear(&mut socket, "hello").await;
+    read_until_expected(&mut socket, "hello").await;
     let request_log = engine.request_log().join("\n");
     let container = format!("{:064x}", task.bits());
     assert!(
@@ -78,19 +78,19 @@ async fn shell_echoes_input_until_the_user_leaves() {
         "{request_log}"
     );
 
-    let token = visitor.token().await;
+    let token = client.token().await;
     let form = format!("token={token}");
-    visitor.post("/page/logout", &form).await.expect(303);
-    hear(&mut socket, "You are no longer signed in.").await;
+    client.post("/page/logout", &form).await.expect(303);
+    read_until_expected(&mut socket, "You are no longer signed in.").await;
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_shell_takes_the_role_that_a_command_in_a_container_takes() {
+async fn shell_requires_the_same_role_as_exec() {
     let (engine, server, task) = with_container().await;
     let viewer = UiClient::with_role(&server, "viewer").await;
     let mut socket = open(&viewer, task).await;
-    let received = hear(&mut socket, "role operator").await;
+    let received = read_until_expected(&mut socket, "role operator").await;
     assert!(
         received.contains("you are signed in as viewer"),
         "{received}"
@@ -117,18 +117,18 @@ async fn shell_ends_when_its_user_gets_another_role() {
         .post("/swarmr/v1/users/create", &alice)
         .await
         .expect(201);
-    let (mut visitor, _) = UiClient::invited(&server, "viewer").await;
+    let (mut client, _) = UiClient::with_sign_in_code(&server, "viewer").await;
     let form = "name=alice&password=correct-horse";
-    let entered = visitor.post("/page/login", form).await.expect(303);
-    let cookie = entered.headers["set-cookie"].to_str().unwrap();
-    visitor.cookie = cookie.split(';').next().map(str::to_owned);
-    let mut socket = open(&visitor, task).await;
+    let signed_in = client.post("/page/login", form).await.expect(303);
+    let cookie = signed_in.headers["set-cookie"].to_str().unwrap();
+    client.cookie = cookie.split(';').next().map(str::to_owned);
+    let mut socket = open(&client, task).await;
     socket.write_all(b"\x82\x85\0\0\0\0hello").await.unwrap();
-    hear(&mut socket, "hello").await;
+    read_until_expected(&mut socket, "hello").await;
     let viewer = json!({"Role": "viewer"});
     server
         .post("/swarmr/v1/users/alice/update", &viewer)
         .await
         .expect(200);
-    hear(&mut socket, "You are no longer signed in.").await;
+    read_until_expected(&mut socket, "You are no longer signed in.").await;
 }

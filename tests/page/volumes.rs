@@ -10,8 +10,8 @@ use swarmr_state::objects::volume::{
 };
 use testhosts::Local;
 
+use super::ui_client::{UiClient, assert_shows, text};
 use super::upgrade;
-use super::visitor::{UiClient, assert_shows, text};
 use crate::api::harness::{Recorded, Server};
 
 const WORKER: NodeId = NodeId::from_bits(77);
@@ -47,23 +47,23 @@ fn with_volume() -> (Server, NodeId) {
 
 #[tokio::test]
 async fn a_move_is_previewed_followed_and_cancelled() {
-    let (server, here) = with_volume();
-    let visitor = UiClient::with_role(&server, "operator").await;
+    let (server, local_node) = with_volume();
+    let client = UiClient::with_role(&server, "operator").await;
     let moving = || server.control.state().volume_move("data").cloned();
     let path = format!("{PAGE}/move");
-    let page = text(&visitor.get(&path).await.expect(200));
+    let page = text(&client.get(&path).await.expect(200));
     assert_shows(&page, &["selected>eco2</option></select>"]);
     assert!(!page.contains("name=\"key\""), "{page}");
-    let page = visitor.get(&format!("{path}?node={here}")).await;
+    let page = client.get(&format!("{path}?node={local_node}")).await;
     assert_shows(&text(&page.expect(409)), &["already on that node"]);
-    let page = visitor.get(&format!("{path}?node={WORKER}")).await;
+    let page = client.get(&format!("{path}?node={WORKER}")).await;
     assert_shows(&text(&page.expect(200)), &["copied from eco1 to eco2"]);
-    let token = format!("token={}", visitor.token().await);
-    visitor.post(&path, &token).await.expect(400);
+    let token = format!("token={}", client.token().await);
+    client.post(&path, &token).await.expect(400);
     assert_eq!(moving(), None);
 
     let form = format!("{token}&node={WORKER}");
-    visitor.post(&path, &form).await.expect(303);
+    client.post(&path, &form).await.expect(303);
     assert_eq!(moving().unwrap().to, WORKER);
     server.control.apply(Op::ReportTransfer {
         node: WORKER,
@@ -77,22 +77,22 @@ async fn a_move_is_previewed_followed_and_cancelled() {
             },
         }),
     });
-    let page = text(&visitor.get(PAGE).await.expect(200));
+    let page = text(&client.get(PAGE).await.expect(200));
     assert_shows(&page, &["From eco1 to eco2", "1MiB of 4MiB", "Cancel move"]);
     let cancel = format!("{PAGE}/cancel-move");
-    visitor.post(&cancel, &token).await.expect(303);
+    client.post(&cancel, &token).await.expect(303);
     assert_eq!(moving(), None);
 }
 
 #[tokio::test]
 async fn viewers_find_volumes_but_cannot_move_or_download_them() {
-    let (server, here) = with_volume();
+    let (server, local_node) = with_volume();
     let viewer = UiClient::with_role(&server, "viewer").await;
     let operator = UiClient::with_role(&server, "operator").await;
     let found = viewer.get("/page/find?q=data").await.expect(303);
     assert_eq!(found.headers["location"], PAGE);
     let token = viewer.token().await;
-    for (action, node) in [("move", WORKER), ("backup", here)] {
+    for (action, node) in [("move", WORKER), ("backup", local_node)] {
         let path = format!("{PAGE}/{action}");
         assert!(text(&operator.get(PAGE).await).contains(&path));
         assert!(!text(&viewer.get(PAGE).await).contains(&path));
@@ -119,16 +119,16 @@ async fn a_backup_is_downloaded_as_an_archive() {
     fs::write(file, &content).unwrap();
     let links = run("ui --role operator");
     let link = links.lines().find(|link| link.starts_with("http://"));
-    let (mut visitor, code) = UiClient::with_link(link.unwrap());
-    visitor.enter(&code).await.expect(303);
+    let (mut client, code) = UiClient::with_link(link.unwrap());
+    client.sign_in(&code).await.expect(303);
     let path = format!("{PAGE}/backup");
-    let token = visitor.token().await;
+    let token = client.token().await;
     let form = format!("token={token}&tasks=freeze");
-    let refused = text(&visitor.post(&path, &form).await.expect(400));
+    let refused = text(&client.post(&path, &form).await.expect(400));
     assert_shows(&refused, &["expected pause, stop or nothing", "Download"]);
 
     let form = format!("token={token}&tasks=pause");
-    let archive = visitor.post(&path, &form).await.expect(200);
+    let archive = client.post(&path, &form).await.expect(200);
     assert_eq!(archive.headers["content-type"], "application/x-tar");
     let name = archive.headers["content-disposition"].to_str().unwrap();
     assert!(name.starts_with("attachment; filename=\"data-2"), "{name}");

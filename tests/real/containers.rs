@@ -46,13 +46,16 @@ fn check_remote_containers(hosts: &Hosts) -> Result<()> {
     ])?;
     running(hosts, "clock", 2)?;
 
-    let ours = only_container(manager)?;
-    let theirs = only_container(worker)?;
+    let local_container = only_container(manager)?;
+    let remote_container = only_container(worker)?;
     let mut listed = Vec::new();
     eventually("both containers are listed", WAIT_LIMIT, || {
         let ids = docker(&["ps", "-q", "--no-trunc", "--filter", "name=clock"])?;
         listed = ids.lines().map(str::to_owned).collect();
-        ensure!(listed == [ours.clone(), theirs.clone()], "{listed:?}");
+        ensure!(
+            listed == [local_container.clone(), remote_container.clone()],
+            "{listed:?}"
+        );
         Ok(())
     })?;
     let on_worker = format!("on-{}", worker.name());
@@ -60,7 +63,7 @@ fn check_remote_containers(hosts: &Hosts) -> Result<()> {
         "inspect",
         "--format",
         "{{.Name}} {{.Config.Hostname}}",
-        &theirs[..12],
+        &remote_container[..12],
     ])?;
     let (name, hostname) = name.trim().split_once(' ').context("two words")?;
     ensure!(hostname == on_worker, "{hostname} was inspected");
@@ -71,34 +74,62 @@ fn check_remote_containers(hosts: &Hosts) -> Result<()> {
         "to and fro",
     )?;
     ensure!(output == "to and fro", "cat printed {output:?}");
-    let output = docker(&["exec", "-t", &theirs, "sh", "-c", "[ -t 1 ] && hostname"])?;
+    let output = docker(&[
+        "exec",
+        "-t",
+        &remote_container,
+        "sh",
+        "-c",
+        "[ -t 1 ] && hostname",
+    ])?;
     ensure!(
         output.trim() == on_worker,
         "the remote terminal printed {output:?}"
     );
-    let failed = manager.docker_on_swarmr(&["exec", &theirs, "sh", "-c", "exit 7"])?;
+    let failed = manager.docker_on_swarmr(&["exec", &remote_container, "sh", "-c", "exit 7"])?;
     ensure!(failed.code == Some(7), "{failed:?}");
     with_input(
         manager,
-        &["exec", "-i", &theirs, "sh", "-c", "cat > /tmp/file"],
+        &[
+            "exec",
+            "-i",
+            &remote_container,
+            "sh",
+            "-c",
+            "cat > /tmp/file",
+        ],
         "kept",
     )?;
-    docker(&["cp", &format!("{theirs}:/tmp/file"), "/tmp/copied"])?;
-    docker(&["cp", "/tmp/copied", &format!("{theirs}:/tmp/back")])?;
+    docker(&[
+        "cp",
+        &format!("{remote_container}:/tmp/file"),
+        "/tmp/copied",
+    ])?;
+    docker(&[
+        "cp",
+        "/tmp/copied",
+        &format!("{remote_container}:/tmp/back"),
+    ])?;
     ensure!(
-        docker(&["exec", &theirs, "cat", "/tmp/back"])? == "kept",
+        docker(&["exec", &remote_container, "cat", "/tmp/back"])? == "kept",
         "not what was copied"
     );
-    let log = docker(&["logs", "--tail", "2", &theirs])?;
+    let log = docker(&["logs", "--tail", "2", &remote_container])?;
     ensure!(
         log.contains(&on_worker) && log.lines().count() == 2,
         "its log: {log}"
     );
     ensure!(
-        docker(&["top", &theirs])?.contains("tick"),
+        docker(&["top", &remote_container])?.contains("tick"),
         "its process is not listed"
     );
-    let stats = docker(&["stats", "--no-stream", "--format", "{{.Name}}", &theirs])?;
+    let stats = docker(&[
+        "stats",
+        "--no-stream",
+        "--format",
+        "{{.Name}}",
+        &remote_container,
+    ])?;
     ensure!(
         stats.trim() == name.trim_start_matches('/'),
         "statistics of {stats}"
@@ -110,21 +141,21 @@ fn check_remote_containers(hosts: &Hosts) -> Result<()> {
         "a container that belongs to no task was shown"
     );
 
-    as_remote_client(manager, &theirs)?;
+    as_remote_client(manager, &remote_container)?;
     let task = format!("clock.{}", worker.name());
-    terminals(manager, &theirs, &task)?;
+    terminals(manager, &remote_container, &task)?;
     files(manager, &task)?;
     mounts::check_mounts(manager)?;
     ports(manager, &task, &on_worker)?;
-    check_lifecycle(hosts, &theirs)?;
-    events(manager, &theirs)?;
+    check_lifecycle(hosts, &remote_container)?;
+    events(manager, &remote_container)?;
     logs(hosts, &on_worker)
 }
 
 /// Repeats the checks over TCP as an operator, who can reach containers but not their hosts.
-fn as_remote_client(manager: &Host, theirs: &str) -> Result<()> {
-    let make = "client create alice --role operator --output /run/alice";
-    for words in ["swarm update --api-port 2376", make] {
+fn as_remote_client(manager: &Host, remote_container: &str) -> Result<()> {
+    let create_client = "client create alice --role operator --output /run/alice";
+    for words in ["swarm update --api-port 2376", create_client] {
         let words: Vec<&str> = words.split(' ').collect();
         manager.swarmr(&words)?.ok()?;
     }
@@ -139,8 +170,11 @@ fn as_remote_client(manager: &Host, theirs: &str) -> Result<()> {
              timeout 60 {command}"
         ))
     };
-    for (command, says) in [
-        (format!("docker exec {theirs} echo there"), "there"),
+    for (command, expected) in [
+        (
+            format!("docker exec {remote_container} echo there"),
+            "there",
+        ),
         (format!("docker run --rm {IMAGE_TOOLS} echo made"), "made"),
         (
             format!("docker run --rm -v kept:/kept --cap-add IPC_LOCK {IMAGE_TOOLS} ls /"),
@@ -154,20 +188,20 @@ fn as_remote_client(manager: &Host, theirs: &str) -> Result<()> {
         ("docker rm -f own".to_owned(), "own"),
     ] {
         let output = docker(&command)?.ok()?;
-        ensure!(output.contains(says), "{command}: {output}");
+        ensure!(output.contains(expected), "{command}: {output}");
     }
     for command in [
         format!("docker run --rm --privileged {IMAGE_TOOLS} true"),
         format!("docker run --rm -v /:/host {IMAGE_TOOLS} true"),
         format!("docker run --rm --network host {IMAGE_TOOLS} true"),
         format!("docker run --rm --security-opt systempaths=unconfined {IMAGE_TOOLS} true"),
-        format!("docker exec --privileged {theirs} true"),
+        format!("docker exec --privileged {remote_container} true"),
         "docker exec private true".to_owned(),
         "docker cp private:/etc/hostname /tmp/taken".to_owned(),
     ] {
         let refused = docker(&command)?;
-        let says = refused.stderr.contains("needs the role admin");
-        ensure!(!refused.succeeded() && says, "{command}: {refused:?}");
+        let expected = refused.stderr.contains("needs the role admin");
+        ensure!(!refused.succeeded() && expected, "{command}: {refused:?}");
     }
     manager.docker(&["rm", "-f", "private"])?.ok()?;
     Ok(())
@@ -185,7 +219,7 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
             words.push("sh");
         }
         let mut terminal = Terminal::run(manager, &words, (31, 97))?;
-        let explain = |terminal: &Terminal| format!("{words:?} says {:?}", terminal.said());
+        let explain = |terminal: &Terminal| format!("{words:?} says {:?}", terminal.transcript());
         let size = |terminal: &mut Terminal, size: &str| {
             eventually("the terminal's size", WAIT_LIMIT, || {
                 terminal.press("busybox stty size\n")?;
@@ -277,15 +311,23 @@ fn check_lifecycle(hosts: &Hosts, container: &str) -> Result<()> {
     let mut waiting = at_terminal(&["wait", container])?;
     docker(&["stop", "--time", "1", container])?;
     waiting.wait_for("137", WAIT_LIMIT)?;
-    ensure!(waiting.code(WAIT_LIMIT)? == Some(0), "{}", waiting.said());
+    ensure!(
+        waiting.code(WAIT_LIMIT)? == Some(0),
+        "{}",
+        waiting.transcript()
+    );
     let code = attached.code(WAIT_LIMIT)?;
-    ensure!(code == Some(137), "{code:?}: {}", attached.said());
+    ensure!(code == Some(137), "{code:?}: {}", attached.transcript());
 
     let second = next(container)?;
     let mut waiting = at_terminal(&["wait", &second])?;
     docker(&["kill", "--signal", "KILL", &second])?;
     waiting.wait_for("137", WAIT_LIMIT)?;
-    ensure!(waiting.code(WAIT_LIMIT)? == Some(0), "{}", waiting.said());
+    ensure!(
+        waiting.code(WAIT_LIMIT)? == Some(0),
+        "{}",
+        waiting.transcript()
+    );
     let third = next(&second)?;
     docker(&["restart", "--time", "1", &third])?;
     running(hosts, "clock", 2).map(drop)

@@ -84,7 +84,8 @@ fn check_repairs(hosts: &Hosts) -> Result<()> {
 
 /// A port that another process holds is reported, and published once it is free.
 fn check_occupied_port(host: &Host) -> Result<()> {
-    let program = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, OCCUPIED_PORT))?))?;
+    let listener =
+        host.inside(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, OCCUPIED_PORT))?))?;
     let publish = format!("{OCCUPIED_PORT}:80");
     let create = [
         "service",
@@ -100,7 +101,7 @@ fn check_occupied_port(host: &Host) -> Result<()> {
     let found = doctor(host, true)?;
     let expected = (host.name().to_owned(), "port".to_owned());
     ensure!(parts(&found, "Found").contains(&expected), "{found:#}");
-    drop(program);
+    drop(listener);
     eventually("the port is published", WAIT_LIMIT, || {
         let reports = doctor(host, false)?;
         ensure!(parts(&reports, "Remaining").is_empty(), "{reports:#}");

@@ -45,7 +45,7 @@ fn check_captured_traffic(hosts: &Hosts) -> Result<()> {
             send_canary(&hosts[0], network)
         })?;
         let packets = capture.end();
-        let readable = holds(&packets, CANARY);
+        let readable = contains_text(&packets, CANARY);
         println!(
             "{network}: {} packets, canary readable: {readable}",
             packets.len()
@@ -115,8 +115,8 @@ fn listen(mut socket: Socket, ends: [Ipv4Addr; 2], stopped: &AtomicBool) -> Vec<
     // After the stop, drain the queued packets without waiting for more, because managers are never
     // idle for long.
     loop {
-        let ends_now = stopped.load(Ordering::Relaxed);
-        if ends_now && socket.set_nonblocking(true).is_err() {
+        let is_stopping = stopped.load(Ordering::Relaxed);
+        if is_stopping && socket.set_nonblocking(true).is_err() {
             return packets;
         }
         match socket.read(&mut buffer) {
@@ -125,7 +125,7 @@ fn listen(mut socket: Socket, ends: [Ipv4Addr; 2], stopped: &AtomicBool) -> Vec<
             }
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(_) if ends_now => return packets,
+            Err(_) if is_stopping => return packets,
             Err(_) => {}
         }
     }
@@ -141,7 +141,7 @@ fn is_between(frame: &[u8], ends: [Ipv4Addr; 2]) -> bool {
     frame.get(12..14) == Some(&[8, 0]) && ends.iter().all(|end| pair.contains(&Some(*end)))
 }
 
-fn holds(packets: &[Vec<u8>], text: &str) -> bool {
+fn contains_text(packets: &[Vec<u8>], text: &str) -> bool {
     let text = text.as_bytes();
     let mut windows = packets.iter().flat_map(|packet| packet.windows(text.len()));
     windows.any(|window| window == text)

@@ -72,7 +72,7 @@ impl Fixture {
     }
 
     /// Waits until every host runs one container of the service, with this `build` label.
-    fn runs(&self, service: &str, build: &str) -> Result<()> {
+    fn wait_for_build(&self, service: &str, build: &str) -> Result<()> {
         let filter = format!("label=com.docker.swarm.service.name={service}");
         let list = [
             "ps",
@@ -126,24 +126,24 @@ fn local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
         fixture.swarmr(&format!(
             "{CREATE} --name unpinned --no-resolve-image {image}"
         ))?;
-        fixture.runs("pinned", "one")?;
-        fixture.runs("unpinned", "one")?;
+        fixture.wait_for_build("pinned", "one")?;
+        fixture.wait_for_build("unpinned", "one")?;
 
         Fixture::build(first, image, "two")?;
         fixture.swarmr("service restart -q pinned")?;
-        fixture.runs("pinned", "one")?;
+        fixture.wait_for_build("pinned", "one")?;
         for service in ["pinned", "unpinned"] {
             fixture.docker(&format!("service update -q --force {service}"))?;
-            fixture.runs(service, "two")?;
+            fixture.wait_for_build(service, "two")?;
         }
         fixture.swarmr("service rollback -q pinned")?;
-        fixture.runs("pinned", "one")?;
+        fixture.wait_for_build("pinned", "one")?;
 
         // The other direction, from the classic store.
         third.load_images(&image_archive()?)?;
         Fixture::build(third, image, "three")?;
         printed(third.swarmr(&words("service update -q --force pinned"))?)?;
-        fixture.runs("pinned", "three")
+        fixture.wait_for_build("pinned", "three")
     });
 }
 
@@ -170,12 +170,12 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
 
         let digest = fixture.publish(2)?;
         fixture.swarmr("service update -q --force pinned")?;
-        fixture.runs("pinned", "amd64-1")?;
+        fixture.wait_for_build("pinned", "amd64-1")?;
         fixture.swarmr("service update -q --force unpinned")?;
         fixture.docker(&format!("service update -q --image {image} pinned"))?;
         fixture.docker(&deploy)?;
         for service in ["pinned", "unpinned", "s_app"] {
-            fixture.runs(service, "amd64-2")?;
+            fixture.wait_for_build(service, "amd64-2")?;
         }
 
         fixture.registry.fail();
@@ -196,7 +196,7 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
             output.contains(&format!("warning: cannot pull {image}, using")),
             "{output}"
         );
-        fixture.runs("unpinned", "amd64-2")
+        fixture.wait_for_build("unpinned", "amd64-2")
     });
 }
 
@@ -214,13 +214,13 @@ fn transfers_keep_the_registry_digest_and_respect_the_platform() {
         fixture.publish(1)?;
         pull(first, "linux/arm64")?;
         fixture.swarmr(&format!("{CREATE} --name web {image}"))?;
-        fixture.runs("web", "amd64-1")?;
+        fixture.wait_for_build("web", "amd64-1")?;
 
         let digest = fixture.publish(2)?;
         pull(first, "linux/amd64")?;
         fixture.registry.fail();
         fixture.swarmr(&format!("service update -q --image {image}@{digest} web"))?;
-        fixture.runs("web", "amd64-2")?;
+        fixture.wait_for_build("web", "amd64-2")?;
 
         // Only the third host's copy is left, and its daemon has to remember the digest.
         fixture.swarmr("service rm web")?;
@@ -235,6 +235,6 @@ fn transfers_keep_the_registry_digest_and_respect_the_platform() {
         fixture.hosts[2].stop_daemon()?;
         fixture.hosts[2].start_daemon(&[])?;
         fixture.swarmr(&format!("{CREATE} --name again {image}@{digest}"))?;
-        fixture.runs("again", "amd64-2")
+        fixture.wait_for_build("again", "amd64-2")
     });
 }

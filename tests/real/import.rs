@@ -36,36 +36,42 @@ const CONFIG: &str = "server {}";
 const IMPORT: [&str; 2] = ["import", "--from-docker-swarm=unix:///run/docker.sock"];
 
 #[test]
-fn services_move_from_dockers_swarm_beside_it() {
+fn import_moves_services_from_docker_swarm_on_the_same_hosts() {
     let setup = Setup {
         // Docker's swarm mode does not support live restore.
         live_restore: false,
         ..Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))
     };
     let hosts = Hosts::with_engines(&setup).unwrap();
-    hosts.explain(go_over(&hosts)).unwrap();
+    hosts.explain(check_migration(&hosts)).unwrap();
 }
 
-fn go_over(hosts: &Hosts) -> Result<()> {
+fn check_migration(hosts: &Hosts) -> Result<()> {
     let one = &hosts[0];
     let two = &hosts[1];
-    old_swarm(one, two)?;
-    new_cluster(hosts)?;
-    let bystander = theirs(hosts, "other")?;
+    set_up_docker_swarm(one, two)?;
+    set_up_swarmr_cluster(hosts)?;
+    let bystander = docker_swarm_containers(hosts, "other")?;
 
     let refused = import(one, &["--move", "shop"])?;
     ensure!(refused.code == Some(3), "{refused:?}");
-    ensure!(ours(hosts, "shop_web")?.is_empty() && theirs(hosts, "shop_web")?.len() == 1);
+    ensure!(
+        swarmr_containers(hosts, "shop_web")?.is_empty()
+            && docker_swarm_containers(hosts, "shop_web")?.len() == 1
+    );
     let words = ["--secrets-dir", "/root/secrets", "--move", "shop"];
     import(one, &words)?.ok()?;
     for service in ["shop_web", "shop_data"] {
-        ensure!(theirs(hosts, service)?.is_empty(), "{service} runs there");
         ensure!(
-            ours(hosts, service)?.len() == 1,
+            docker_swarm_containers(hosts, service)?.is_empty(),
+            "{service} runs there"
+        );
+        ensure!(
+            swarmr_containers(hosts, service)?.len() == 1,
             "{service} does not run here"
         );
     }
-    let web = ours(hosts, "shop_web")?;
+    let web = swarmr_containers(hosts, "shop_web")?;
     for (file, content) in [("/run/secrets/key", SECRET), ("/etc/site.conf", CONFIG)] {
         let read = two.docker(&["exec", &web[0], "cat", file])?.ok()?;
         ensure!(read == content, "{file}: {read}");
@@ -78,18 +84,27 @@ fn go_over(hosts: &Hosts) -> Result<()> {
     again.ok()?;
 
     import(one, &["--undo", "shop_data"])?.ok()?;
-    ensure!(ours(hosts, "shop_data")?.is_empty() && theirs(hosts, "shop_data")?.len() == 1);
+    ensure!(
+        swarmr_containers(hosts, "shop_data")?.is_empty()
+            && docker_swarm_containers(hosts, "shop_data")?.len() == 1
+    );
     import(one, &["--finish"])?.ok()?;
     let left = one.docker(&["service", "ls", "--format={{.Name}}"])?.ok()?;
     ensure!(
         left.lines().collect::<Vec<_>>() == ["other", "shop_data"],
         "{left}"
     );
-    ensure!(theirs(hosts, "other")? == bystander, "it was touched");
+    ensure!(
+        docker_swarm_containers(hosts, "other")? == bystander,
+        "it was touched"
+    );
 
     hosts.each(|host| host.docker(&["swarm", "leave", "--force"])?.ok())?;
-    ensure!(theirs(hosts, "other")?.is_empty());
-    ensure!(ours(hosts, "shop_web")? == web, "Docker removed it");
+    ensure!(docker_swarm_containers(hosts, "other")?.is_empty());
+    ensure!(
+        swarmr_containers(hosts, "shop_web")? == web,
+        "Docker removed it"
+    );
     Ok(())
 }
 
@@ -98,7 +113,7 @@ fn import(host: &Host, words: &[&str]) -> Result<Output> {
 }
 
 /// Creates a Docker swarm with a stack and one service outside it.
-fn old_swarm(one: &Host, two: &Host) -> Result<()> {
+fn set_up_docker_swarm(one: &Host, two: &Host) -> Result<()> {
     let address = one.address().to_string();
     one.docker(&["swarm", "init", "--advertise-addr", &address])?
         .ok()?;
@@ -131,7 +146,7 @@ fn old_swarm(one: &Host, two: &Host) -> Result<()> {
     })
 }
 
-fn new_cluster(hosts: &Hosts) -> Result<()> {
+fn set_up_swarmr_cluster(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&["--alongside-swarm"]))?;
     let one = &hosts[0];
     let two = &hosts[1];
@@ -152,19 +167,19 @@ fn new_cluster(hosts: &Hosts) -> Result<()> {
 }
 
 /// Returns the containers that swarmr runs for a service.
-fn ours(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
+fn swarmr_containers(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
     containers(hosts.iter(), service, true)
 }
 
 /// Returns the containers that Docker Swarm runs for a service.
-fn theirs(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
+fn docker_swarm_containers(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
     containers(hosts.iter(), service, false)
 }
 
 fn containers<'a>(
     hosts: impl IntoIterator<Item = &'a Host>,
     service: &str,
-    ours: bool,
+    of_swarmr: bool,
 ) -> Result<Vec<String>> {
     let filter = format!("--filter=label=com.docker.swarm.service.name={service}");
     let format = "--format={{.ID}}|{{.Label \"io.swarmr.cluster\"}}|";
@@ -172,7 +187,7 @@ fn containers<'a>(
     for host in hosts {
         let listed = host.docker(&["ps", &filter, format])?.ok()?;
         let listed = listed.lines().filter_map(|line| line.split_once('|'));
-        let expected = listed.filter(|(_, cluster)| (*cluster == "|") != ours);
+        let expected = listed.filter(|(_, cluster)| (*cluster == "|") != of_swarmr);
         found.extend(expected.map(|(id, _)| id.to_owned()));
     }
     Ok(found)

@@ -52,13 +52,13 @@ fn dump(host: &Host) -> Result<Dump> {
 }
 
 /// Waits until a host's state equals `before`.
-fn clean(host: &Host, before: &Dump) -> Result<()> {
+fn wait_until_restored(host: &Host, before: &Dump) -> Result<()> {
     eventually("nothing is left", WAIT_LIMIT, || {
         for (name, now) in dump(host)? {
-            let was = &before[name];
+            let expected = &before[name];
             ensure!(
-                &now == was,
-                "{name} of {}:\n{now}\nbefore:\n{was}",
+                &now == expected,
+                "{name} of {}:\n{now}\nbefore:\n{expected}",
                 host.name()
             );
         }
@@ -135,7 +135,7 @@ fn check_no_leaks(hosts: &Hosts) -> Result<()> {
         })?;
     }
     for (host, before) in hosts.iter().zip(&formed) {
-        clean(host, before).context("after services and networks were removed")?;
+        wait_until_restored(host, before).context("after services and networks were removed")?;
     }
     for (host, before) in hosts.iter().zip(&untouched) {
         let words = [
@@ -147,7 +147,7 @@ fn check_no_leaks(hosts: &Hosts) -> Result<()> {
             "--engine=unix:///run/docker.sock",
         ];
         host.run(&words)?.ok()?;
-        clean(host, before).context("after it was uninstalled")?;
+        wait_until_restored(host, before).context("after it was uninstalled")?;
     }
     Ok(())
 }

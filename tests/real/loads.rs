@@ -17,31 +17,31 @@ fn cpu_and_memory_usage_is_visible_from_another_host() {
 
 /// Creates a service with one task that is pinned to this host and runs `script`.
 fn create(host: &Host, name: &str, flags: &[&str], script: &str) -> Result<()> {
-    let here = format!("node.hostname=={}", host.name());
+    let constraint = format!("node.hostname=={}", host.name());
     let mut words = vec!["service", "create", "--detach", "--no-resolve-image"];
-    words.extend(["--name", name, "--constraint", &here]);
+    words.extend(["--name", name, "--constraint", &constraint]);
     words.extend(flags);
     words.extend([IMAGE_TOOLS, "sh", "-c", script]);
     host.docker_on_swarmr(&words)?.ok().map(drop)
 }
 
 fn check_usage(hosts: &Hosts) -> Result<()> {
-    let here = &hosts[0];
-    let burning = &hosts[1];
-    let holding = &hosts[2];
+    let host = &hosts[0];
+    let cpu_host = &hosts[1];
+    let memory_host = &hosts[2];
     let burn = "while :; do :; done";
-    create(burning, "burner", &["--limit-cpu", "0.5"], burn)?;
+    create(cpu_host, "burner", &["--limit-cpu", "0.5"], burn)?;
     let hold = format!("head -c {HELD_BYTES} /dev/zero >/dev/shm/held; exec sleep 1000000");
-    create(holding, "holder", &[], &hold)?;
+    create(memory_host, "holder", &[], &hold)?;
     eventually("both are seen", WAIT_LIMIT, || {
-        let top = here.swarmr(&["top", "--json"])?.ok()?;
+        let top = host.swarmr(&["top", "--json"])?.ok()?;
         let report: Value = serde_json::from_str(&top)?;
-        let burner = task_of(&report, "burner", burning)?;
+        let burner = task_of(&report, "burner", cpu_host)?;
         let cores = burner["Cores"].as_f64().context("no cores yet")?;
         // The range is wide, because other processes compete for the CPUs.
         ensure!((0.05..0.75).contains(&cores), "{burner}");
         ensure!(burner["CoresLimit"] == 0.5, "{burner}");
-        let holder = task_of(&report, "holder", holding)?;
+        let holder = task_of(&report, "holder", memory_host)?;
         let memory = holder["MemoryBytes"].as_u64().context("no memory yet")?;
         ensure!((HELD_BYTES..4 * HELD_BYTES).contains(&memory), "{holder}");
         let idle = holder["Cores"].as_f64().context("no cores yet")?;
@@ -53,13 +53,13 @@ fn check_usage(hosts: &Hosts) -> Result<()> {
         ensure!(nodes == 3, "{nodes} nodes in {report}");
         Ok(())
     })?;
-    let stats = here.swarmr(&["service", "stats", "--json", "holder"])?;
+    let stats = host.swarmr(&["service", "stats", "--json", "holder"])?;
     let report: Value = serde_json::from_str(&stats.ok()?)?;
     let steps = report["History"]["Steps"]
         .as_array()
         .context("no history")?;
-    let remembered = steps.iter().filter_map(|step| step["MemoryBytes"].as_u64());
-    ensure!(remembered.max() > Some(HELD_BYTES / 10), "{report}");
+    let history = steps.iter().filter_map(|step| step["MemoryBytes"].as_u64());
+    ensure!(history.max() > Some(HELD_BYTES / 10), "{report}");
     Ok(())
 }
 

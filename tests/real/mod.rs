@@ -131,7 +131,7 @@ fn running(hosts: &Hosts, service: &str, count: usize) -> Result<Vec<usize>> {
 
 /// Waits until the cluster has recorded that `count` tasks of `service` run. The engines show this
 /// earlier, and until then an update or a drain does not count a task as serving and may stop it first.
-fn recorded_as_running(manager: &Host, service: &str, count: usize) -> Result<()> {
+fn wait_for_running_status(manager: &Host, service: &str, count: usize) -> Result<()> {
     let api = manager.swarmr_api()?;
     let service_id = &api.get(&format!("/services/{service}"))?["ID"];
     let what = format!("{count} tasks of {service} are recorded as running");
@@ -149,9 +149,9 @@ fn recorded_as_running(manager: &Host, service: &str, count: usize) -> Result<()
 }
 
 /// Where the service's port is published, on those hosts that are wanted.
-fn published(hosts: &Hosts, expected: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
-    let expected = hosts.iter().filter(|host| expected(host));
-    expected
+fn published(hosts: &Hosts, selected: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
+    let selected = hosts.iter().filter(|host| selected(host));
+    selected
         .map(|host| SocketAddr::from((host.address(), WEB_PORT)))
         .collect()
 }
@@ -161,7 +161,7 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     hosts[0].create_web(replicas)?;
     running(hosts, "web", replicas)?;
     Apps::new(hosts.iter(), 80).wait(replicas, WAIT_LIMIT)?;
-    recorded_as_running(&hosts[0], "web", replicas)?;
+    wait_for_running_status(&hosts[0], "web", replicas)?;
     wait_for_published_ports(hosts)
 }
 
@@ -188,9 +188,9 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
 /// A stream that is dense enough to meet a gap of milliseconds, and is being answered: a thousand requests a second,
 /// or what the machine carries. They take nearly all of two slow cores, and what fails in a queue that only grows
 /// says nothing about swarmr.
-fn high_rate_probe(hosts: &Hosts, expected: impl Fn(&Host) -> bool) -> Result<Probe> {
+fn high_rate_probe(hosts: &Hosts, selected: impl Fn(&Host) -> bool) -> Result<Probe> {
     let probe =
-        Probe::start(hosts.client(), published(hosts, expected), 1000)?.with_max_in_flight(8);
+        Probe::start(hosts.client(), published(hosts, selected), 1000)?.with_max_in_flight(8);
     eventually("requests are answered", WAIT_LIMIT, || {
         check_no_failed_requests(&probe)
     })?;

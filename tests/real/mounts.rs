@@ -7,9 +7,9 @@ use super::WAIT_LIMIT;
 
 /// Creates a service with mounts that is pinned to this host.
 fn create(host: &Host, name: &str, mounts: &[&str]) -> Result<()> {
-    let here = format!("node.hostname=={}", host.name());
+    let constraint = format!("node.hostname=={}", host.name());
     let mut words = vec!["service", "create", "--detach", "--no-resolve-image"];
-    words.extend(["--name", name, "--constraint", &here]);
+    words.extend(["--name", name, "--constraint", &constraint]);
     words.extend(mounts.iter().flat_map(|mount| ["--mount", *mount]));
     words.push(IMAGE_TOOLS);
     host.docker_on_swarmr(&words)?.ok().map(drop)

@@ -89,14 +89,14 @@ fn check_reachability(hosts: &Hosts) -> Result<()> {
     for name in ["web", "tasks.web", "web.3"] {
         let script =
             format!("wget -qO- http://$(getent ahostsv4 {name} | head -1 | cut -d' ' -f1)/");
-        let answer = host.docker(&["exec", tools, "sh", "-c", &script])?.ok()?;
-        ensure!(answer.contains("version"), "{name} answered {answer}");
+        let response = host.docker(&["exec", tools, "sh", "-c", &script])?.ok()?;
+        ensure!(response.contains("version"), "{name} answered {response}");
     }
-    no_address_for_strangers(host)
+    check_unmanaged_containers_get_no_address(host)
 }
 
 /// The engine must not give other containers the addresses that managers allocate to tasks.
-fn no_address_for_strangers(host: &Host) -> Result<()> {
+fn check_unmanaged_containers_get_no_address(host: &Host) -> Result<()> {
     let words = [
         "network",
         "ls",

@@ -136,7 +136,7 @@ impl Fixture<'_> {
         );
 
         let mount = format!("type=bind,src={},dst=/out", self.out.display());
-        let here = format!("node.hostname=={}", self.hosts[0].name());
+        let constraint = format!("node.hostname=={}", self.hosts[0].name());
         let mut writer = vec![
             "service",
             "create",
@@ -151,7 +151,7 @@ impl Fixture<'_> {
             "--mount",
             &mount,
             "--constraint",
-            &here,
+            &constraint,
         ]);
         writer.extend([IMAGE, "sh", "-c", WRITER]);
         self.hosts[0].swarmr(&writer)?.ok().map(drop)

@@ -45,7 +45,7 @@ impl Registry {
                 let pages = pages.clone();
                 let delay = *delay.lock().unwrap();
                 // Errors from clients that disconnect are ignored.
-                thread::spawn(move || drop(answer(&client, &pages, delay)));
+                thread::spawn(move || drop(serve_request(&client, &pages, delay)));
             }
         });
         Ok(registry)
@@ -161,7 +161,7 @@ fn digest(content: &[u8]) -> Result<String> {
     ))
 }
 
-fn answer(client: &TcpStream, pages: &Mutex<Pages>, delay: Duration) -> Result<()> {
+fn serve_request(client: &TcpStream, pages: &Mutex<Pages>, delay: Duration) -> Result<()> {
     let mut reader = BufReader::new(client);
     // Engines try TLS first, and fall back to HTTP when the answer is not TLS.
     if reader.fill_buf()?.first() == Some(&0x16) {

@@ -19,9 +19,9 @@ fn create(host: &Host, name: &str, flags: &str, image: &str) -> Result<()> {
     host.swarmr(&words)?.ok().map(drop)
 }
 
-/// Waits until the states of the service's tasks, sorted, are `want`.
-fn reaches(host: &Host, service: &str, want: &[&str]) -> Result<()> {
-    eventually(&format!("{service} has {want:?}"), WAIT_LIMIT, || {
+/// Waits until the states of the service's tasks, sorted, are `expected`.
+fn wait_for_task_states(host: &Host, service: &str, expected: &[&str]) -> Result<()> {
+    eventually(&format!("{service} has {expected:?}"), WAIT_LIMIT, || {
         let words = ["service", "ps", "--format", "{{.CurrentState}}", service];
         let listed = host.swarmr(&words)?.ok()?;
         let mut states: Vec<_> = listed
@@ -29,7 +29,7 @@ fn reaches(host: &Host, service: &str, want: &[&str]) -> Result<()> {
             .filter_map(|it| it.split(' ').next())
             .collect();
         states.sort_unstable();
-        ensure!(states == want, "{states:?}");
+        ensure!(states == expected, "{states:?}");
         Ok(())
     })
 }
@@ -43,7 +43,7 @@ fn complete(host: &Host, service: &str) -> Result<()> {
     Ok(())
 }
 
-fn survive_the_engine(host: &Host) -> Result<()> {
+fn check_engine_restarts(host: &Host) -> Result<()> {
     let service = "--restart-condition on-failure --restart-delay 100ms";
     let job = "--mode replicated-job --restart-delay 100ms";
     let all = [
@@ -54,24 +54,24 @@ fn survive_the_engine(host: &Host) -> Result<()> {
     ];
     for (name, flags) in all {
         create(host, name, flags, IMAGE_TOOLS)?;
-        reaches(host, name, &["Running"])?;
+        wait_for_task_states(host, name, &["Running"])?;
     }
     complete(host, "once")?;
-    reaches(host, "once", &["Complete"])?;
+    wait_for_task_states(host, "once", &["Complete"])?;
     // As in Docker Swarm, a user's `docker stop` is judged by the exit code.
     host.docker(&["stop", &host.service_containers("stopped")?[0]])?
         .ok()?;
-    reaches(host, "stopped", &["Complete"])?;
+    wait_for_task_states(host, "stopped", &["Complete"])?;
 
     host.stop_engine()?;
     host.start_engine()?;
     for name in ["web", "job"] {
-        reaches(host, name, &["Failed", "Running"])?;
+        wait_for_task_states(host, name, &["Failed", "Running"])?;
     }
     host.kill_engine()?;
     host.start_engine()?;
     for name in ["web", "job"] {
-        reaches(host, name, &["Failed", "Failed", "Running"])?;
+        wait_for_task_states(host, name, &["Failed", "Failed", "Running"])?;
     }
 
     host.stop_daemon()?;
@@ -79,18 +79,18 @@ fn survive_the_engine(host: &Host) -> Result<()> {
     host.stop_engine()?;
     host.start_engine()?;
     host.start_daemon(&[])?;
-    reaches(host, "web", &["Failed", "Failed", "Failed", "Running"])?;
-    reaches(host, "job", &["Complete", "Failed", "Failed"])?;
-    reaches(host, "once", &["Complete"])
+    wait_for_task_states(host, "web", &["Failed", "Failed", "Failed", "Running"])?;
+    wait_for_task_states(host, "job", &["Complete", "Failed", "Failed"])?;
+    wait_for_task_states(host, "once", &["Complete"])
 }
 
 fn start_when_the_image_arrives(host: &Host) -> Result<()> {
     // Nothing listens on that port of the host.
     let image = "127.0.0.1:9/late:1";
     create(host, "late", "--restart-delay 1h", image)?;
-    reaches(host, "late", &["Accepted", "Rejected"])?;
+    wait_for_task_states(host, "late", &["Accepted", "Rejected"])?;
     host.docker(&["tag", IMAGE_TOOLS, image])?.ok()?;
-    reaches(host, "late", &["Rejected", "Running"])
+    wait_for_task_states(host, "late", &["Rejected", "Running"])
 }
 
 fn honour_retry_after(host: &Host) -> Result<()> {
@@ -107,7 +107,7 @@ fn honour_retry_after(host: &Host) -> Result<()> {
         }
     });
     create(host, "busy", "--restart-delay 0s", &image)?;
-    reaches(host, "busy", &["Accepted", "Rejected"])?;
+    wait_for_task_states(host, "busy", &["Accepted", "Rejected"])?;
     let listed = host
         .swarmr(&["service", "ps", "--no-trunc", "busy"])?
         .ok()?;
@@ -116,7 +116,7 @@ fn honour_retry_after(host: &Host) -> Result<()> {
 }
 
 #[test]
-fn tasks_return_with_their_engine_and_their_image() -> Result<()> {
+fn tasks_restart_once_the_engine_or_image_is_available() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup {
         live_restore: false,
         ..Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))
@@ -126,7 +126,7 @@ fn tasks_return_with_their_engine_and_their_image() -> Result<()> {
     let checks = || {
         honour_retry_after(&hosts[0])?;
         start_when_the_image_arrives(&hosts[0])?;
-        survive_the_engine(&hosts[0])
+        check_engine_restarts(&hosts[0])
     };
     hosts.explain(checks())
 }
@@ -145,7 +145,7 @@ fn a_daemon_that_starts_before_its_engine_keeps_its_tasks() -> Result<()> {
     let checks = || {
         let flags = "--reserve-memory 8M --constraint node.platform.os==linux";
         create(host, "web", flags, IMAGE_TOOLS)?;
-        reaches(host, "web", &["Running"])?;
+        wait_for_task_states(host, "web", &["Running"])?;
         let containers = host.service_containers("web")?;
         let facts = inspect(engine_facts)?;
 
@@ -164,8 +164,8 @@ fn a_daemon_that_starts_before_its_engine_keeps_its_tasks() -> Result<()> {
 
         host.start_engine()?;
         create(host, "second", flags, IMAGE_TOOLS)?;
-        reaches(host, "second", &["Running"])?;
-        reaches(host, "web", &["Running"])?;
+        wait_for_task_states(host, "second", &["Running"])?;
+        wait_for_task_states(host, "web", &["Running"])?;
         ensure!(
             host.service_containers("web")? == containers,
             "the container was replaced"

@@ -20,7 +20,7 @@ const ENCODED: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5LXN0YXBsZQ==";
 fn a_secret_is_in_its_container_and_on_no_disk() {
     let setup = Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::with_engines(&setup).unwrap();
-    search(&hosts).unwrap();
+    check_secret_locations(&hosts).unwrap();
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
     hosts.explain(steps())
 }
 
-fn search(hosts: &Hosts) -> Result<()> {
+fn check_secret_locations(hosts: &Hosts) -> Result<()> {
     let manager = &hosts[0];
     let worker = &hosts[1];
     let idle = &hosts[2];

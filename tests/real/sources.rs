@@ -12,9 +12,9 @@ use super::{WAIT_LIMIT, cluster_with_one_manager, running};
 /// Published ports of the service on its own network, and of the one on the ingress network.
 const PORTS: [u16; 2] = [8080, 8081];
 /// The port of the service that is published on one address only.
-const ONE_ADDRESS: u16 = 8082;
+const SINGLE_ADDRESS_PORT: u16 = 8082;
 /// The port of the service that receives a PROXY protocol header.
-const HEADER: u16 = 8083;
+const PROXY_PROTOCOL_PORT: u16 = 8083;
 
 #[test]
 fn servers_see_the_client_address() {
@@ -40,15 +40,15 @@ fn seen(hosts: &Hosts) -> Result<()> {
     for service in ["web", "plain", "tools"] {
         running(hosts, service, 2)?;
     }
-    by_service_address(hosts)?;
-    by_published_port(hosts)?;
-    on_the_host_itself(hosts)?;
-    at_one_address(hosts)?;
-    by_a_header(hosts)
+    check_via_vip(hosts)?;
+    check_via_published_port(hosts)?;
+    check_from_the_host(hosts)?;
+    check_single_address_port(hosts)?;
+    check_proxy_protocol(hosts)
 }
 
 /// Containers connect to the service by its name.
-fn by_service_address(hosts: &Hosts) -> Result<()> {
+fn check_via_vip(hosts: &Hosts) -> Result<()> {
     let names = hosts_of(hosts, "web")?;
     for host in hosts.iter() {
         let tools = container(host, "tools")?;
@@ -82,7 +82,7 @@ fn by_service_address(hosts: &Hosts) -> Result<()> {
 }
 
 /// An external client connects to every host over IPv4 and IPv6.
-fn by_published_port(hosts: &Hosts) -> Result<()> {
+fn check_via_published_port(hosts: &Hosts) -> Result<()> {
     let client = hosts.client();
     let ours: [IpAddr; 2] = [client.address().into(), client.address6().into()];
     for (port, service) in PORTS.into_iter().zip(["web", "plain"]) {
@@ -113,7 +113,7 @@ fn by_published_port(hosts: &Hosts) -> Result<()> {
 }
 
 /// A host connects to its own port on each of its addresses.
-fn on_the_host_itself(hosts: &Hosts) -> Result<()> {
+fn check_from_the_host(hosts: &Hosts) -> Result<()> {
     for host in hosts.iter() {
         for port in PORTS {
             let loopback: [IpAddr; 2] = [[127, 0, 0, 1].into(), [0, 0, 0, 0, 0, 0, 0, 1].into()];
@@ -131,9 +131,9 @@ fn on_the_host_itself(hosts: &Hosts) -> Result<()> {
 }
 
 /// A port is published only on the first host's address.
-fn at_one_address(hosts: &Hosts) -> Result<()> {
+fn check_single_address_port(hosts: &Hosts) -> Result<()> {
     let first = hosts[0].address();
-    let port = format!("{first}:{ONE_ADDRESS}:80");
+    let port = format!("{first}:{SINGLE_ADDRESS_PORT}:80");
     let create = [
         "service", "create", "--detach", "--name", "one", "-p", &port,
     ];
@@ -141,21 +141,21 @@ fn at_one_address(hosts: &Hosts) -> Result<()> {
     hosts[0].swarmr(&create)?.ok()?;
     running(hosts, "one", 1)?;
     let client = hosts.client();
-    let at = |host: &Host| SocketAddr::new(host.address().into(), ONE_ADDRESS);
+    let at = |host: &Host| SocketAddr::new(host.address().into(), SINGLE_ADDRESS_PORT);
     eventually("it answers there", WAIT_LIMIT, || {
         let reply = client.get(at(&hosts[0]), "/", WAIT_LIMIT)?;
         let seen = word(&reply.text(), "client")?;
         ensure!(seen == client.address().to_string(), "it saw {seen}");
         Ok(())
     })?;
-    let elsewhere = client.get(at(&hosts[1]), "/", WAIT_LIMIT);
-    ensure!(elsewhere.is_err(), "the other host answers too");
+    let other_host = client.get(at(&hosts[1]), "/", WAIT_LIMIT);
+    ensure!(other_host.is_err(), "the other host answers too");
     Ok(())
 }
 
 /// The server echoes the PROXY protocol header of its connection.
-fn by_a_header(hosts: &Hosts) -> Result<()> {
-    let port = format!("published={HEADER},target=80,proxy-protocol=v1");
+fn check_proxy_protocol(hosts: &Hosts) -> Result<()> {
+    let port = format!("published={PROXY_PROTOCOL_PORT},target=80,proxy-protocol=v1");
     let script = "read first; while read line && [ ${#line} -gt 1 ]; do :; done; \
                   printf 'HTTP/1.1 200 OK\\r\\nConnection: close\\r\\n\\r\\n%s' \"$first\"";
     let create = [
@@ -186,7 +186,8 @@ fn by_a_header(hosts: &Hosts) -> Result<()> {
                 "the server receives the client's address",
                 WAIT_LIMIT,
                 || {
-                    let output = client.get(SocketAddr::new(to, HEADER), "/", WAIT_LIMIT)?;
+                    let output =
+                        client.get(SocketAddr::new(to, PROXY_PROTOCOL_PORT), "/", WAIT_LIMIT)?;
                     let output = output.text();
                     ensure!(
                         output.starts_with(&begin),
@@ -203,8 +204,8 @@ fn by_a_header(hosts: &Hosts) -> Result<()> {
 
 fn print_client_addresses(what: &str, seen: &BTreeMap<bool, IpAddr>) {
     for (same, client) in seen {
-        let place = if *same { "same host" } else { "other host" };
-        println!("{what}, {place}: {client}");
+        let location = if *same { "same host" } else { "other host" };
+        println!("{what}, {location}: {client}");
     }
 }
 

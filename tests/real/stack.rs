@@ -48,7 +48,7 @@ services:
 "#;
 
 #[test]
-fn keys_have_their_effect_in_containers() {
+fn compose_keys_take_effect_in_containers() {
     let hosts = cluster(1).unwrap();
     check_containers(&hosts).unwrap();
 }
@@ -76,9 +76,9 @@ fn check_containers(hosts: &Hosts) -> Result<()> {
         image.contains("@sha256:"),
         "the image is not pinned: {image}"
     );
-    is_open(host)?;
-    is_closed(host)?;
-    is_privileged(host)?;
+    check_host_namespaces(host)?;
+    check_restrictions(host)?;
+    check_privileged(host)?;
     host.swarmr(&["stack", "rm", "app"])?.ok()?;
     eventually("its containers are gone", WAIT_LIMIT, || {
         ensure!(host.containers(None)?.is_empty());
@@ -87,14 +87,14 @@ fn check_containers(hosts: &Hosts) -> Result<()> {
 }
 
 /// The container has the namespaces of its host.
-fn is_open(host: &Host) -> Result<()> {
+fn check_host_namespaces(host: &Host) -> Result<()> {
     for namespace in ["net", "pid", "ipc", "uts", "cgroup"] {
         let link = format!("readlink /proc/self/ns/{namespace}");
-        let there = inside(host, "app_open", &link)?;
-        let here = host.sh(&link)?.ok()?;
+        let in_container = inside(host, "app_open", &link)?;
+        let on_host = host.sh(&link)?.ok()?;
         ensure!(
-            there.trim() == here.trim(),
-            "{namespace}: {there} and {here}"
+            in_container.trim() == on_host.trim(),
+            "{namespace}: {in_container} and {on_host}"
         );
     }
     Ok(())
@@ -102,7 +102,7 @@ fn is_open(host: &Host) -> Result<()> {
 
 /// Engines that may not do all that root may cannot start such a container: it is enough that they
 /// are asked to.
-fn is_privileged(host: &Host) -> Result<()> {
+fn check_privileged(host: &Host) -> Result<()> {
     let create = "service create --detach --no-resolve-image --name root --privileged tools";
     let words: Vec<&str> = create.split(' ').collect();
     host.swarmr(&words)?.ok()?;
@@ -118,7 +118,7 @@ fn is_privileged(host: &Host) -> Result<()> {
     host.swarmr(&["service", "rm", "root"])?.ok().map(drop)
 }
 
-fn is_closed(host: &Host) -> Result<()> {
+fn check_restrictions(host: &Host) -> Result<()> {
     let group = "/sys/fs/cgroup";
     let rows = [
         ("hostname", "closed"),

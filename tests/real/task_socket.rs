@@ -13,7 +13,7 @@ const ENGINE_SOCKET: &str = "/var/run/docker.sock";
 const SWARMR_SOCKET: &str = "/run/swarmr/docker.sock";
 const TASK_SOCKETS: &str = "/run/swarmr/docker.sock.tasks";
 /// Where the containers have their socket.
-const INSIDE: &str = "/run/docker.sock";
+const CONTAINER_SOCKET: &str = "/run/docker.sock";
 
 fn hosts(count: u8) -> Result<Hosts> {
     Hosts::with_engines(&Setup {
@@ -26,7 +26,7 @@ fn hosts(count: u8) -> Result<Hosts> {
 fn create(manager: &Host, name: &str, source: &str, flags: &str) -> Result<String> {
     let output = manager.sh(&format!(
         "swarmr service create --detach --no-resolve-image --restart-delay 1s --stop-grace-period 1s \
-         --name {name} {flags} --mount type=bind,dst={INSIDE},src={source} {IMAGE_TOOLS}"
+         --name {name} {flags} --mount type=bind,dst={CONTAINER_SOCKET},src={source} {IMAGE_TOOLS}"
     ))?;
     let warnings = output.stderr.clone();
     output.ok().map(|_| warnings)
@@ -43,33 +43,36 @@ fn api_in(host: &Host, container: &str) -> Result<Api> {
     let details = host
         .engine()?
         .get(&format!("/containers/{container}/json"))?;
-    host.api(&format!("/proc/{}/root{INSIDE}", details["State"]["Pid"]))
+    host.api(&format!(
+        "/proc/{}/root{CONTAINER_SOCKET}",
+        details["State"]["Pid"]
+    ))
 }
 
 fn count(api: &Api, path: &str) -> Result<usize> {
     Ok(api.get(path)?.as_array().context("no list")?.len())
 }
 
-fn sees_the_cluster(host: &Host, container: &str) -> Result<()> {
+fn check_cluster_api(host: &Host, container: &str) -> Result<()> {
     eventually("the container sees the services", WAIT_LIMIT, || {
         ensure!(count(&api_in(host, container)?, "/services")? > 0);
         Ok(())
     })
 }
 
-fn sees_the_bare_engine(host: &Host, container: &str) -> Result<()> {
+fn check_bare_engine_api(host: &Host, container: &str) -> Result<()> {
     let info = api_in(host, container)?.get("/info")?;
     ensure!(info["Swarm"]["LocalNodeState"] == "inactive", "{info}");
     Ok(())
 }
 
 #[test]
-fn a_task_gets_the_cluster_where_it_mounts_the_engine() {
+fn mounted_engine_socket_serves_the_cluster_api() {
     let hosts = hosts(2).unwrap();
-    hosts.explain(gets_the_cluster(&hosts)).unwrap();
+    hosts.explain(check_socket_redirection(&hosts)).unwrap();
 }
 
-fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
+fn check_socket_redirection(hosts: &Hosts) -> Result<()> {
     let manager = &hosts[0];
     let worker = &hosts[1];
     hosts.each(|host| host.start_daemon(&[]))?;
@@ -101,7 +104,15 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
     let inspected = api.send("GET", &format!("/containers/{remote}/json"), "", b"")?;
     ensure!(inspected.status == 404, "{}", inspected.text());
     ensure!(count(&api_in(manager, &own)?, "/containers/json")? == 4);
-    let stat = ["exec", &agent, "busybox", "stat", "-c", "%u:%g %a", INSIDE];
+    let stat = [
+        "exec",
+        &agent,
+        "busybox",
+        "stat",
+        "-c",
+        "%u:%g %a",
+        CONTAINER_SOCKET,
+    ];
     ensure!(manager.docker(&stat)?.ok()? == "0:4321 660");
 
     api.post("/configs/create", &json!({"Name": "made", "Data": "eA=="}))?;
@@ -127,7 +138,7 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
         "{message}"
     );
 
-    sees_the_bare_engine(manager, &bare)?;
+    check_bare_engine_api(manager, &bare)?;
     // Docker's client sends back only the fields that it knows.
     let update = "service update --detach --no-resolve-image --env-add A=1 bare";
     let update: Vec<&str> = update.split(' ').collect();
@@ -135,7 +146,7 @@ fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
     eventually("the next task", WAIT_LIMIT, || {
         let next = container(manager, "bare")?;
         ensure!(next != bare, "it is not replaced");
-        sees_the_bare_engine(manager, &next)
+        check_bare_engine_api(manager, &next)
     })?;
 
     worker.swarmr(&["leave"])?.ok()?;
@@ -162,7 +173,7 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
     tolerate_daemon_restarts(host)?;
     create(host, "usual", &format!("{ENGINE_SOCKET},ro"), "--read-only")?;
     create(host, "own", SWARMR_SOCKET, "")?;
-    let volume = format!("/var{SWARMR_SOCKET}:{INSIDE}");
+    let volume = format!("/var{SWARMR_SOCKET}:{CONTAINER_SOCKET}");
     let standalone = host
         .docker(&["run", "-d", "-v", &volume, IMAGE_TOOLS])?
         .ok()?;
@@ -173,7 +184,7 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
     ];
     let all_work = |after: &str| {
         let mut each = containers.iter();
-        each.try_for_each(|it| sees_the_cluster(host, it))
+        each.try_for_each(|it| check_cluster_api(host, it))
             .with_context(|| format!("after {after}"))
     };
     all_work("the start")?;
@@ -199,7 +210,10 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
         .get(&format!("/containers/{}/json", containers[0]))?;
     let pid: &Value = &details["State"]["Pid"];
     let mounts = fs::read_to_string(host.path(&format!("/proc/{pid}/mounts"))?)?;
-    let ours: Vec<&str> = mounts.lines().filter(|it| it.contains(INSIDE)).collect();
+    let ours: Vec<&str> = mounts
+        .lines()
+        .filter(|it| it.contains(CONTAINER_SOCKET))
+        .collect();
     ensure!(ours.len() == 1 && ours[0].contains(" ro,"), "{ours:?}");
 
     host.power_off()?;
@@ -209,7 +223,7 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
     fs::create_dir_all(host.path(SWARMR_SOCKET)?)?;
     host.start_daemon(&[])?;
     running(hosts, "usual", 1)?;
-    sees_the_cluster(host, &container(host, "usual")?).context("after a reboot")
+    check_cluster_api(host, &container(host, "usual")?).context("after a reboot")
 }
 
 #[test]
@@ -225,12 +239,12 @@ fn alongside_swarm(host: &Host) -> Result<()> {
     let warnings = create(host, "before", ENGINE_SOCKET, "")?;
     ensure!(warnings.contains("--alongside-swarm"), "{warnings}");
     let before = container(host, "before")?;
-    sees_the_bare_engine(host, &before)?;
+    check_bare_engine_api(host, &before)?;
 
     host.stop_daemon()?;
     host.start_daemon(&[])?;
     create(host, "after", ENGINE_SOCKET, "")?;
-    sees_the_cluster(host, &container(host, "after")?)?;
+    check_cluster_api(host, &container(host, "after")?)?;
     ensure!(container(host, "before")? == before, "it was recreated");
-    sees_the_bare_engine(host, &before)
+    check_bare_engine_api(host, &before)
 }

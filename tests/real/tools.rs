@@ -41,13 +41,15 @@ fn compose_up(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
     let other = &hosts[1];
     docker(host, "network create --driver overlay --attachable shared")?;
-    let place = format!(
+    let placement_flags = format!(
         "--network shared --constraint node.hostname=={}",
         other.name()
     );
     docker(
         host,
-        &format!("service create --detach --no-resolve-image --name web {place} {IMAGE_WEB_1}"),
+        &format!(
+            "service create --detach --no-resolve-image --name web {placement_flags} {IMAGE_WEB_1}"
+        ),
     )?;
     running(hosts, "web", 1)?;
     let file = host.folder().join("compose.yml");

@@ -11,7 +11,7 @@ use testhosts::{Host, Hosts, Output, Setup, eventually};
 pub(super) use super::engine::Application;
 use super::engine::Engine;
 use super::workload::quote;
-use crate::cluster::look::{WAIT_LIMIT, list, text};
+use crate::cluster::helpers::{WAIT_LIMIT, list, text};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const STATE_DIR: &str = "/var/lib/swarmr";
@@ -48,14 +48,14 @@ impl Fault {
         }
     }
 
-    pub(super) const fn is_of_engine(self) -> bool {
+    pub(super) const fn affects_engine(self) -> bool {
         matches!(
             self,
             Self::EngineStopped | Self::EngineCrashed | Self::EngineHung
         )
     }
 
-    pub(super) const fn is_of_state_disk(self) -> bool {
+    pub(super) const fn affects_state_disk(self) -> bool {
         matches!(self, Self::LowStateDisk | Self::FullStateDisk)
     }
 }

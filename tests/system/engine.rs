@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use testhosts::{Host, Output};
 
 use super::cluster::STATE_DIR;
-use crate::cluster::look::{list, text};
+use crate::cluster::helpers::{list, text};
 
 /// Rows are recognisable as text, so that they can be found in any archive.
 pub(super) const FIND_ROWS: &str = "{ grep -aoE 'row-[0-9]{6}' || true; }";

@@ -10,7 +10,7 @@ use super::engine::{Container, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
 use super::run::Run;
 use super::workload::Workload;
-use crate::cluster::look::{WAIT_LIMIT, text};
+use crate::cluster::helpers::{WAIT_LIMIT, text};
 
 impl Run {
     /// Writes a row through every running container, and checks what the current tasks see.
@@ -90,12 +90,12 @@ impl Run {
 
     /// Returns whether both the user and the cluster want the container's task to run, where it does.
     fn is_current(&self, workload: Workload, host: usize, container: &Container) -> bool {
-        let is_wanted = |task: Value| text(&task, "/DesiredState") == "running";
+        let should_run = |task: Value| text(&task, "/DesiredState") == "running";
         self.models[&workload].desired == Desired::Running
             && self
                 .cluster
                 .get(&format!("/tasks/{}", container.task))
-                .is_ok_and(is_wanted)
+                .is_ok_and(should_run)
             && self
                 .volume(workload)
                 .is_ok_and(|it| text(&it, "/Node") == self.cluster.hosts[host].name())
@@ -142,8 +142,13 @@ impl Run {
     /// Checks that each fault of an engine or a disk is reported as a condition of its node.
     pub(super) fn check_conditions(&self) -> Result<()> {
         // A node that is cut off reports nothing, and without a quorum nothing is recorded.
-        let silences = |fault: Fault| matches!(fault, Fault::DaemonKilled | Fault::Partitioned);
-        if self.faults.iter().any(|(fault, _)| silences(*fault)) {
+        let hides_conditions =
+            |fault: Fault| matches!(fault, Fault::DaemonKilled | Fault::Partitioned);
+        if self
+            .faults
+            .iter()
+            .any(|(fault, _)| hides_conditions(*fault))
+        {
             return Ok(());
         }
         for (fault, host) in &self.faults {
@@ -155,7 +160,7 @@ impl Run {
                 WAIT_LIMIT,
                 || {
                     // A step may have deleted files since the disk was filled.
-                    if !fault.is_of_engine() {
+                    if !fault.affects_engine() {
                         self.cluster.inject(*fault, *host)?;
                     }
                     let node = self.cluster.get(&format!("/nodes/h{}", host + 1))?;

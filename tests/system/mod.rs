@@ -29,7 +29,7 @@ use self::model::Violation;
 use self::run::Run;
 use self::shrink::shrink;
 use self::step::{Action, Step, generate, parse_script, script};
-use crate::cluster::look::WAIT_LIMIT;
+use crate::cluster::helpers::WAIT_LIMIT;
 
 const STEPS: usize = 30;
 

@@ -14,7 +14,7 @@ use super::engine::{Engine, POSTGRES_IMAGE};
 use super::model::Violation;
 use super::run::Run;
 use super::workload::quote;
-use crate::cluster::look::{WAIT_LIMIT, text};
+use crate::cluster::helpers::{WAIT_LIMIT, text};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -75,7 +75,7 @@ impl ReleaseKind {
 impl Run {
     /// Deploys the releases, and waits only for the last. In a calm cluster, checks that the route answers
     /// throughout, and that the exit code and the release that serves afterwards are right.
-    pub(super) fn ship(&mut self, releases: &[ReleaseKind]) -> Result<()> {
+    pub(super) fn deploy_releases(&mut self, releases: &[ReleaseKind]) -> Result<()> {
         let is_active = |node: &Value| text(node, "/Spec/Availability") == "active";
         let is_undisturbed = self.is_undisturbed
             && self

@@ -14,7 +14,7 @@ use super::model::{Desired, Model, Violation};
 use super::release::ReleaseKind;
 use super::step::{Action, Step};
 use super::workload::Workload;
-use crate::cluster::look::{WAIT_LIMIT, text};
+use crate::cluster::helpers::{WAIT_LIMIT, text};
 
 /// Exit codes of `swarmr` for a usage error, an unknown object and a conflict.
 const REFUSALS: [i32; 3] = [2, 3, 4];
@@ -86,7 +86,7 @@ impl Run {
         for step in steps {
             self.note(&step.to_string());
             self.has_succeeded = false;
-            self.take(*step)?;
+            self.run_step(*step)?;
             if self.has_succeeded {
                 self.effective.push(step.action);
             }
@@ -142,7 +142,7 @@ impl Run {
         Ok(output)
     }
 
-    fn take(&mut self, step: Step) -> Result<()> {
+    fn run_step(&mut self, step: Step) -> Result<()> {
         use Action::*;
         let Step {
             action,
@@ -204,14 +204,16 @@ impl Run {
             Restore => self.restore(workload, None),
             RestoreCopy => self.restore(workload, Some(&node)),
 
-            ShipGood => self.ship(&[ReleaseKind::Good]),
-            ShipMissingImage => self.ship(&[ReleaseKind::MissingImage]),
-            ShipSlowPull => self.ship(&[ReleaseKind::SlowPull]),
-            ShipSlowStart => self.ship(&[ReleaseKind::SlowStart]),
-            ShipWrongPort => self.ship(&[ReleaseKind::WrongPort]),
-            ShipCrash => self.ship(&[ReleaseKind::Crash]),
-            ShipFailingMigration => self.ship(&[ReleaseKind::FailingMigration]),
-            ShipTwoBad => self.ship(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage]),
+            ShipGood => self.deploy_releases(&[ReleaseKind::Good]),
+            ShipMissingImage => self.deploy_releases(&[ReleaseKind::MissingImage]),
+            ShipSlowPull => self.deploy_releases(&[ReleaseKind::SlowPull]),
+            ShipSlowStart => self.deploy_releases(&[ReleaseKind::SlowStart]),
+            ShipWrongPort => self.deploy_releases(&[ReleaseKind::WrongPort]),
+            ShipCrash => self.deploy_releases(&[ReleaseKind::Crash]),
+            ShipFailingMigration => self.deploy_releases(&[ReleaseKind::FailingMigration]),
+            ShipTwoBad => {
+                self.deploy_releases(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage])
+            }
 
             Drain => self.change_node(&format!("swarmr node drain -q --move-volumes {node}")),
             Rejoin | Promote | Demote if host == 0 => Ok(()),
@@ -224,7 +226,7 @@ impl Run {
 
             Kill => self.inject(Fault::DaemonKilled, host),
             Partition => self.inject(Fault::Partitioned, host),
-            Lose => self.lose(host),
+            Lose => self.partition_until_down(host),
             Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
             LowStateDisk => self.lower_state_disk(),
             FullVolumeDisk => self.inject(Fault::FullVolumeDisk, host),
@@ -280,15 +282,15 @@ impl Run {
     fn move_volume(&mut self, workload: Workload, flags: &str, node: &str) -> Result<()> {
         let volume = workload.volume();
         let is_detached = flags == "-d";
-        let was_calm = self.is_undisturbed;
+        let was_undisturbed = self.is_undisturbed;
         self.allow_replica_to_wait();
         self.is_undisturbed &= !is_detached;
         let output = self.command(&format!("swarmr volume move {flags} {volume} {node}"))?;
         // A move that does not end in a calm cluster is suspect, so check before other steps excuse it.
-        if was_calm && output.code == Some(KILLED) {
+        if was_undisturbed && output.code == Some(KILLED) {
             return self.settle();
         }
-        if output.succeeded() && was_calm && !is_detached && !self.model(workload).may_wait {
+        if output.succeeded() && was_undisturbed && !is_detached && !self.model(workload).may_wait {
             let bound = text(&self.volume(workload)?, "/Node");
             // A move to the only node that has an unbound volume has nothing to do.
             if bound != node && !bound.is_empty() {
@@ -404,12 +406,12 @@ impl Run {
 
     fn back_up(&mut self, workload: Workload, flag: &str) -> Result<()> {
         let volume = workload.volume();
-        let is_sound = self.is_undisturbed && self.write(workload, 1)?.is_some();
+        let is_stable = self.is_undisturbed && self.write(workload, 1)?.is_some();
         let before = self.model(workload).clone();
         let output = self.command(&format!(
             "swarmr volume backup {flag} {volume} -o new.tar && mv new.tar {volume}.tar && {FIND_ROWS} <{volume}.tar"
         ))?;
-        if is_sound && !before.may_wait && matches!(output.code, Some(1 | 4)) {
+        if is_stable && !before.may_wait && matches!(output.code, Some(1 | 4)) {
             return Err(Violation::Refused).context(output.to_string());
         }
         if output.succeeded() {
@@ -450,7 +452,7 @@ impl Run {
             return Ok(());
         };
         let volume = workload.volume();
-        let is_sound = self.is_undisturbed && !self.model(workload).may_wait;
+        let is_stable = self.is_undisturbed && !self.model(workload).may_wait;
         let is_bound = self
             .volume(workload)
             .is_ok_and(|it| !text(&it, "/Node").is_empty());
@@ -467,7 +469,7 @@ impl Run {
         if !can_undelete {
             model.recoverable.clear();
         }
-        if output.succeeded() && node.is_none() && is_bound && is_sound {
+        if output.succeeded() && node.is_none() && is_bound && is_stable {
             model.visible = archive.rows;
             model.replaced = later;
             model.may_wait = false;
@@ -521,8 +523,8 @@ impl Run {
     fn inject(&mut self, fault: Fault, host: usize) -> Result<()> {
         let excludes = |other: Fault| {
             other == fault
-                || (other.is_of_engine() && fault.is_of_engine())
-                || (other.is_of_state_disk() && fault.is_of_state_disk())
+                || (other.affects_engine() && fault.affects_engine())
+                || (other.affects_state_disk() && fault.affects_state_disk())
         };
         if self
             .faults
@@ -540,7 +542,7 @@ impl Run {
         !self
             .faults
             .iter()
-            .any(|(fault, at)| *at == host && fault.is_of_engine())
+            .any(|(fault, at)| *at == host && fault.affects_engine())
     }
 
     pub(super) fn repair(&mut self, is_selected: impl Fn((Fault, usize)) -> bool) -> Result<()> {
@@ -549,7 +551,7 @@ impl Run {
             .extract_if(.., |fault| is_selected(*fault))
             .collect();
         // Engines and daemons may need disk space to start.
-        selected.sort_by_key(|(fault, _)| (*fault == Fault::DaemonKilled, fault.is_of_engine()));
+        selected.sort_by_key(|(fault, _)| (*fault == Fault::DaemonKilled, fault.affects_engine()));
         selected
             .into_iter()
             .try_for_each(|(fault, host)| self.cluster.repair(fault, host))
@@ -566,7 +568,7 @@ impl Run {
         Ok(())
     }
 
-    fn lose(&mut self, host: usize) -> Result<()> {
+    fn partition_until_down(&mut self, host: usize) -> Result<()> {
         self.inject(Fault::Partitioned, host)?;
         // Without a quorum, nobody declares it down.
         let _ = eventually("the node is down", Duration::from_secs(8), || {

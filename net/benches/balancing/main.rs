@@ -55,12 +55,12 @@ fn main() -> ExitCode {
     rows.push(("endpoint_change_p50", millis(&changes, 50), "ms"));
     rows.push(("endpoint_change_p99", millis(&changes, 99), "ms"));
     rows.push(("endpoint_settled_p99", millis(&settled, 99), "ms"));
-    let (direct, by_vip) = connects(&client);
+    let (direct, by_vip) = measure_connects(&client);
     rows.push(("direct_connect", millis(&direct, 50) * 1e3, "µs"));
     rows.push(("vip_connect", millis(&by_vip, 50) * 1e3, "µs"));
     let peer = millis(&direct, 50) * 1e3;
     for (name, value, unit) in rows {
-        let beside = match (json, name) {
+        let peer_suffix = match (json, name) {
             (true, "vip_connect") => {
                 format!(r#","peer":"direct_connect","peer_value":{peer:.3}"#)
             }
@@ -68,9 +68,9 @@ fn main() -> ExitCode {
             _ => String::new(),
         };
         if json {
-            println!(r#"{{"name":"{name}","value":{value:.3},"unit":"{unit}"{beside}}}"#)
+            println!(r#"{{"name":"{name}","value":{value:.3},"unit":"{unit}"{peer_suffix}}}"#)
         } else {
-            println!("{name:24} {value:10.3} {unit}{beside}")
+            println!("{name:24} {value:10.3} {unit}{peer_suffix}")
         }
     }
     ExitCode::SUCCESS
@@ -158,7 +158,7 @@ fn serve(netns: &str) {
 }
 
 /// Times direct and load-balanced connections alternately.
-fn connects(client: &str) -> (Vec<Duration>, Vec<Duration>) {
+fn measure_connects(client: &str) -> (Vec<Duration>, Vec<Duration>) {
     let mut direct = Vec::new();
     let mut balanced = Vec::new();
     std::thread::scope(|scope| {
@@ -188,8 +188,8 @@ fn connect(address: Ipv4Addr) -> Duration {
 fn millis(times: &[Duration], percent: usize) -> f64 {
     let mut times = times.to_vec();
     times.sort_unstable();
-    let place = (times.len() * percent / 100).min(times.len().saturating_sub(1));
+    let index = (times.len() * percent / 100).min(times.len().saturating_sub(1));
     times
-        .get(place)
+        .get(index)
         .map_or(0.0, |time| time.as_secs_f64() * 1e3)
 }

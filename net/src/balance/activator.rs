@@ -31,8 +31,8 @@ const MAX_WAITING: usize = 512;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after a service scales up during which a refused connection to it is retried. The network
 /// path to the new task is updated in several steps.
-const SETTLE: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_millis(50);
+const STARTUP_GRACE: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The desired scale-to-zero state of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,11 +47,11 @@ pub struct DesiredActivation {
 #[derive(Debug, Clone)]
 pub(super) struct Activator {
     asleep: Arc<watch::Sender<BTreeSet<Ipv4Addr>>>,
-    callers: Arc<Mutex<Callers>>,
+    callers: Arc<Mutex<WaitQueues>>,
 }
 
 /// The waiting connections, by service.
-type Callers = BTreeMap<Ipv4Addr, Queue>;
+type WaitQueues = BTreeMap<Ipv4Addr, Queue>;
 
 #[derive(Debug)]
 struct Queue {
@@ -60,7 +60,7 @@ struct Queue {
 }
 
 /// A guard that counts as one waiting connection to `service` until the guard is dropped.
-struct Caller<'a> {
+struct WaitGuard<'a> {
     activator: &'a Activator,
     service: Ipv4Addr,
 }
@@ -76,7 +76,7 @@ impl Default for Activator {
 
 impl Activator {
     /// Replaces the set of services that have no task.
-    pub(super) fn set_asleep(&self, asleep: &BTreeSet<Ipv4Addr>) {
+    pub(super) fn set_scaled_to_zero(&self, asleep: &BTreeSet<Ipv4Addr>) {
         for (service, Queue { since, length }) in &*self.callers() {
             if !asleep.contains(service) {
                 let held_ms = since.elapsed().as_millis();
@@ -99,23 +99,23 @@ impl Activator {
 
     /// Connects to a service as soon as it has a task.
     pub(super) async fn connect(&self, to: SocketAddrV4) -> io::Result<TcpStream> {
-        let mut set_to_serve = Instant::now();
+        let mut scaled_up_at = Instant::now();
         loop {
             if self.asleep.borrow().contains(to.ip()) {
                 self.wait(*to.ip()).await?;
-                set_to_serve = Instant::now();
+                scaled_up_at = Instant::now();
             }
             let connected = dial(to).await;
             let refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-            if !connected.as_ref().is_err_and(refused) || set_to_serve.elapsed() >= SETTLE {
+            if !connected.as_ref().is_err_and(refused) || scaled_up_at.elapsed() >= STARTUP_GRACE {
                 return connected;
             }
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
     async fn wait(&self, service: Ipv4Addr) -> io::Result<()> {
-        let _caller = Caller::new(self, service).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let _guard = WaitGuard::new(self, service).ok_or(io::ErrorKind::ConnectionRefused)?;
         let mut asleep = self.asleep.subscribe();
         let woken = asleep.wait_for(|asleep| !asleep.contains(&service));
         timeout(WAIT_TIMEOUT, woken)
@@ -124,13 +124,13 @@ impl Activator {
             .map_err(io::Error::other)
     }
 
-    fn callers(&self) -> MutexGuard<'_, Callers> {
+    fn callers(&self) -> MutexGuard<'_, WaitQueues> {
         // No update leaves the map inconsistent, so poisoning is harmless.
         self.callers.lock()
     }
 }
 
-impl<'a> Caller<'a> {
+impl<'a> WaitGuard<'a> {
     /// Returns `None` if too many connections are already waiting.
     fn new(activator: &'a Activator, service: Ipv4Addr) -> Option<Self> {
         let mut callers = activator.callers();
@@ -146,7 +146,7 @@ impl<'a> Caller<'a> {
     }
 }
 
-impl Drop for Caller<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let mut callers = self.activator.callers();
         if let Some(queue) = callers.get_mut(&self.service) {
@@ -176,9 +176,9 @@ mod tests {
     const SERVICE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
     #[tokio::test]
-    async fn callers_are_held_and_reported_until_a_task_exists() {
+    async fn connections_wait_and_are_reported_until_a_task_exists() {
         let activator = Activator::default();
-        activator.set_asleep(&BTreeSet::from([SERVICE]));
+        activator.set_scaled_to_zero(&BTreeSet::from([SERVICE]));
         let listener = TcpListener::bind((SERVICE, 0)).await.unwrap();
         let to = SocketAddrV4::new(SERVICE, listener.local_addr().unwrap().port());
         let connecting = {
@@ -190,7 +190,7 @@ mod tests {
         }
         assert_eq!(activator.called(), BTreeSet::from([SERVICE]));
         assert!(!connecting.is_finished());
-        activator.set_asleep(&BTreeSet::new());
+        activator.set_scaled_to_zero(&BTreeSet::new());
         let (_served, client) = listener.accept().await.unwrap();
         let connected = connecting.await.unwrap().unwrap();
         assert_eq!(connected.local_addr().unwrap(), client);
@@ -200,13 +200,13 @@ mod tests {
     #[tokio::test]
     async fn waiting_connections_are_limited_per_service() {
         let activator = Activator::default();
-        activator.set_asleep(&BTreeSet::from([SERVICE]));
-        let new_caller = |service| Caller::new(&activator, service);
-        let waiting: Vec<_> = std::iter::from_fn(|| new_caller(SERVICE)).collect();
+        activator.set_scaled_to_zero(&BTreeSet::from([SERVICE]));
+        let new_waiter = |service| WaitGuard::new(&activator, service);
+        let waiting: Vec<_> = std::iter::from_fn(|| new_waiter(SERVICE)).collect();
         assert_eq!(waiting.len(), MAX_WAITING);
         let refused = activator.wait(SERVICE).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(new_caller(Ipv4Addr::UNSPECIFIED).is_some());
+        assert!(new_waiter(Ipv4Addr::UNSPECIFIED).is_some());
         drop(waiting);
         assert_eq!(activator.called(), BTreeSet::new());
     }

@@ -44,20 +44,20 @@ impl FromIterator<Ipv4Addr> for Addresses {
 mod tests {
     use super::*;
 
-    fn some(last: &[u8]) -> Addresses {
+    fn address_set(last: &[u8]) -> Addresses {
         last.iter().map(|it| Ipv4Addr::new(10, 0, 1, *it)).collect()
     }
 
     #[test]
     fn addresses_behave_as_a_set() {
-        assert_eq!(some(&[3, 1, 3, 2]), some(&[1, 2, 3]));
-        let odd = some(&[1, 3, 5]);
+        assert_eq!(address_set(&[3, 1, 3, 2]), address_set(&[1, 2, 3]));
+        let odd = address_set(&[1, 3, 5]);
         assert!(odd.contains(Ipv4Addr::new(10, 0, 1, 3)));
         assert!(!odd.contains(Ipv4Addr::new(10, 0, 1, 4)));
     }
 
     #[test]
-    fn a_subset_has_nothing_of_its_own() {
+    fn is_subset_requires_every_address() {
         let cases = [
             (&[][..], &[][..], true),
             (&[], &[1], true),
@@ -68,8 +68,8 @@ mod tests {
             (&[5, 6], &[1, 3, 5], false),
         ];
         for (one, other, subset) in cases {
-            let one = some(one);
-            let other = some(other);
+            let one = address_set(one);
+            let other = address_set(other);
             assert_eq!(one.is_subset(&other), subset, "{one:?} {other:?}");
         }
     }

@@ -132,10 +132,10 @@ fn contents<A: Address>(body: &mut Vec<u8>, element: &Element<A>) {
     if let Some(comment) = element.comment() {
         // The length fits in a byte because the caller truncates the comment.
         let length = u8::try_from(comment.len() + 1).unwrap_or(u8::MAX);
-        let mut note = vec![USERDATA_COMMENT, length];
-        note.extend(comment.as_bytes());
-        note.push(0);
-        attribute(body, ELEMENT_USERDATA, &note);
+        let mut userdata = vec![USERDATA_COMMENT, length];
+        userdata.extend(comment.as_bytes());
+        userdata.push(0);
+        attribute(body, ELEMENT_USERDATA, &userdata);
     }
 }
 
@@ -182,19 +182,19 @@ fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
 }
 
 /// Parses the responses in a datagram from the kernel, skipping truncated ones.
-pub(super) fn answers(datagram: &[u8]) -> Vec<NetlinkResponse> {
-    let mut answers = Vec::new();
+pub(super) fn parse_responses(datagram: &[u8]) -> Vec<NetlinkResponse> {
+    let mut parse_responses = Vec::new();
     let mut rest = datagram;
     while let Some(length) = number(rest, 0).and_then(|it| usize::try_from(it).ok()) {
         if length < HEADER_BYTES || length > rest.len() {
             break;
         }
         let (message, following) = rest.split_at(length);
-        answers.extend(parse_response(message));
+        parse_responses.extend(parse_response(message));
         let padding = length.next_multiple_of(4) - length;
         rest = following.get(padding..).unwrap_or_default();
     }
-    answers
+    parse_responses
 }
 
 fn parse_response(message: &[u8]) -> Option<NetlinkResponse> {
@@ -278,16 +278,19 @@ mod tests {
         let mut error = Vec::new();
         message(&mut error, NLMSG_ERROR, 0, 7, (0, 0), |_| {});
         // The error number takes the position of the netfilter header.
-        assert_eq!(answers(&error), [NetlinkResponse::Done(7)]);
+        assert_eq!(parse_responses(&error), [NetlinkResponse::Done(7)]);
         error[16..20].copy_from_slice(&(-2_i32).to_ne_bytes());
-        assert_eq!(answers(&error), [NetlinkResponse::Error(2)]);
+        assert_eq!(parse_responses(&error), [NetlinkResponse::Error(2)]);
         let mut generation = Vec::new();
         message(&mut generation, NEW_GENERATION, 0, 0, (0, 0), |body| {
             attribute(body, 9, &[1]);
             attribute(body, GENERATION_ID, &77_u32.to_be_bytes());
         });
-        assert_eq!(answers(&generation), [NetlinkResponse::Generation(77)]);
-        assert_eq!(answers(&generation[..20]), []);
-        assert_eq!(answers(&[1, 2, 3]), []);
+        assert_eq!(
+            parse_responses(&generation),
+            [NetlinkResponse::Generation(77)]
+        );
+        assert_eq!(parse_responses(&generation[..20]), []);
+        assert_eq!(parse_responses(&[1, 2, 3]), []);
     }
 }

@@ -62,28 +62,30 @@ impl Flows {
     pub async fn forget(self) -> Result<usize, ConntrackError> {
         run_blocking(move || {
             let socket = open()?;
-            forget(&socket, &find(&socket, |flow| self.covers(flow))?)
+            forget(&socket, &find(&socket, |flow| self.matches_flow(flow))?)
         })
         .await
     }
 
-    fn covers(&self, flow: &Flow) -> bool {
+    fn matches_flow(&self, flow: &Flow) -> bool {
         match self {
             Self::Of(ranges) => {
-                let mut ends = [flow.source, flow.asked, flow.answers].into_iter();
+                let mut ends = [flow.source, flow.original_destination, flow.answers].into_iter();
                 ends.any(|end| origin(ranges, end).is_some())
             }
             Self::Departed(targets, ranges) => {
                 let is_udp = flow.protocol == Protocol::Udp.number() && is_balanced(flow);
                 let backend = origin(ranges, flow.answers).filter(|_| is_udp);
-                let vip = origin(ranges, flow.asked);
+                let vip = origin(ranges, flow.original_destination);
                 backend.is_some_and(|backend| targets.contains(vip, flow.port, backend))
             }
             Self::Abandoned(targets) => {
-                let (IpAddr::V4(vip), IpAddr::V4(backend)) = (flow.asked, flow.answers) else {
+                let (IpAddr::V4(vip), IpAddr::V4(backend)) =
+                    (flow.original_destination, flow.answers)
+                else {
                     return false;
                 };
-                (!flow.answered || flow.protocol == Protocol::Udp.number())
+                (!flow.seen_reply || flow.protocol == Protocol::Udp.number())
                     && targets.contains(&(SocketAddrV4::new(vip, flow.port), backend))
             }
             Self::Before(protocol, port) => {
@@ -91,11 +93,12 @@ impl Flows {
                 is_untranslated && flow.protocol == protocol.number() && flow.port == *port
             }
             Self::UnredirectedLookups(gateways) => {
-                gateways.contains(&flow.asked) && Self::Before(Protocol::Udp, 53).covers(flow)
+                gateways.contains(&flow.original_destination)
+                    && Self::Before(Protocol::Udp, 53).matches_flow(flow)
             }
             Self::RedirectedLookups(gateways) => {
                 let is_lookup = flow.protocol == Protocol::Udp.number() && flow.port == 53;
-                is_lookup && flow.dnat && gateways.contains(&flow.asked)
+                is_lookup && flow.dnat && gateways.contains(&flow.original_destination)
             }
         }
     }
@@ -167,7 +170,7 @@ impl Balanced {
             }
             if !held.contains(backend) {
                 stale.push(flow)
-            } else if !flow.answered {
+            } else if !flow.seen_reply {
                 unanswered.push(flow)
             }
         }
@@ -194,13 +197,13 @@ impl Unanswered {
     pub async fn forget(self) -> Result<usize, ConntrackError> {
         run_blocking(move || {
             let socket = open()?;
-            let mut forgotten = 0;
+            let mut deleted = 0;
             for flow in &self.flows {
                 if is_unanswered(&socket, flow)? {
-                    forgotten += forget(&socket, std::slice::from_ref(flow))?;
+                    deleted += forget(&socket, std::slice::from_ref(flow))?;
                 }
             }
-            Ok(forgotten)
+            Ok(deleted)
         })
         .await
     }
@@ -238,7 +241,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn is_balanced(flow: &Flow) -> bool {
-    flow.answers != flow.asked
+    flow.answers != flow.original_destination
 }
 
 /// Returns the backend that a flow was balanced to.
@@ -247,14 +250,16 @@ fn backend_of(
     ports: &BTreeSet<(Protocol, u16)>,
     flow: &Flow,
 ) -> Option<Ipv4Addr> {
-    let asked = || {
+    let original_destination = || {
         let mut ports = ports.iter();
-        origin(ranges, flow.asked).is_some()
+        origin(ranges, flow.original_destination).is_some()
             || ports
                 .any(|(protocol, port)| flow.protocol == protocol.number() && flow.port == *port)
     };
     let backend = || origin(ranges, flow.answers);
-    (is_balanced(flow) && asked()).then(backend).flatten()
+    (is_balanced(flow) && original_destination())
+        .then(backend)
+        .flatten()
 }
 
 fn origin(ranges: &[Range], address: IpAddr) -> Option<Ipv4Addr> {
@@ -269,10 +274,13 @@ fn open() -> Result<Socket, ConntrackError> {
     Ok(socket)
 }
 
-fn find(socket: &Socket, covers: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, ConntrackError> {
+fn find(
+    socket: &Socket,
+    matches_flow: impl Fn(&Flow) -> bool,
+) -> Result<Vec<Flow>, ConntrackError> {
     let mut found = Vec::new();
     exchange(socket, &dump(), |flow| {
-        if covers(&flow) {
+        if matches_flow(&flow) {
             found.push(flow);
         }
     })?;
@@ -280,11 +288,11 @@ fn find(socket: &Socket, covers: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, Co
 }
 
 fn forget(socket: &Socket, flows: &[Flow]) -> Result<usize, ConntrackError> {
-    let mut forgotten = 0;
+    let mut deleted = 0;
     for flow in flows {
-        forgotten += usize::from(existed(exchange(socket, &delete(flow), |_| {}))?);
+        deleted += usize::from(existed(exchange(socket, &delete(flow), |_| {}))?);
     }
-    Ok(forgotten)
+    Ok(deleted)
 }
 
 fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {
@@ -296,28 +304,28 @@ fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {
 }
 
 /// Returns whether the requested entry still existed, mapping `ENOENT` to `false`.
-fn existed(message: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
-    match message {
+fn existed(result: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
+    match result {
         Ok(()) => Ok(true),
         Err(ConntrackError::Refused(error)) if error.raw_os_error() == Some(ENOENT) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Sends one request and passes every flow in the response to `take`.
+/// Sends one request and passes every flow in the response to `on_flow`.
 fn exchange(
     socket: &Socket,
     request: &[u8],
-    mut take: impl FnMut(Flow),
+    mut on_flow: impl FnMut(Flow),
 ) -> Result<(), ConntrackError> {
     socket.send(request, 0).map_err(ConntrackError::Socket)?;
     loop {
         let mut datagram = Vec::with_capacity(DATAGRAM_BYTES);
         let received = socket.recv(&mut datagram, 0);
         received.map_err(ConntrackError::Socket)?;
-        for answer in answers(&datagram) {
-            match answer {
-                NetlinkResponse::Flow(flow) => take(flow),
+        for response in answers(&datagram) {
+            match response {
+                NetlinkResponse::Flow(flow) => on_flow(flow),
                 NetlinkResponse::Done => return Ok(()),
                 NetlinkResponse::Error(code) => {
                     let error = io::Error::from_raw_os_error(code);
@@ -352,31 +360,31 @@ mod tests {
     fn removed_network_flows_are_deleted() {
         let gone = Flows::Of(vec![range()]);
         let host = IpAddr::from([192, 0, 2, 1]);
-        let covers = |source, asked: IpAddr, answers: IpAddr| {
-            let mut flow = Flow::example(asked, 80, answers, true);
+        let matches_flow = |source, original_destination: IpAddr, answers: IpAddr| {
+            let mut flow = Flow::example(original_destination, 80, answers, true);
             flow.source = source;
-            gone.covers(&flow)
+            gone.matches_flow(&flow)
         };
         for end in [IpAddr::from(ip(21)), ip6(21)] {
-            assert!(covers(end, host, host));
-            assert!(covers(host, end, end));
-            assert!(covers(host, host, end));
+            assert!(matches_flow(end, host, host));
+            assert!(matches_flow(host, end, end));
+            assert!(matches_flow(host, host, end));
         }
-        assert!(!covers(host, host, host));
+        assert!(!matches_flow(host, host, host));
     }
 
     #[derive(Debug, PartialEq)]
     enum FlowAction {
-        Stays,
-        Waits,
-        Ends,
+        Keep,
+        Defer,
+        Delete,
     }
 
     /// Each case has a flow's destination and backend, whether it was answered, and the expected
     /// outcome.
     #[test]
     fn flows_are_deleted_with_their_backend() {
-        use FlowAction::{Ends, Stays, Waits};
+        use FlowAction::{Defer, Delete, Keep};
         let ranges = [range()];
         let ports = BTreeSet::from([(Protocol::Tcp, 8080)]);
         let serving = BTreeSet::from([ip(21)]);
@@ -387,34 +395,34 @@ mod tests {
         let service6 = (ip6(100), 9999);
         let v4 = |last| IpAddr::from(ip(last));
         let cases = [
-            (published, v4(21), false, Stays),
-            (published, v4(22), true, Stays),
-            (published, v4(22), false, Waits),
-            (published, v4(23), true, Ends),
-            (published, IpAddr::from([172, 17, 0, 2]), true, Stays),
-            (service, v4(21), false, Stays),
-            (service, v4(22), true, Stays),
-            (service, v4(22), false, Waits),
-            (service, v4(23), true, Ends),
-            (service6, ip6(21), false, Stays),
-            (service6, ip6(22), true, Stays),
-            (service6, ip6(22), false, Waits),
-            (service6, ip6(23), true, Ends),
-            (published, ip6(23), true, Ends),
+            (published, v4(21), false, Keep),
+            (published, v4(22), true, Keep),
+            (published, v4(22), false, Defer),
+            (published, v4(23), true, Delete),
+            (published, IpAddr::from([172, 17, 0, 2]), true, Keep),
+            (service, v4(21), false, Keep),
+            (service, v4(22), true, Keep),
+            (service, v4(22), false, Defer),
+            (service, v4(23), true, Delete),
+            (service6, ip6(21), false, Keep),
+            (service6, ip6(22), true, Keep),
+            (service6, ip6(22), false, Defer),
+            (service6, ip6(23), true, Delete),
+            (published, ip6(23), true, Delete),
             // A port published by the engine, and a direct connection between two containers.
-            ((host, 9000), v4(23), true, Stays),
-            ((v4(23), 80), v4(23), true, Stays),
+            ((host, 9000), v4(23), true, Keep),
+            ((v4(23), 80), v4(23), true, Keep),
         ];
-        for ((asked, port), answers, answered, outcome) in cases {
-            let flow = Flow::example(asked, port, answers, answered);
+        for ((original_destination, port), answers, seen_reply, outcome) in cases {
+            let flow = Flow::example(original_destination, port, answers, seen_reply);
             let balanced = Balanced::new(vec![flow.clone()], &ranges, &ports);
             let (stale, unanswered) = balanced.classify(&serving, &held);
-            let is = match (stale.len(), unanswered.flows.len()) {
-                (1, 0) => Ends,
-                (0, 1) => Waits,
-                _ => Stays,
+            let actual = match (stale.len(), unanswered.flows.len()) {
+                (1, 0) => Delete,
+                (0, 1) => Defer,
+                _ => Keep,
             };
-            assert_eq!(is, outcome, "{flow:?}");
+            assert_eq!(actual, outcome, "{flow:?}");
         }
     }
 }

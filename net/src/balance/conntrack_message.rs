@@ -49,14 +49,14 @@ pub(super) struct Flow {
     /// Source address of the first packet.
     pub(super) source: IpAddr,
     /// Original destination address of the first packet.
-    pub(super) asked: IpAddr,
+    pub(super) original_destination: IpAddr,
     pub(super) port: u16,
     /// 6 for TCP, 17 for UDP.
     pub(super) protocol: u8,
-    /// Source address of replies. Differs from `asked` if the flow was load-balanced.
+    /// Source address of replies. Differs from `original_destination` if the flow was load-balanced.
     pub(super) answers: IpAddr,
     /// Whether a reply has been seen.
-    pub(super) answered: bool,
+    pub(super) seen_reply: bool,
     /// Whether its destination address or port was translated.
     pub(super) dnat: bool,
     /// The raw attributes that identify the entry to the kernel.
@@ -67,18 +67,18 @@ pub(super) struct Flow {
 impl Flow {
     /// Creates a TCP flow for tests. Its `key` is empty, so it identifies no kernel entry.
     pub(super) fn example(
-        asked: impl Into<IpAddr>,
+        original_destination: impl Into<IpAddr>,
         port: u16,
         answers: impl Into<IpAddr>,
-        answered: bool,
+        seen_reply: bool,
     ) -> Self {
         Self {
             source: Ipv4Addr::new(198, 51, 100, 7).into(),
-            asked: asked.into(),
+            original_destination: original_destination.into(),
             port,
             protocol: 6,
             answers: answers.into(),
-            answered,
+            seen_reply,
             dnat: false,
             key: Vec::new(),
         }
@@ -113,7 +113,7 @@ pub(super) fn delete(flow: &Flow) -> Vec<u8> {
 }
 
 fn flow_request(kind: u16, flow: &Flow) -> Vec<u8> {
-    let family = match flow.asked {
+    let family = match flow.original_destination {
         IpAddr::V4(_) => FAMILY_V4,
         IpAddr::V6(_) => FAMILY_V6,
     };
@@ -143,13 +143,13 @@ pub(super) fn answers(datagram: &[u8]) -> Vec<NetlinkResponse> {
         let Some(message) = rest.get(..length).filter(|it| it.len() >= HEADER_BYTES) else {
             break;
         };
-        found.push(answer(message));
+        found.push(parse_response(message));
         rest = rest.get(aligned(length)..).unwrap_or(&[]);
     }
     found
 }
 
-fn answer(message: &[u8]) -> NetlinkResponse {
+fn parse_response(message: &[u8]) -> NetlinkResponse {
     match number(message, 4).map(u16::from_ne_bytes) {
         Some(NLMSG_DONE) => NetlinkResponse::Done,
         Some(NLMSG_ERROR) => match number(message, HEADER_BYTES).map(i32::from_ne_bytes) {
@@ -181,11 +181,11 @@ fn flow(attributes: &[u8]) -> Option<Flow> {
     let status = find(attributes, STATUS).and_then(|it| number(it, 0));
     Some(Flow {
         source: address(original, SOURCE)?,
-        asked: address(original, DESTINATION)?,
+        original_destination: address(original, DESTINATION)?,
         port: u16::from_be_bytes(port.unwrap_or([0; 2])),
         protocol: *find(protocol, PROTOCOL_NUMBER)?.first()?,
         answers: address(reply, SOURCE)?,
-        answered: u32::from_be_bytes(status.unwrap_or([0; 4])) & SEEN_REPLY != 0,
+        seen_reply: u32::from_be_bytes(status.unwrap_or([0; 4])) & SEEN_REPLY != 0,
         dnat: u32::from_be_bytes(status.unwrap_or([0; 4])) & DST_NAT != 0,
         key,
     })
@@ -287,10 +287,10 @@ mod tests {
             panic!("one connection was encoded");
         };
         assert_eq!(flow.source, IpAddr::from([10, 0, 1, 11]));
-        assert_eq!(flow.asked, IpAddr::from([10, 0, 1, 100]));
+        assert_eq!(flow.original_destination, IpAddr::from([10, 0, 1, 100]));
         assert_eq!(flow.answers, IpAddr::from([10, 0, 1, 21]));
         assert_eq!((flow.protocol, flow.port), (17, 53));
-        assert!(flow.answered);
+        assert!(flow.seen_reply);
         let deletion = delete(flow);
         assert_eq!(deletion[HEADER_BYTES + NETFILTER_BYTES..], key);
     }
@@ -309,7 +309,7 @@ mod tests {
         let [NetlinkResponse::Flow(flow)] = found.as_slice() else {
             panic!("one connection was encoded");
         };
-        let ends = [flow.source, flow.asked, flow.answers];
+        let ends = [flow.source, flow.original_destination, flow.answers];
         assert_eq!(ends, [ip(11), ip(100), ip(21)].map(IpAddr::from));
         assert_eq!(delete(flow)[HEADER_BYTES], FAMILY_V6);
     }

@@ -210,7 +210,7 @@ impl DesiredBalancing {
     }
 
     /// Returns whether connections to `port` must wait for a task.
-    pub(super) fn is_asleep(&self, port: &DesiredPort) -> bool {
+    pub(super) fn is_scaled_to_zero(&self, port: &DesiredPort) -> bool {
         let is_empty = port.backends.is_empty() && port.protocol == Protocol::Tcp;
         is_empty && self.waking.contains(&port.service)
     }

@@ -8,7 +8,7 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use socket2::SockRef;
 
 use super::Address;
-use super::batch::{Batch, NetlinkResponse, answers, batch, generation};
+use super::batch::{Batch, NetlinkResponse, batch, generation, parse_responses};
 use super::element::Edit;
 
 /// Receive buffer size, larger than any response from the kernel.
@@ -19,11 +19,11 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// A netlink connection to nftables, opened on first use in the network namespace of the calling
 /// thread.
 #[derive(Debug, Default)]
-pub(super) struct Edits {
+pub(super) struct NftConnection {
     socket: Option<Socket>,
 }
 
-impl Edits {
+impl NftConnection {
     /// Applies the edits atomically and returns the nftables generation before and after.
     pub(super) async fn apply<A: Address>(&mut self, edits: &[Edit<A>]) -> io::Result<(u32, u32)> {
         let batch = batch(edits);
@@ -71,8 +71,8 @@ fn open() -> io::Result<Socket> {
 fn count(socket: &Socket) -> io::Result<u32> {
     socket.send(&generation(), 0)?;
     loop {
-        for answer in receive(socket)? {
-            match answer {
+        for response in receive(socket)? {
+            match response {
                 NetlinkResponse::Generation(count) => return Ok(count),
                 NetlinkResponse::Error(code) => return Err(io::Error::from_raw_os_error(code)),
                 NetlinkResponse::Done(_) => {}
@@ -84,8 +84,8 @@ fn count(socket: &Socket) -> io::Result<u32> {
 fn send_batch(socket: &Socket, batch: &Batch) -> io::Result<()> {
     socket.send(&batch.bytes, 0)?;
     loop {
-        for answer in receive(socket)? {
-            match answer {
+        for response in receive(socket)? {
+            match response {
                 NetlinkResponse::Done(number) if number == batch.last => return Ok(()),
                 NetlinkResponse::Error(code) => return Err(io::Error::from_raw_os_error(code)),
                 NetlinkResponse::Done(_) | NetlinkResponse::Generation(_) => {}
@@ -97,5 +97,5 @@ fn send_batch(socket: &Socket, batch: &Batch) -> io::Result<()> {
 fn receive(socket: &Socket) -> io::Result<Vec<NetlinkResponse>> {
     let mut datagram = Vec::with_capacity(DATAGRAM_BYTES);
     socket.recv(&mut datagram, 0)?;
-    Ok(answers(&datagram))
+    Ok(parse_responses(&datagram))
 }

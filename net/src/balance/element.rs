@@ -85,7 +85,7 @@ pub(super) enum Element<A> {
         address: A,
         target: u16,
     },
-    OwnCall(A),
+    HairpinBackend(A),
 }
 
 /// The addition or deletion of one element.
@@ -178,7 +178,7 @@ impl<A: Address> Element<A> {
             Self::PortBackend { port, .. } => Set::PortBackends(Scope::of(port)),
             Self::VipPort { class, .. } => Set::Ports(Scope::Vip, *class),
             Self::VipPortBackend { .. } => Set::PortBackends(Scope::Vip),
-            Self::OwnCall(_) => Set::Hairpin,
+            Self::HairpinBackend(_) => Set::Hairpin,
         }
     }
 
@@ -193,7 +193,7 @@ impl<A: Address> Element<A> {
             Self::PortBackend { port, place, .. } | Self::VipPortBackend { port, place, .. } => {
                 format!("{} . {place}", port_key(port))
             }
-            Self::OwnCall(address) => format!("{address} . {address}"),
+            Self::HairpinBackend(address) => format!("{address} . {address}"),
         }
     }
 
@@ -236,7 +236,7 @@ impl<A: Address> Element<A> {
             Self::PortBackend { port, place, .. } | Self::VipPortBackend { port, place, .. } => {
                 [&port_bytes(port)[..], &place.to_ne_bytes()].concat()
             }
-            Self::OwnCall(address) => address.bytes().repeat(2),
+            Self::HairpinBackend(address) => address.bytes().repeat(2),
         }
     }
 

@@ -54,11 +54,12 @@ fn sockets_at(table: &str, binding: PortBinding) -> Vec<u64> {
     lines
         .filter_map(|line| {
             let fields: Vec<&str> = line.split_whitespace().collect();
-            let (at, its_port) = fields.get(1)?.split_once(':')?;
-            let is_there = address.as_ref().is_none_or(|address| at == address);
-            let everywhere = at.bytes().all(|digit| digit == b'0');
-            let has_it = its_port == port && *fields.get(3)? == state && (is_there || everywhere);
-            has_it.then(|| fields.get(9)?.parse().ok()).flatten()
+            let (at, local_port) = fields.get(1)?.split_once(':')?;
+            let matches_address = address.as_ref().is_none_or(|address| at == address);
+            let is_wildcard = at.bytes().all(|digit| digit == b'0');
+            let is_match =
+                local_port == port && *fields.get(3)? == state && (matches_address || is_wildcard);
+            is_match.then(|| fields.get(9)?.parse().ok()).flatten()
         })
         .collect()
 }

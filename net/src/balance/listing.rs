@@ -24,8 +24,8 @@ impl Listing {
         let mut set = None;
         let mut elements = String::new();
         for line in text.lines() {
-            let words = line.trim();
-            let named = |kind: &str| words.strip_prefix(kind)?.strip_suffix(" {");
+            let trimmed = line.trim();
+            let named = |kind: &str| trimmed.strip_prefix(kind)?.strip_suffix(" {");
             if let Some(name) = named("set ").or_else(|| named("map ")) {
                 listing.blocks += 1;
                 set = Some(name.to_owned());
@@ -33,16 +33,17 @@ impl Listing {
                 listing.chain_names.push(name.to_owned());
                 listing.blocks += 1;
                 chain = true;
-            } else if words == "}" {
+            } else if trimmed == "}" {
                 if let Some(name) = set.take() {
                     listing.elements.insert(name, split(&elements));
                     elements.clear();
                 }
                 chain = false;
-            } else if chain && !words.starts_with("type ") {
+            } else if chain && !trimmed.starts_with("type ") {
                 listing.rules += 1;
-            } else if set.is_some() && (!elements.is_empty() || words.starts_with("elements = {")) {
-                elements.push_str(words);
+            } else if set.is_some() && (!elements.is_empty() || trimmed.starts_with("elements = {"))
+            {
+                elements.push_str(trimmed);
                 elements.push(' ');
             }
             if chain {
@@ -108,7 +109,7 @@ impl Listing {
         for (name, collection) in &frame.collections {
             let observed = self.elements.get(name).unwrap_or(&none);
             let desired = expected.get(name).unwrap_or(&none);
-            let (lacking, unexpected) = match collection.elements.len() {
+            let (missing_count, unexpected) = match collection.elements.len() {
                 0 => (
                     desired.difference(observed).count(),
                     observed.difference(desired).count(),
@@ -118,9 +119,9 @@ impl Listing {
                     observed.len().saturating_sub(count),
                 ),
             };
-            if (lacking, unexpected) != (0, 0) {
+            if (missing_count, unexpected) != (0, 0) {
                 found.push(format!(
-                    "restore {name}: {lacking} elements are missing, {unexpected} are unexpected"
+                    "restore {name}: {missing_count} elements are missing, {unexpected} are unexpected"
                 ));
             }
         }
@@ -172,8 +173,10 @@ mod tests {
         let differences =
             |last_octets: &[u8]| listing.differences(&frame(), &elements(last_octets));
         assert_eq!(differences(&[100, 101]), [""; 0]);
-        let missing = |set: &str, lacking: u8, unexpected: u8| {
-            format!("restore {set}: {lacking} elements are missing, {unexpected} are unexpected")
+        let missing = |set: &str, missing_count: u8, unexpected: u8| {
+            format!(
+                "restore {set}: {missing_count} elements are missing, {unexpected} are unexpected"
+            )
         };
         let set = elements(&[100])[0].set().to_string();
         assert_eq!(differences(&[100]), [missing(&set, 0, 1)]);
@@ -182,8 +185,8 @@ mod tests {
         let found = shorter.differences(&frame(), &elements(&[100, 101]));
         assert!(found[0].starts_with("restore the rules: "), "{found:?}");
         assert_ne!(shorter.chains, listing.chains);
-        let nothing = Listing::read("table ip swarmr {\n}\n");
-        assert!(!nothing.differences(&frame(), &elements(&[])).is_empty());
+        let empty = Listing::read("table ip swarmr {\n}\n");
+        assert!(!empty.differences(&frame(), &elements(&[])).is_empty());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::edits::Edits;
+use super::edits::NftConnection;
 use super::element::Edit;
 use super::listing::Listing;
 use super::render::{add_vip_ports, render};
@@ -50,7 +50,7 @@ pub(super) struct Nft<A> {
     /// Whether the table is known to be absent from the kernel. Initially false, because an earlier
     /// process may have left the table behind.
     removed: bool,
-    edits: Edits,
+    edits: NftConnection,
     /// Transactions that this process has committed, modulo 2^32.
     commits: u32,
 }
@@ -71,22 +71,22 @@ impl<A> Default for Nft<A> {
         Self {
             put: None,
             removed: false,
-            edits: Edits::default(),
+            edits: NftConnection::default(),
             commits: 0,
         }
     }
 }
 
 impl<A: Address> Nft<A> {
-    /// Updates the table to match `side` in one transaction, so new connections see either the old
+    /// Updates the table to match `inputs` in one transaction, so new connections see either the old
     /// rules or the new ones.
-    pub(super) async fn put(&mut self, side: &FamilyInputs<'_, A>) -> Result<Outcome, NftError> {
-        if side.is_empty() {
+    pub(super) async fn put(&mut self, inputs: &FamilyInputs<'_, A>) -> Result<Outcome, NftError> {
+        if inputs.is_empty() {
             return self.remove_unused_table().await;
         }
         self.removed = false;
         if let Some(before) = self.put.take() {
-            match self.change(before, side).await {
+            match self.change(before, inputs).await {
                 Ok((put, outcome)) => {
                     self.put = Some(put);
                     return Ok(outcome);
@@ -97,7 +97,7 @@ impl<A: Address> Nft<A> {
                 }
             }
         }
-        self.put = Some(self.write(side).await?);
+        self.put = Some(self.write(inputs).await?);
         Ok(Outcome {
             left: true,
             edit: None,
@@ -125,18 +125,18 @@ impl<A: Address> Nft<A> {
         Ok(Outcome { left, edit: None })
     }
 
-    /// Applies the difference between `put` and `side`.
+    /// Applies the difference between `put` and `inputs`.
     async fn change(
         &mut self,
         mut put: AppliedState<A>,
-        side: &FamilyInputs<'_, A>,
+        inputs: &FamilyInputs<'_, A>,
     ) -> Result<(AppliedState<A>, Outcome), NftError> {
-        let change = put.slots.follow(side);
+        let change = put.slots.sync(inputs);
         let mut outcome = Outcome {
             left: change.left,
             edit: None,
         };
-        let frame = frame(side, &put.slots);
+        let frame = frame(inputs, &put.slots);
         match frame.change_from(&put.frame) {
             Change::None if change.edits.is_empty() => {}
             Change::None if change.edits.len() <= MAX_EDITS_PER_BATCH => {
@@ -170,10 +170,10 @@ impl<A: Address> Nft<A> {
     }
 
     /// Writes the whole table.
-    async fn write(&mut self, side: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
+    async fn write(&mut self, inputs: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
         let mut slots = BackendSlots::default();
-        slots.follow(side);
-        let frame = frame(side, &slots);
+        slots.sync(inputs);
+        let frame = frame(inputs, &slots);
         self.commit(&replacement(&frame, &slots)).await?;
         Ok(AppliedState {
             frame,
@@ -195,8 +195,8 @@ impl<A: Address> Nft<A> {
         let text = match list(A::FAMILY).await {
             Ok(text) => text,
             Err(error) => {
-                let why = in_words(&error);
-                return vec![format!("recreate the table {TABLE}: {why}")];
+                let reason = in_words(&error);
+                return vec![format!("recreate the table {TABLE}: {reason}")];
             }
         };
         let listing = Listing::read(&text);
@@ -214,8 +214,8 @@ impl<A: Address> Nft<A> {
 
     /// Rewrites the table if it has drifted from the applied state.
     pub(super) async fn repair(&mut self) -> Result<(), NftError> {
-        let is_whole = self.compare().await.is_empty();
-        let Some(put) = self.put.as_mut().filter(|_| !is_whole) else {
+        let is_intact = self.compare().await.is_empty();
+        let Some(put) = self.put.as_mut().filter(|_| !is_intact) else {
             return Ok(());
         };
         let script = replacement(&put.frame, &put.slots);
@@ -237,10 +237,10 @@ impl<A: Address> Nft<A> {
         let before = self.edits.generation().await.ok();
         let listing = list(A::FAMILY).await.ok().map(|text| Listing::read(&text));
         let elements = put.slots.elements();
-        let whole = listing
+        let is_intact = listing
             .as_ref()
             .is_some_and(|listing| listing.differences(&put.frame, &elements).is_empty());
-        put.generation = before.filter(|_| whole);
+        put.generation = before.filter(|_| is_intact);
         // If the table is damaged, the next comparison handles it.
         put.baseline = Some(listing.map(|listing| listing.chains).unwrap_or_default());
     }
@@ -283,8 +283,8 @@ fn is_absent(family: Family) -> bool {
 }
 
 /// Renders the table without the elements of `slots`.
-fn frame<A: Address>(side: &FamilyInputs<'_, A>, slots: &BackendSlots<A>) -> Ruleset {
-    let mut frame = render(side, slots.classes());
+fn frame<A: Address>(inputs: &FamilyInputs<'_, A>, slots: &BackendSlots<A>) -> Ruleset {
+    let mut frame = render(inputs, slots.classes());
     add_vip_ports(slots.vip_port_classes(), &mut frame);
     frame
 }

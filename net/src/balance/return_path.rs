@@ -1,7 +1,7 @@
 //! The return path of replies, and the packet rewriting that it needs. Pure.
 
 use super::element::Set;
-use super::guard::through_vip;
+use super::filters::through_vip;
 use super::marks::FROM_PEER;
 use super::render::{declare, quoted};
 use super::segment::{FamilyInputs, Segment};
@@ -115,8 +115,8 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
     chains.insert("reply".to_owned(), Chain::plain(rules));
     // A NAT chain sees only the first packet of a connection, so later packets pay nothing for this.
     if let Some(prerouting) = chains.get_mut("prerouting") {
-        let remember = "ct mark set iifname . ether saddr map @peer_marks";
-        prerouting.rules.insert(0, remember.to_owned());
+        let mark_rule = "ct mark set iifname . ether saddr map @peer_marks";
+        prerouting.rules.insert(0, mark_rule.to_owned());
     }
     let mesh = Chain::hooked(
         "filter hook prerouting priority -150",
@@ -126,10 +126,10 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
     // A client may use one source port towards several hosts, and after NAT those connections have
     // identical tuples. With one conntrack zone per forwarding host, the kernel gives the later
     // connection another source port.
-    let apart =
+    let zone_rule =
         format!("meta mark & {FROM_PEER:#x} != 0 ct original zone set ether saddr map @peer_zones");
     // After the host's own raw chains (-300), whose choice of a zone or helper takes precedence.
-    let raw = Chain::hooked("filter hook prerouting priority -290", [apart]);
+    let raw = Chain::hooked("filter hook prerouting priority -290", [zone_rule]);
     chains.insert(RAW_PREROUTING.to_owned(), raw);
 }
 
@@ -140,8 +140,8 @@ pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mu
         Family::V4 => 40,
         Family::V6 => 60,
     };
-    let narrow = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
-    let rules = narrow.flat_map(|segment| {
+    let small_mtu = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
+    let rules = small_mtu.flat_map(|segment| {
         let bridge = quoted(&segment.bridge);
         let max_mss = segment.mtu.saturating_sub(headers);
         ["iifname", "oifname"].map(|side| {

@@ -147,9 +147,9 @@ impl Ruleset {
             }
             add_rules(&mut script, table, name, &chain.rules);
         }
-        let nothing = Collection::default();
+        let empty = Collection::default();
         for (name, collection) in &self.collections {
-            let before = old.collections.get(name).unwrap_or(&nothing);
+            let before = old.collections.get(name).unwrap_or(&empty);
             let gone = without(&before.elements, &collection.elements);
             let added = without(&collection.elements, &before.elements);
             change_elements(&mut script, table, "delete", name, &gone);

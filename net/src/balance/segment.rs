@@ -161,7 +161,7 @@ fn is_balanced(balance: &DesiredBalancing, port: &DesiredPort, family: Family) -
 }
 
 fn is_relayed(balance: &DesiredBalancing, port: &DesiredPort) -> bool {
-    port.proxy.is_some() || balance.is_asleep(port) || balance.is_relayed(port)
+    port.proxy.is_some() || balance.is_scaled_to_zero(port) || balance.is_relayed(port)
 }
 
 /// Returns the VIPs of services that are scaled to zero and wake on a connection.
@@ -319,22 +319,22 @@ mod tests {
         let balance = balance();
         assert!(FamilyInputs::v6(&overlay, &balance).is_empty());
         overlay.networks[0].subnet6 = Some("fd00:1::/64".parse().unwrap());
-        let side = FamilyInputs::v6(&overlay, &balance);
+        let inputs = FamilyInputs::v6(&overlay, &balance);
         let text = |all: &[Ipv6Addr]| all.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let [segment] = &side.segments[..] else {
-            panic!("{:?}", side.segments);
+        let [segment] = &inputs.segments[..] else {
+            panic!("{:?}", inputs.segments);
         };
         assert_eq!(text(&[segment.gateway]), ["fd00:1::1"]);
         assert_eq!(text(&[segment.peers[0].gateway]), ["fd00:1::2"]);
-        assert_eq!(text(&side.local_vips), ["fd00:1::64", "fd00:1::65"]);
-        let [vip] = &side.vips[..] else {
-            panic!("{:?}", side.vips);
+        assert_eq!(text(&inputs.local_vips), ["fd00:1::64", "fd00:1::65"]);
+        let [vip] = &inputs.vips[..] else {
+            panic!("{:?}", inputs.vips);
         };
         assert_eq!(text(&[vip.address]), ["fd00:1::64"]);
         assert_eq!(text(&vip.backends), ["fd00:1::b", "fd00:1::c"]);
         // The second port has no IPv6 backend, so it is left to the relay.
-        let [port] = &side.published[..] else {
-            panic!("{:?}", side.published);
+        let [port] = &inputs.published[..] else {
+            panic!("{:?}", inputs.published);
         };
         assert_eq!(text(&port.backends), ["fd00:1::c"]);
     }
@@ -343,10 +343,10 @@ mod tests {
     fn ipv4_inputs_are_not_mapped() {
         let overlay = overlay();
         let balance = balance();
-        let side = FamilyInputs::v4(&overlay, &balance);
-        assert_eq!(side.segments.len(), 2);
-        assert_eq!(side.vips, balance.vips);
-        assert_eq!(side.published, balance.published);
-        assert_eq!(side.segments[0].peers[0].mark, 0x0a00_0102);
+        let inputs = FamilyInputs::v4(&overlay, &balance);
+        assert_eq!(inputs.segments.len(), 2);
+        assert_eq!(inputs.vips, balance.vips);
+        assert_eq!(inputs.published, balance.published);
+        assert_eq!(inputs.segments[0].peers[0].mark, 0x0a00_0102);
     }
 }

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_found_between_its_neighbours() {
+    fn address_lookup_respects_subnet_bounds() {
         let ip = |third, last| Ipv4Addr::new(10, 0, third, last);
         let subnets = Subnets::from_iter([(ip(1, 0), ip(1, 255)), (ip(4, 0), ip(7, 255))]);
         assert!(subnets.observed(ip(1, 0)) && subnets.observed(ip(7, 255)));

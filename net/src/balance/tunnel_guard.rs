@@ -30,14 +30,14 @@ const UDP_PORT: &str = "ip protocol udp udp dport";
 
 /// Adds the sets of tunnel ports and of container bridges, which both the IPv4 and the IPv6 rules
 /// use.
-pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
+pub(super) fn add_tunnel_ports<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut ports = Collection::new("type inet_service");
-    for port in &side.tunnel_ports {
+    for port in &inputs.tunnel_ports {
         ports.insert(port);
     }
     let mut bridges = Collection::new("type ifname");
     bridges.insert(quoted(DEFAULT_BRIDGE));
-    for segment in &side.segments {
+    for segment in &inputs.segments {
         bridges.insert(quoted(&segment.bridge));
     }
     let collections = &mut ruleset.collections;
@@ -47,30 +47,30 @@ pub(super) fn add_tunnel_ports<A: Address>(side: &FamilyInputs<'_, A>, ruleset: 
 
 /// Adds the rules that filter tunnel packets. Only the IPv4 table needs them, because all tunnels
 /// run over IPv4. Extends the chain [`RAW_PREROUTING`].
-pub(super) fn add_tunnels<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
-    add_addresses(side, ruleset);
-    add_inbound(side.tunnels, ruleset);
-    add_outbound(side.tunnels, ruleset);
-    add_forwarded(side.tunnels, ruleset);
+pub(super) fn add_tunnels<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
+    add_addresses(inputs, ruleset);
+    add_inbound(inputs.tunnels, ruleset);
+    add_outbound(inputs.tunnels, ruleset);
+    add_forwarded(inputs.tunnels, ruleset);
 }
 
-fn add_addresses<A: Address>(side: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
-    let networks = || side.tunnels.iter();
+fn add_addresses<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
+    let networks = || inputs.tunnels.iter();
     let mut nodes = address_set(networks().flat_map(sources));
-    for address in side.node_addresses {
+    for address in inputs.node_addresses {
         nodes.insert(address);
     }
     let named = [
         ("vteps", address_set(networks().flat_map(vteps))),
-        ("sealed_vteps", address_set(encrypted_vteps(side.tunnels))),
+        ("sealed_vteps", address_set(encrypted_vteps(inputs.tunnels))),
         ("nodes", nodes),
     ];
     for (name, collection) in named {
         ruleset.collections.insert(name.to_owned(), collection);
     }
-    if !side.tunnel_peers.is_empty() {
+    if !inputs.tunnel_peers.is_empty() {
         let mut peers = Collection::new("type ipv4_addr : ipv4_addr");
-        for (inner, underlay) in side.tunnel_peers {
+        for (inner, underlay) in inputs.tunnel_peers {
             peers.map(inner, underlay);
         }
         ruleset.collections.insert("tunnel_peers".to_owned(), peers);
@@ -196,19 +196,19 @@ fn add_forwarded(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
 
 /// The rules that the input chain begins with, up to the one that accepts
 /// established connections.
-pub(super) fn input_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> {
+pub(super) fn input_head<A: Address>(inputs: &FamilyInputs<'_, A>) -> Vec<String> {
     let established = "ct state established,related accept".to_owned();
     match A::FAMILY {
         Family::V4 => {
             // An untracked packet has not been translated, so it had this destination when
             // `RAW_PREROUTING` checked it.
-            let own: BTreeSet<String> = side.tunnels.iter().filter_map(to_own_vtep).collect();
+            let own: BTreeSet<String> = inputs.tunnels.iter().filter_map(to_own_vtep).collect();
             let checked = own
                 .iter()
                 .map(|it| format!("{it} ct state untracked accept"));
             let device = quoted(tunnel::DEVICE);
             let others = [format!("iifname {device} goto from_tunnel"), established];
-            let restored = restore_peer_address(side).into_iter();
+            let restored = restore_peer_address(inputs).into_iter();
             restored.chain(checked).chain(others).collect()
         }
         // The kernel's WireGuard listens on IPv6 too.
@@ -222,11 +222,11 @@ pub(super) fn input_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> 
 /// Returns rules that give decrypted VXLAN packets the address of the node that sent them. Host
 /// firewalls come later and may admit VXLAN only from the nodes, and they do not know the addresses
 /// inside the tunnel. The VXLAN device learns nothing from the address.
-fn restore_peer_address<A: Address>(side: &FamilyInputs<'_, A>) -> BTreeSet<String> {
-    if side.tunnel_peers.is_empty() {
+fn restore_peer_address<A: Address>(inputs: &FamilyInputs<'_, A>) -> BTreeSet<String> {
+    if inputs.tunnel_peers.is_empty() {
         return BTreeSet::new();
     }
-    let encrypted = side.tunnels.iter().filter(|it| is_encrypted(it));
+    let encrypted = inputs.tunnels.iter().filter(|it| is_encrypted(it));
     let packets = encrypted.filter_map(to_own_vtep);
     packets
         .map(|packet| format!("{packet} ip saddr set ip saddr map @tunnel_peers"))
@@ -240,10 +240,10 @@ fn is_encrypted(network: &DesiredNetwork) -> bool {
 /// Returns the rules that the forward chain begins with, up to the one that accepts established
 /// connections. Over IPv4, packets to tunnel ports are checked even on established connections,
 /// because the VNI may change within one flow.
-pub(super) fn forward_head<A: Address>(side: &FamilyInputs<'_, A>) -> Vec<String> {
+pub(super) fn forward_head<A: Address>(inputs: &FamilyInputs<'_, A>) -> Vec<String> {
     let established = "ct state established,related accept".to_owned();
     match A::FAMILY {
-        Family::V4 if side.tunnels.is_empty() => vec![established],
+        Family::V4 if inputs.tunnels.is_empty() => vec![established],
         Family::V4 => {
             let device = quoted(tunnel::DEVICE);
             vec![

@@ -77,8 +77,8 @@ async fn delete_stale(
     outcome: Outcome,
 ) -> Result<Unanswered, ConntrackError> {
     let now = &desired.balance;
-    let held_less = before.is_none_or(|before| now.releases_held_address(&before.balance));
-    if !outcome.left && !held_less {
+    let released_address = before.is_none_or(|before| now.releases_held_address(&before.balance));
+    if !outcome.left && !released_address {
         return Ok(Unanswered::default());
     }
     let states = || before.into_iter().chain([desired]);

@@ -120,10 +120,10 @@ mod tests {
 
     #[test]
     fn history_keeps_the_newest_repairs() {
-        let mut memory = RepairHistory::default();
+        let mut history = RepairHistory::default();
         let numbered = |number: usize| Drift::new(Part::Rules, number.to_string());
-        memory.add((0..HISTORY_LENGTH + 2).map(numbered).collect());
-        let latest = memory.latest();
+        history.add((0..HISTORY_LENGTH + 2).map(numbered).collect());
+        let latest = history.latest();
         assert_eq!(latest.len(), HISTORY_LENGTH);
         assert_eq!(latest[0].drift.what, "2");
         assert_eq!(
@@ -131,6 +131,6 @@ mod tests {
             numbered(HISTORY_LENGTH + 1)
         );
         let all = HISTORY_LENGTH as u64 + 2;
-        assert_eq!(memory.counts(), BTreeMap::from([(Part::Rules, all)]));
+        assert_eq!(history.counts(), BTreeMap::from([(Part::Rules, all)]));
     }
 }

@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::balance::{DesiredBalancing, DesiredPolicies};
 use crate::critical::exit_on_panic;
-use crate::dataplane::{Launch, Plane, Remote, Services};
+use crate::dataplane::{Launch, Plane, PlaneHandle, Remote};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
 use crate::overlay::{DesiredOverlay, NetlinkError};
@@ -80,7 +80,7 @@ impl DataPath {
     /// changes before the first [`apply`](Self::apply). `upstreams` are the DNS servers for
     /// external names. This process serves DNS and holds the ports.
     pub fn start(upstreams: &[SocketAddr]) -> Result<Self, StartError> {
-        Self::start_with(Services::Here {
+        Self::start_with(PlaneHandle::InProcess {
             plane: Plane::default(),
             upstreams: upstreams.to_vec(),
         })
@@ -89,13 +89,16 @@ impl DataPath {
     /// Like [`start`](Self::start), but a separate process that outlives this one serves DNS and
     /// holds the ports.
     pub fn start_beside(upstreams: &[SocketAddr], launch: Launch) -> Result<Self, StartError> {
-        Self::start_with(Services::There(Remote::new(launch, upstreams.to_vec())))
+        Self::start_with(PlaneHandle::Subprocess(Remote::new(
+            launch,
+            upstreams.to_vec(),
+        )))
     }
 
-    fn start_with(services: Services) -> Result<Self, StartError> {
-        let (tell, problems) = watch::channel(Vec::new());
-        let (call, called) = watch::channel(BTreeSet::new());
-        let worker = Worker::new(services, tell, call)?;
+    fn start_with(services: PlaneHandle) -> Result<Self, StartError> {
+        let (problems_tx, problems) = watch::channel(Vec::new());
+        let (activations_tx, called) = watch::channel(BTreeSet::new());
+        let worker = Worker::new(services, problems_tx, activations_tx)?;
         let (requests, inbox) = mpsc::channel(QUEUE_CAPACITY);
         Ok(Self {
             requests,
@@ -110,7 +113,7 @@ impl DataPath {
     /// `DesiredBalancing::held` are deleted right afterwards (see [`settle`](Self::settle)). Calls
     /// are applied one at a time, in order.
     pub async fn apply(&self, desired: DesiredState) -> Result<Vec<Problem>, Closed> {
-        self.send_request(|answer| Request::Apply(Box::new(desired), answer))
+        self.send_request(|reply| Request::Apply(Box::new(desired), reply))
             .await
     }
 
@@ -123,7 +126,7 @@ impl DataPath {
     /// Arranges for the containers in `desired` to be killed if this node's lease expires without
     /// being extended. The fence is in effect if this returns `Ok(None)`.
     pub async fn fence(&self, desired: DesiredFence) -> Result<Option<Problem>, Closed> {
-        self.send_request(|answer| Request::Fence(desired, answer))
+        self.send_request(|reply| Request::Fence(desired, reply))
             .await
     }
 
@@ -140,7 +143,7 @@ impl DataPath {
 
     /// Returns the data path's metrics.
     pub async fn figures(&self) -> Result<Stats, Closed> {
-        self.send_request(Request::Count).await
+        self.send_request(Request::GetStats).await
     }
 
     /// Subscribes to the descriptions of the current problems. Each drift check updates them too.
@@ -167,10 +170,10 @@ impl DataPath {
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> Request,
     ) -> Result<T, Closed> {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.requests.send(request(answer)).await;
+        let (reply, response) = oneshot::channel();
+        let sent = self.requests.send(request(reply)).await;
         sent.map_err(|_| Closed)?;
-        answered.await.map_err(|_| Closed)
+        response.await.map_err(|_| Closed)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::dataplane::{RemoteError, Services};
+use crate::dataplane::{PlaneHandle, RemoteError};
 use crate::in_words;
 use crate::tunnel::{DesiredTunnel, KernelTunnel, Traffic, TunnelError};
 
@@ -30,7 +30,7 @@ impl TunnelBackend {
     pub(super) async fn put(
         &mut self,
         desired: Option<&DesiredTunnel>,
-        services: &mut Services,
+        services: &mut PlaneHandle,
     ) -> Result<(), RemoteError> {
         let Some(desired) = desired else {
             return self.end(services).await;
@@ -62,7 +62,7 @@ impl TunnelBackend {
         }
     }
 
-    async fn end(&mut self, services: &mut Services) -> Result<(), RemoteError> {
+    async fn end(&mut self, services: &mut PlaneHandle) -> Result<(), RemoteError> {
         if matches!(self, Self::Unknown | Self::Kernel(_)) {
             remove_kernel_tunnel().await?;
         }
@@ -72,7 +72,7 @@ impl TunnelBackend {
     }
 
     /// Makes the next [`put`](Self::put) check that the device still exists.
-    pub(super) fn doubt(&mut self, services: &mut Services) {
+    pub(super) fn doubt(&mut self, services: &mut PlaneHandle) {
         match self {
             Self::Kernel(kernel) => kernel.doubt(),
             _ => services.invalidate_tunnel(),
@@ -109,7 +109,7 @@ impl TunnelBackend {
 /// Picks an implementation and stops the other one, because both use the same device name and port.
 async fn choose(
     desired: &DesiredTunnel,
-    services: &mut Services,
+    services: &mut PlaneHandle,
 ) -> Result<TunnelBackend, RemoteError> {
     let kernel = if desired.in_user_space {
         None
@@ -121,7 +121,7 @@ async fn choose(
     };
     let chosen = match kernel {
         Some(kernel) => {
-            services.yield_tunnel().await?;
+            services.release_tunnel().await?;
             TunnelBackend::Kernel(kernel)
         }
         None => {

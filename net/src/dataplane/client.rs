@@ -30,10 +30,10 @@ pub(super) async fn remove_all_tunnels(sockets: &[PathBuf]) {
 
 /// Sends one request to the data plane process at `path`, which may be of another generation.
 /// Removes the socket file if the request fails.
-pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
+pub(super) async fn send_one(path: &Path, plane_request: &PlaneRequest) {
     let request = async {
         let mut stream = UnixStream::connect(path).await?;
-        exchange(&mut stream, ask).await
+        exchange(&mut stream, plane_request).await
     };
     if let Err(error) = request.await {
         tracing::debug!(%error, socket = %path.display(), "cannot notify the data plane process");
@@ -44,13 +44,13 @@ pub(super) async fn send_one(path: &Path, ask: &PlaneRequest) {
 
 pub(super) async fn exchange(
     stream: &mut UnixStream,
-    ask: &PlaneRequest,
+    plane_request: &PlaneRequest,
 ) -> io::Result<PlaneResponse> {
-    let answer = timeout(DEADLINE, async {
-        send(stream, ask).await?;
+    let response = timeout(DEADLINE, async {
+        send(stream, plane_request).await?;
         receive(stream).await
     });
-    answer.await.unwrap_or_else(|_| {
+    response.await.unwrap_or_else(|_| {
         let text = format!("no response within {} s", DEADLINE.as_secs());
         Err(io::Error::new(io::ErrorKind::TimedOut, text))
     })

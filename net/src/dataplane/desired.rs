@@ -28,14 +28,14 @@ impl DesiredPlane {
     pub(super) fn needs_process(&self) -> bool {
         let fence = self.fence.as_ref();
         !self.ports.is_empty()
-            || self.has_names()
+            || self.has_dns_networks()
             || self.tunnel.as_ref().is_some_and(Option::is_some)
             || fence.is_some_and(|fence| !fence.containers.is_empty())
             || self.sleep.as_ref().is_some_and(|it| !it.doors.is_empty())
     }
 
     /// Whether the resolver has a network to serve. Upstream servers alone need no process.
-    pub(super) fn has_names(&self) -> bool {
+    pub(super) fn has_dns_networks(&self) -> bool {
         self.table
             .as_ref()
             .is_some_and(|it| !it.networks.is_empty())

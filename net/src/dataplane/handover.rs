@@ -22,7 +22,7 @@ use crate::balance::{HeldSocket, PortBinding, Protocol};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Sanity limit on the number of sockets, above what a process may have open.
 const MAX_SOCKETS: usize = 200_000;
-const RECORD: usize = 4;
+const RECORD_BYTES: usize = 4;
 /// Value of a record's address family byte for a port that is published on a specific host address.
 /// The receiver reads that address from the socket itself.
 const OWN_ADDRESS: u8 = 1;
@@ -36,16 +36,16 @@ pub(super) fn send_sockets(
     stream.set_write_timeout(Some(DEADLINE))?;
     for (socket, descriptor) in sockets {
         let sent = send_with_descriptors(stream, &record(*socket), &[descriptor.as_fd()])?;
-        if sent != RECORD {
+        if sent != RECORD_BYTES {
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
     let mut stream = stream;
-    stream.write_all(&[0; RECORD])
+    stream.write_all(&[0; RECORD_BYTES])
 }
 
 /// Requests the sockets of the process that listens at `path`. Blocks.
-pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
+pub(super) fn request_sockets(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
     let mut stream = UnixStream::connect(path)?;
     stream.set_read_timeout(Some(DEADLINE))?;
     stream.set_write_timeout(Some(DEADLINE))?;
@@ -63,10 +63,10 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
 }
 
 fn receive_socket(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option<OwnedFd>)> {
-    let mut bytes = [0; RECORD];
+    let mut bytes = [0; RECORD_BYTES];
     let mut filled = 0;
     let mut descriptors = Vec::new();
-    while filled < RECORD {
+    while filled < RECORD_BYTES {
         match receive_with_descriptors(stream, &mut bytes[filled..], &mut descriptors)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             some => filled += some,
@@ -77,7 +77,7 @@ fn receive_socket(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option
     Ok((socket_of(bytes, address), descriptor))
 }
 
-fn record(socket: HeldSocket) -> [u8; RECORD] {
+fn record(socket: HeldSocket) -> [u8; RECORD_BYTES] {
     let HeldSocket { binding, ipv6 } = socket;
     let [high, low] = binding.port.to_be_bytes();
     let protocol = match binding.protocol {
@@ -85,12 +85,12 @@ fn record(socket: HeldSocket) -> [u8; RECORD] {
         Protocol::Udp => 2,
         Protocol::Sctp => 3,
     };
-    let place = match (binding.host_ip, ipv6) {
+    let family = match (binding.host_ip, ipv6) {
         (Some(_), _) => OWN_ADDRESS,
         (None, true) => 6,
         (None, false) => 4,
     };
-    [protocol, place, high, low]
+    [protocol, family, high, low]
 }
 
 fn address_of(socket: &OwnedFd) -> Option<IpAddr> {
@@ -100,7 +100,7 @@ fn address_of(socket: &OwnedFd) -> Option<IpAddr> {
 
 /// Decodes the record of a socket that is bound to `address`.
 fn socket_of(
-    [protocol, place, high, low]: [u8; RECORD],
+    [protocol, family, high, low]: [u8; RECORD_BYTES],
     address: Option<IpAddr>,
 ) -> Option<HeldSocket> {
     let protocol = match protocol {
@@ -109,13 +109,13 @@ fn socket_of(
         3 => Protocol::Sctp,
         _ => return None,
     };
-    let host_ip = address.filter(|_| place == OWN_ADDRESS);
+    let host_ip = address.filter(|_| family == OWN_ADDRESS);
     Some(HeldSocket {
         binding: PortBinding {
             host_ip,
             ..PortBinding::everywhere(protocol, u16::from_be_bytes([high, low]))
         },
-        ipv6: place == 6 || host_ip.is_some_and(|ip| ip.is_ipv6()),
+        ipv6: family == 6 || host_ip.is_some_and(|ip| ip.is_ipv6()),
     })
 }
 
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn handover_transfers_the_same_sockets() {
-        let (giving, taking) = UnixStream::pair().unwrap();
+        let (sender, receiver) = UnixStream::pair().unwrap();
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let ips = [None, Some(IpAddr::from([127, 0, 0, 1]))];
         let sockets: Vec<_> = listeners
@@ -145,17 +145,14 @@ mod tests {
                 (socket, OwnedFd::from(listener.try_clone().unwrap()))
             })
             .collect();
-        send_sockets(&giving, &sockets).unwrap();
-        for (desired_state, _) in &sockets {
-            let (socket, descriptor) = receive_socket(&taking).unwrap();
-            assert_eq!(socket, Some(*desired_state));
+        send_sockets(&sender, &sockets).unwrap();
+        for (expected, _) in &sockets {
+            let (socket, descriptor) = receive_socket(&receiver).unwrap();
+            assert_eq!(socket, Some(*expected));
             let listener = TcpListener::from(descriptor.unwrap());
-            assert_eq!(
-                listener.local_addr().unwrap().port(),
-                desired_state.binding.port
-            );
+            assert_eq!(listener.local_addr().unwrap().port(), expected.binding.port);
         }
-        let (end, descriptor) = receive_socket(&taking).unwrap();
+        let (end, descriptor) = receive_socket(&receiver).unwrap();
         assert!(end.is_none() && descriptor.is_none());
     }
 }

@@ -173,7 +173,7 @@ mod tests {
         assert_eq!(cut.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
-    fn name_with_clients() -> PlaneRequest {
+    fn dns_request_with_clients() -> PlaneRequest {
         let address = Ipv4Addr::new(10, 0, 1, 11);
         let server = |last: u8| vec![SocketAddr::from(([192, 0, 2, last], 53))];
         let served = Served {
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn namespaces_reach_the_data_plane() {
-        let PlaneRequest::Name { mut table, .. } = name_with_clients() else {
+        let PlaneRequest::Name { mut table, .. } = dns_request_with_clients() else {
             panic!("another message");
         };
         let network = &mut table.networks[0];
@@ -235,22 +235,22 @@ mod tests {
     #[test]
     fn wire_format_is_stable_across_releases() {
         let mut group = golden::Group::open("dataplane", golden::Form::Exact);
-        let ask = |bytes: &[u8]| encode(&decode::<PlaneRequest>(&bytes[4..])?);
+        let reencode_request = |bytes: &[u8]| encode(&decode::<PlaneRequest>(&bytes[4..])?);
         for (name, response) in [
             ("hello", PlaneRequest::Hello),
             ("hand-over", PlaneRequest::HandOver),
             ("no-tunnel", PlaneRequest::Tunnel(None)),
             ("retire", PlaneRequest::Retire),
-            ("name-with-clients", name_with_clients()),
+            ("name-with-clients", dns_request_with_clients()),
         ] {
-            group.check_sample(name, encode(&response).unwrap(), ask);
+            group.check_sample(name, encode(&response).unwrap(), reencode_request);
         }
-        let answer = |bytes: &[u8]| encode(&decode::<PlaneResponse>(&bytes[4..])?);
+        let reencode_response = |bytes: &[u8]| encode(&decode::<PlaneResponse>(&bytes[4..])?);
         for (name, response) in [
             ("answer-hello", PlaneResponse::Hello { generation: 3 }),
             ("answer-done", PlaneResponse::Done),
         ] {
-            group.check_sample(name, encode(&response).unwrap(), answer);
+            group.check_sample(name, encode(&response).unwrap(), reencode_response);
         }
         group.finish();
     }
@@ -259,7 +259,7 @@ mod tests {
     async fn oversized_or_malformed_messages_are_rejected() {
         let long = receive::<PlaneRequest>(&mut &u32::MAX.to_be_bytes()[..]).await;
         assert_eq!(long.unwrap_err().kind(), io::ErrorKind::InvalidData);
-        let strange = receive::<PlaneRequest>(&mut &[0, 0, 0, 1, 0xc1][..]).await;
-        assert_eq!(strange.unwrap_err().kind(), io::ErrorKind::InvalidData);
+        let malformed = receive::<PlaneRequest>(&mut &[0, 0, 0, 1, 0xc1][..]).await;
+        assert_eq!(malformed.unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -6,7 +6,7 @@
 //! runs in a small separate process. The daemon starts that process, reconnects to it through a
 //! Unix socket after a daemon restart, and sends it the complete desired state, which the process
 //! keeps. [`Plane`] holds the services, [`serve`] runs the process, and [`Remote`] is the daemon's
-//! client. [`Services`] abstracts over running them in that process or in the daemon.
+//! client. [`PlaneHandle`] abstracts over running them in that process or in the daemon.
 
 mod client;
 mod desired;
@@ -22,7 +22,7 @@ mod services;
 pub use plane::Plane;
 pub use remote::{Launch, Remote, RemoteError};
 pub use server::{ServeError, serve};
-pub(crate) use services::Services;
+pub(crate) use services::PlaneHandle;
 
 #[cfg(test)]
 mod resolver_tests;

@@ -25,21 +25,21 @@ pub struct Plane {
 }
 
 impl Plane {
-    /// Binds the ports in `desired_state` that are not bound yet, and updates their relay settings.
-    /// Other ports stay bound, unless `desired_state` has the same port on a different address.
+    /// Binds the ports in `desired_ports` that are not bound yet, and updates their relay settings.
+    /// Other ports stay bound, unless `desired_ports` has the same port on a different address.
     pub(super) fn hold(
         &mut self,
-        desired_state: &BTreeMap<PortBinding, DesiredRelay>,
+        desired_ports: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Vec<HoldProblem> {
-        self.holds.take(desired_state)
+        self.holds.take(desired_ports)
     }
 
     pub(super) fn held(&self) -> BTreeSet<PortBinding> {
         self.holds.held()
     }
 
-    pub(super) fn release(&mut self, desired_state: &BTreeSet<PortBinding>) {
-        self.holds.release(desired_state);
+    pub(super) fn release(&mut self, desired_ports: &BTreeSet<PortBinding>) {
+        self.holds.release(desired_ports);
     }
 
     /// Updates the scale-to-zero state.
@@ -111,7 +111,7 @@ impl Plane {
         self.fence.is_some()
     }
 
-    pub(super) fn figures(&self) -> PlaneStats {
+    pub(super) fn stats(&self) -> PlaneStats {
         PlaneStats {
             answered: self.names.as_ref().map(DnsServer::answered),
             tunnel: self.tunnel.as_ref().map(Tunnel::traffic),
@@ -137,7 +137,7 @@ impl Plane {
     }
 
     /// Stops the DNS server after a short wait for queries in progress.
-    pub(super) async fn close_names(&mut self) {
+    pub(super) async fn close_dns(&mut self) {
         if let Some(names) = self.names.take() {
             names.close().await;
         }
@@ -149,7 +149,7 @@ impl Plane {
         self.fence = None;
         let names = self.names.take();
         let gateways = &self.gateways;
-        let retire_names = async {
+        let retire_dns = async {
             let Some(names) = names else { return };
             if successor_binds_port_53 && names.is_listening() {
                 tokio::time::sleep(port_53::LINGER).await;
@@ -161,6 +161,6 @@ impl Plane {
         // The daemon no longer notifies this process when a service scales up. Release the waiting
         // connections, so that they try to connect immediately.
         self.holds.sleep(&DesiredActivation::default());
-        tokio::join!(retire_names, self.holds.idle());
+        tokio::join!(retire_dns, self.holds.idle());
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest};
 use super::server::socket_in;
-use super::tests::{WAIT, WAIT_LIMIT, listens, names, remote, resolve_at, start};
+use super::tests::{WAIT, WAIT_LIMIT, names, remote, resolve_at, start, wait_until_listening};
 use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -37,8 +37,8 @@ fn udp_sockets() -> usize {
     table.lines().skip(1).count()
 }
 
-async fn send_names(folder: &Path, generation: u32, table: &Table) {
-    listens(generation, folder).await;
+async fn send_dns_table(folder: &Path, generation: u32, table: &Table) {
+    wait_until_listening(generation, folder).await;
     let upstreams = Vec::new();
     let table = table.clone();
     send_one(
@@ -49,15 +49,15 @@ async fn send_names(folder: &Path, generation: u32, table: &Table) {
 }
 
 #[tokio::test]
-async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
+async fn predecessor_is_retired_only_after_ports_and_dns_are_sent() {
     isolate();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let table = names(GATEWAY, WEB);
     let (predecessor, _stop) = start(OLD_GENERATION, folder);
-    send_names(folder, OLD_GENERATION, &table).await;
+    send_dns_table(folder, OLD_GENERATION, &table).await;
     let (_successor, _stop) = start(GENERATION, folder);
-    listens(GENERATION, folder).await;
+    wait_until_listening(GENERATION, folder).await;
 
     let mut daemon = remote(folder);
     daemon.name(&table).await.unwrap();
@@ -81,10 +81,10 @@ async fn port_53_is_served_during_a_downgrade() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (predecessor, _stop) = start(GENERATION, folder);
-    send_names(folder, GENERATION, &names(GATEWAY, WEB)).await;
+    send_dns_table(folder, GENERATION, &names(GATEWAY, WEB)).await;
     drop(UdpSocket::bind((GATEWAY, DNS_PORT)).unwrap());
     let (_successor, _stop) = start(OLD_GENERATION, folder);
-    listens(OLD_GENERATION, folder).await;
+    wait_until_listening(OLD_GENERATION, folder).await;
     assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
 
     send_one(&socket_in(folder, GENERATION), &PlaneRequest::Retire).await;
@@ -123,11 +123,11 @@ async fn interception_rules_are_kept_only_for_a_successor_that_uses_them() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let (mut process, _stop) = start(GENERATION, folder);
-    send_names(folder, GENERATION, &intercepting).await;
+    send_dns_table(folder, GENERATION, &intercepting).await;
     for (step, table, is_kept) in [(1, &intercepting, true), (2, &plain, false)] {
         let generation = GENERATION + step;
         let (successor, _stop) = start(generation, folder);
-        send_names(folder, generation, table).await;
+        send_dns_table(folder, generation, table).await;
         send_one(&socket_in(folder, generation - 1), &PlaneRequest::Retire).await;
         timeout(WAIT_LIMIT, process).await.unwrap().unwrap();
         assert_eq!(has_rules(), is_kept);

@@ -77,7 +77,7 @@ pub(super) async fn serve_as(
     tracing::info!(socket = %path.display(), "the data plane is ready");
     let server = Arc::new(Server {
         plane: Mutex::new(plane),
-        end: stop,
+        shutdown: stop,
         generation,
         path,
     });
@@ -87,12 +87,12 @@ pub(super) async fn serve_as(
 
 /// Returns the sockets of the process at `path`, or none if the handover fails.
 async fn take_over(path: PathBuf) -> Vec<(HeldSocket, OwnedFd)> {
-    let shown = path.display().to_string();
-    let taken = tokio::task::spawn_blocking(move || handover::take(&path)).await;
+    let path_text = path.display().to_string();
+    let taken = tokio::task::spawn_blocking(move || handover::request_sockets(&path)).await;
     match taken.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(sockets) => sockets,
         Err(error) => {
-            tracing::info!(%error, socket = shown, "no sockets taken over from a previous data plane");
+            tracing::info!(%error, socket = path_text, "no sockets taken over from a previous data plane");
             Vec::new()
         }
     }
@@ -114,7 +114,7 @@ fn listen(folder: &Path, path: &Path) -> io::Result<UnixListener> {
 
 struct Server {
     plane: Mutex<Plane>,
-    end: CancellationToken,
+    shutdown: CancellationToken,
     generation: u32,
     path: PathBuf,
 }
@@ -130,7 +130,7 @@ impl Server {
         let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
             let accepted = tokio::select! {
-                () = self.end.cancelled() => return,
+                () = self.shutdown.cancelled() => return,
                 accepted = listener.accept() => accepted,
             };
             let Ok((stream, _)) = accepted else {
@@ -152,7 +152,7 @@ impl Server {
     async fn serve_connection(&self, mut stream: UnixStream) {
         loop {
             let request = tokio::select! {
-                () = self.end.cancelled() => return,
+                () = self.shutdown.cancelled() => return,
                 request = receive::<PlaneRequest>(&mut stream) => request,
             };
             let next = match request {
@@ -161,9 +161,9 @@ impl Server {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
                 Err(error) => {
                     tracing::warn!(%error, "cannot read a message");
-                    let answer = PlaneResponse::Failed(error.to_string());
+                    let response = PlaneResponse::Failed(error.to_string());
                     // The sender may have disconnected.
-                    let _ = send(&mut stream, &answer).await;
+                    let _ = send(&mut stream, &response).await;
                     return;
                 }
             };
@@ -175,7 +175,7 @@ impl Server {
     }
 
     async fn answer(&self, request: PlaneRequest, stream: &mut UnixStream) -> io::Result<Next> {
-        let answer = match request {
+        let response = match request {
             PlaneRequest::Hello => PlaneResponse::Hello {
                 generation: self.generation,
             },
@@ -212,7 +212,7 @@ impl Server {
                 PlaneResponse::Done
             }
             PlaneRequest::Callers => PlaneResponse::Called(self.plane.lock().await.called()),
-            PlaneRequest::Count => PlaneResponse::Counted(self.plane.lock().await.figures()),
+            PlaneRequest::Count => PlaneResponse::Counted(self.plane.lock().await.stats()),
             PlaneRequest::End if self.plane.lock().await.has_fence() => PlaneResponse::Done,
             PlaneRequest::Retire => {
                 send(stream, &PlaneResponse::Done).await?;
@@ -221,16 +221,16 @@ impl Server {
             }
             PlaneRequest::End => {
                 self.unlink_socket();
-                self.plane.lock().await.close_names().await;
+                self.plane.lock().await.close_dns().await;
                 send(stream, &PlaneResponse::Done).await?;
-                self.end.cancel();
+                self.shutdown.cancel();
                 return Ok(Next::Close);
             }
             PlaneRequest::HandOver => {
                 PlaneResponse::Failed("unexpected handover request".to_owned())
             }
         };
-        send(stream, &answer).await?;
+        send(stream, &response).await?;
         Ok(Next::Listen)
     }
 
@@ -240,13 +240,13 @@ impl Server {
             plane.prepare_handover();
             plane.share()
         };
-        let given = match stream.into_std() {
+        let sent = match stream.into_std() {
             Ok(stream) => {
                 tokio::task::spawn_blocking(move || handover::send_sockets(&stream, &sockets)).await
             }
             Err(error) => Ok(Err(error)),
         };
-        match given.unwrap_or_else(|error| Err(io::Error::other(error))) {
+        match sent.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(()) => tracing::info!("handed the sockets over to the new data plane"),
             Err(error) => {
                 tracing::warn!(%error, "cannot hand the sockets over to the new data plane")
@@ -268,7 +268,7 @@ impl Server {
         {
             tracing::warn!("closing connections that are still open");
         }
-        self.end.cancel();
+        self.shutdown.cancel();
     }
 
     fn unlink_socket(&self) {

@@ -32,7 +32,7 @@ pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, Cancella
     (process, stop)
 }
 
-pub(super) async fn listens(generation: u32, folder: &Path) {
+pub(super) async fn wait_until_listening(generation: u32, folder: &Path) {
     let path = socket_in(folder, generation);
     WAIT.until("the process listens", || path.exists()).await;
 }
@@ -47,7 +47,7 @@ pub(super) fn remote(folder: &Path) -> Remote {
     Remote::new(launch, Vec::new())
 }
 
-fn some_port() -> u16 {
+fn free_port() -> u16 {
     let listener = TcpListener::bind("0.0.0.0:0").unwrap();
     listener.local_addr().unwrap().port()
 }
@@ -71,7 +71,7 @@ fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, DesiredRelay>, Tcp
 }
 
 /// Returns a random loopback address, so that tests do not collide.
-fn some_gateway() -> Ipv4Addr {
+fn random_gateway() -> Ipv4Addr {
     let [_, _, a, b] = rand::random::<u32>().to_be_bytes();
     Ipv4Addr::new(127, 77, a, b.clamp(1, 254))
 }
@@ -120,13 +120,13 @@ pub(super) async fn resolve_at(gateway: Ipv4Addr, port: u16) -> Ipv4Addr {
 async fn configuration_survives_the_daemon() {
     let folder = tempfile::tempdir().unwrap();
     let (process, _stop) = start(GENERATION, folder.path());
-    listens(GENERATION, folder.path()).await;
-    let port = some_port();
-    let (desired_state, _server) = holds(&[(Protocol::Tcp, port)]);
-    let ports: BTreeSet<PortBinding> = desired_state.keys().copied().collect();
-    let gateway = some_gateway();
+    wait_until_listening(GENERATION, folder.path()).await;
+    let port = free_port();
+    let (desired_ports, _server) = holds(&[(Protocol::Tcp, port)]);
+    let ports: BTreeSet<PortBinding> = desired_ports.keys().copied().collect();
+    let gateway = random_gateway();
     let mut daemon = remote(folder.path());
-    let (held, problems) = daemon.hold(&desired_state).await.unwrap();
+    let (held, problems) = daemon.hold(&desired_ports).await.unwrap();
     assert_eq!((held, problems.len()), (ports.clone(), 0));
     daemon.release(&ports).await.unwrap();
     let table = names(gateway, Ipv4Addr::new(10, 0, 0, 1));
@@ -140,7 +140,7 @@ async fn configuration_survives_the_daemon() {
     let mut daemon = remote(folder.path());
     daemon.fence(DesiredFence::default()).await.unwrap();
     daemon.release(&BTreeSet::new()).await.unwrap();
-    daemon.hold(&desired_state).await.unwrap();
+    daemon.hold(&desired_ports).await.unwrap();
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
     drop(daemon);
 
@@ -161,18 +161,18 @@ async fn configuration_survives_the_daemon() {
 }
 
 #[tokio::test]
-async fn calls_to_a_service_without_tasks_are_reported_and_served_later() {
+async fn connections_to_a_scaled_to_zero_service_are_reported_and_served_later() {
     let folder = tempfile::tempdir().unwrap();
     let (process, stop) = start(GENERATION, folder.path());
-    listens(GENERATION, folder.path()).await;
-    let port = some_port();
-    let (mut desired_state, server) = holds(&[(Protocol::Tcp, port)]);
-    for relay in desired_state.values_mut() {
+    wait_until_listening(GENERATION, folder.path()).await;
+    let port = free_port();
+    let (mut desired_ports, server) = holds(&[(Protocol::Tcp, port)]);
+    for relay in desired_ports.values_mut() {
         relay.wakes = true;
     }
     let asleep = BTreeSet::from([Ipv4Addr::LOCALHOST]);
     let mut daemon = remote(folder.path());
-    daemon.hold(&desired_state).await.unwrap();
+    daemon.hold(&desired_ports).await.unwrap();
     let desired = DesiredActivation {
         asleep: asleep.clone(),
         ..DesiredActivation::default()
@@ -207,13 +207,13 @@ async fn a_process_of_another_generation_hands_over() {
     let folder = tempfile::tempdir().unwrap();
     let older = GENERATION - 1;
     let (process, _stop) = start(older, folder.path());
-    listens(older, folder.path()).await;
-    let port = some_port();
-    let (desired_state, _server) = holds(&[(Protocol::Tcp, port), (Protocol::Udp, port)]);
+    wait_until_listening(older, folder.path()).await;
+    let port = free_port();
+    let (desired_ports, _server) = holds(&[(Protocol::Tcp, port), (Protocol::Udp, port)]);
     // Configure it as its own daemon would have.
     let path = socket_in(folder.path(), older);
     let mut stream = tokio::net::UnixStream::connect(path).await.unwrap();
-    let request = super::message::PlaneRequest::Hold(desired_state.clone());
+    let request = super::message::PlaneRequest::Hold(desired_ports.clone());
     super::message::send(&mut stream, &request).await.unwrap();
     super::message::receive::<super::message::PlaneResponse>(&mut stream)
         .await
@@ -224,10 +224,10 @@ async fn a_process_of_another_generation_hands_over() {
         .unwrap();
 
     let (successor, stop) = start(GENERATION, folder.path());
-    listens(GENERATION, folder.path()).await;
+    wait_until_listening(GENERATION, folder.path()).await;
     let mut daemon = remote(folder.path());
-    let (held, problems) = daemon.hold(&desired_state).await.unwrap();
-    assert!(held.iter().eq(desired_state.keys()) && problems.is_empty());
+    let (held, problems) = daemon.hold(&desired_ports).await.unwrap();
+    assert!(held.iter().eq(desired_ports.keys()) && problems.is_empty());
     // No DNS table has been sent yet, so the old process may still be serving names.
     assert!(socket_in(folder.path(), older).exists());
     daemon.name(&Table::default()).await.unwrap();
@@ -254,8 +254,8 @@ async fn a_process_of_another_generation_hands_over() {
 async fn start_failure_names_the_program() {
     let folder = tempfile::tempdir().unwrap();
     let mut daemon = remote(folder.path());
-    let (desired_state, _server) = holds(&[(Protocol::Tcp, 1)]);
-    let error = daemon.hold(&desired_state).await.unwrap_err();
+    let (desired_ports, _server) = holds(&[(Protocol::Tcp, 1)]);
+    let error = daemon.hold(&desired_ports).await.unwrap_err();
     assert!(matches!(error, RemoteError::Start { .. }), "{error}");
     assert!(error.to_string().contains("/nonexistent/swarmr"), "{error}");
 }
@@ -264,7 +264,7 @@ async fn start_failure_names_the_program() {
 async fn daemon_disconnects_and_malformed_messages_are_harmless() {
     let folder = tempfile::tempdir().unwrap();
     let (process, stop) = start(GENERATION, folder.path());
-    listens(GENERATION, folder.path()).await;
+    wait_until_listening(GENERATION, folder.path()).await;
     let path = socket_in(folder.path(), GENERATION);
     for bytes in [&b"\0\0"[..], b"\xff\xff\xff\xff", b"\0\0\0\x03abc"] {
         let mut stream = tokio::net::UnixStream::connect(&path).await.unwrap();
@@ -274,9 +274,9 @@ async fn daemon_disconnects_and_malformed_messages_are_harmless() {
         stream.read_to_end(&mut response).await.unwrap();
     }
     let mut daemon = remote(folder.path());
-    let (desired_state, _server) = holds(&[(Protocol::Tcp, some_port())]);
-    let (held, _) = daemon.hold(&desired_state).await.unwrap();
-    assert!(held.iter().eq(desired_state.keys()));
+    let (desired_ports, _server) = holds(&[(Protocol::Tcp, free_port())]);
+    let (held, _) = daemon.hold(&desired_ports).await.unwrap();
+    assert!(held.iter().eq(desired_ports.keys()));
     stop.cancel();
     process.await.unwrap();
 }

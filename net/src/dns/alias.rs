@@ -6,7 +6,7 @@ use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_server::proto::rr::{Name, RData, RecordType};
 
-use super::LARGEST_UDP;
+use super::MAX_UDP_PAYLOAD;
 use super::forward::ForwardedQuery;
 use super::handler::{Handler, Records, kind_of};
 
@@ -19,15 +19,16 @@ impl Handler {
         &self,
         mut records: Records,
         caller: Ipv4Addr,
-        asked: RecordType,
+        query_type: RecordType,
         protocol: Protocol,
     ) -> Records {
         for _ in 0..MAX_ALIASES {
-            let Some(target) = last_alias(&records).filter(|_| asked != RecordType::CNAME) else {
+            let Some(target) = last_alias(&records).filter(|_| query_type != RecordType::CNAME)
+            else {
                 return records;
             };
-            let Some(more) = self.known(caller, &target, kind_of(asked)) else {
-                let query = Query::query(target, asked);
+            let Some(more) = self.resolve_local(caller, &target, kind_of(query_type)) else {
+                let query = Query::query(target, query_type);
                 match self.resolve_upstream(caller, query, protocol).await {
                     Some(more) => records.append(more),
                     None => records.code = ResponseCode::ServFail,
@@ -53,13 +54,13 @@ impl Handler {
         message.metadata.recursion_desired = true;
         message.add_query(question.clone());
         let mut edns = Edns::new();
-        edns.set_max_payload(LARGEST_UDP);
+        edns.set_max_payload(MAX_UDP_PAYLOAD);
         message.set_edns(edns);
         let query = ForwardedQuery {
             message: &message.to_vec().ok()?,
             question: &question,
             protocol,
-            max_payload: LARGEST_UDP,
+            max_payload: MAX_UDP_PAYLOAD,
             source: self.relay_source(question.name()),
         };
         let response = Message::from_vec(&self.forward(caller, &query).await.ok()?).ok()?;

@@ -30,7 +30,7 @@ pub(super) struct QueryCounters {
 }
 
 impl QueryCounters {
-    pub(super) fn note(&self, answer: Answer<'_>) {
+    pub(super) fn record(&self, answer: Answer<'_>) {
         let counter = match answer {
             Answer::V4(_)
             | Answer::V6(_)

@@ -16,9 +16,9 @@ use tokio::net::UdpSocket;
 /// Maximum number of queries per batch.
 const BATCH: usize = 32;
 /// Maximum query size, enough for one name and EDNS with a cookie.
-const QUESTION_BYTES: usize = 512;
+const MAX_QUERY_BYTES: usize = 512;
 /// Maximum response size.
-pub(super) const ANSWER_BYTES: usize = super::LARGEST_UDP as usize;
+pub(super) const MAX_RESPONSE_BYTES: usize = super::MAX_UDP_PAYLOAD as usize;
 
 /// The result of handling a query.
 pub(super) enum Reply {
@@ -78,8 +78,8 @@ thread_local! {
 }
 
 struct Batch {
-    questions: Vec<[u8; QUESTION_BYTES]>,
-    answers: Vec<[u8; ANSWER_BYTES]>,
+    questions: Vec<[u8; MAX_QUERY_BYTES]>,
+    answers: Vec<[u8; MAX_RESPONSE_BYTES]>,
     incoming: MultiHeaders<SockaddrIn>,
     outgoing: MultiHeaders<SockaddrIn>,
     /// The sender and length of each query, in order.
@@ -92,8 +92,8 @@ struct Batch {
 impl Batch {
     fn new() -> Self {
         Self {
-            questions: vec![[0; QUESTION_BYTES]; BATCH],
-            answers: vec![[0; ANSWER_BYTES]; BATCH],
+            questions: vec![[0; MAX_QUERY_BYTES]; BATCH],
+            answers: vec![[0; MAX_RESPONSE_BYTES]; BATCH],
             incoming: MultiHeaders::preallocate(BATCH, None),
             outgoing: MultiHeaders::preallocate(BATCH, None),
             senders: Vec::with_capacity(BATCH),

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::Message;
 
-use super::datagrams::{ANSWER_BYTES, Reply};
+use super::datagrams::{MAX_RESPONSE_BYTES, Reply};
 use super::handler::{Handler, Shared};
 use super::{DnsNetwork, Index, Served, Table, Zone};
 use crate::overlay::Subnet;
@@ -65,18 +65,18 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
 /// Handles any message. If the fast path responds, checks that both responses parse and agree.
 pub fn question(bytes: &[u8]) -> Option<()> {
     let answering = HANDLER.answer(bytes.to_vec(), CALLER, Protocol::Udp);
-    let long = answering
+    let slow = answering
         .now_or_never()
         .expect("no upstream server is queried");
-    let mut buffer = [0xff; ANSWER_BYTES];
+    let mut buffer = [0xff; MAX_RESPONSE_BYTES];
     if let Reply::Written(length) = HANDLER.answer_fast(CALLER, bytes, &mut buffer) {
-        let short = buffer
+        let fast = buffer
             .get(..length)
             .expect("the response fits its size limit");
-        let long = long.as_deref().expect("the slow path also responds");
-        let [short, long] = [short, long].map(|it| Message::from_vec(it).expect("a message"));
-        assert_eq!(short.metadata.response_code, long.metadata.response_code);
-        assert_eq!(short.answers.len(), long.answers.len());
+        let slow = slow.as_deref().expect("the slow path also responds");
+        let [fast, slow] = [fast, slow].map(|it| Message::from_vec(it).expect("a message"));
+        assert_eq!(fast.metadata.response_code, slow.metadata.response_code);
+        assert_eq!(fast.answers.len(), slow.answers.len());
     }
-    long.map(drop)
+    slow.map(drop)
 }

@@ -20,7 +20,7 @@ use super::index::canonical;
 use super::intercept::{EMBEDDED_RESOLVER, RELAY_SOURCE};
 use super::question::Question;
 use super::slots::Slots;
-use super::{Answer, DNS_PORT, Index, Kind, Served, TTL_S, largest_payload, wire};
+use super::{Answer, DNS_PORT, Index, Kind, Served, TTL_S, clamp_payload, wire};
 
 /// Maximum number of concurrent UDP queries on the slow path, in total and per container.
 const MAX_PENDING: usize = 1024;
@@ -108,7 +108,7 @@ impl Handler {
         let answer = self.lookup(&index, self.caller(from), question.name(), question.kind);
         match wire::write(&question, answer, self.next_rotation(), buffer) {
             Some(length) => {
-                self.shared.counters.note(answer);
+                self.shared.counters.record(answer);
                 Reply::Written(length)
             }
             None => Reply::None,
@@ -133,10 +133,11 @@ impl Handler {
         let records = match question_of(&request) {
             Err(code) => Records::code(code),
             Ok(question) => {
-                match self.known(caller, question.name(), kind_of(question.query_type())) {
+                match self.resolve_local(caller, question.name(), kind_of(question.query_type())) {
                     Some(records) => {
-                        let asked = question.query_type();
-                        self.follow_aliases(records, caller, asked, protocol).await
+                        let requested = question.query_type();
+                        self.follow_aliases(records, caller, requested, protocol)
+                            .await
                     }
                     None => {
                         let query = ForwardedQuery {
@@ -189,12 +190,17 @@ impl Handler {
     }
 
     /// The answer from the table; `None` if the query has to be forwarded.
-    pub(super) fn known(&self, caller: Ipv4Addr, name: &Name, kind: Kind) -> Option<Records> {
+    pub(super) fn resolve_local(
+        &self,
+        caller: Ipv4Addr,
+        name: &Name,
+        kind: Kind,
+    ) -> Option<Records> {
         let index = self.shared.index.load();
         let find = |name: &str, kind| self.lookup(&index, caller, name, kind);
         let mut records = Records::default();
         let answer = find(&canonical(&name.to_ascii()), kind);
-        self.shared.counters.note(answer);
+        self.shared.counters.record(answer);
         match answer {
             Answer::Pointer(target) => match absolute(target) {
                 Some(target) => records.answers.push(record(name, RData::PTR(PTR(target)))),
@@ -208,8 +214,8 @@ impl Handler {
                         let named = addresses.into_iter().map(|data| record(&to, data));
                         records.additional.extend(named);
                     }
-                    let place = RData::SRV(SRV::new(0, 1, *port, to));
-                    records.answers.push(record(name, place));
+                    let srv = RData::SRV(SRV::new(0, 1, *port, to));
+                    records.answers.push(record(name, srv));
                 }
             }
             Answer::Alias(target) => match absolute(target) {
@@ -272,8 +278,8 @@ fn question_of(request: &Request) -> Result<&Query, ResponseCode> {
     Ok(info.query.original())
 }
 
-pub(super) fn kind_of(asked: RecordType) -> Kind {
-    match asked {
+pub(super) fn kind_of(requested: RecordType) -> Kind {
+    match requested {
         RecordType::A | RecordType::ANY => Kind::V4,
         RecordType::AAAA => Kind::V6,
         RecordType::PTR => Kind::Pointer,
@@ -306,9 +312,9 @@ fn encode(request: &Request, records: &Records, protocol: Protocol) -> Option<Ve
     metadata.recursion_available = true;
     metadata.authoritative = records.is_authoritative;
     metadata.truncation = records.is_truncated;
-    let edns = request.edns.as_ref().map(|asked| {
+    let edns = request.edns.as_ref().map(|requested| {
         let mut edns = Edns::new();
-        edns.set_max_payload(largest_payload(asked.max_payload()));
+        edns.set_max_payload(clamp_payload(requested.max_payload()));
         edns.set_version(0);
         edns
     });

@@ -85,7 +85,7 @@ impl Drop for Listener {
 
 /// Serves UDP queries. Answers fast-path queries inline, and spawns a task for each of the others.
 async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: TaskTracker) {
-    let answer = |from: SocketAddrV4, message: &[u8], buffer: &mut [u8]| {
+    let response = |from: SocketAddrV4, message: &[u8], buffer: &mut [u8]| {
         let reply = handler.answer_fast(from, message, buffer);
         if matches!(reply, Reply::None)
             && let Some(slot) = handler.shared.waiting.take(handler.caller(from))
@@ -95,17 +95,17 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, handler: Handler, tracker: Tas
             let message = message.to_vec();
             tracker.spawn(async move {
                 let _slot = slot;
-                let Some(answer) = handler.answer(message, from, Protocol::Udp).await else {
+                let Some(response) = handler.answer(message, from, Protocol::Udp).await else {
                     return;
                 };
-                if let Err(error) = socket.try_send_to(&answer, from.into()) {
+                if let Err(error) = socket.try_send_to(&response, from.into()) {
                     tracing::debug!(%error, "cannot send a DNS response");
                 }
             });
         }
         reply
     };
-    if let Err(error) = datagrams::serve(&socket, answer).await {
+    if let Err(error) = datagrams::serve(&socket, response).await {
         tracing::error!(%error, address = %handler.gateway, "the resolver's socket failed");
     }
 }

@@ -43,11 +43,11 @@ pub(crate) const DNS_PORT: u16 = 53;
 /// TTL of cluster names, in seconds.
 const TTL_S: u32 = 1;
 /// Maximum size of a UDP response, in bytes. It fits in an unfragmented packet on any overlay.
-const LARGEST_UDP: u16 = 1232;
+const MAX_UDP_PAYLOAD: u16 = 1232;
 
-/// Returns the maximum UDP response size, in bytes, for a client that advertises `asked` with EDNS.
-fn largest_payload(asked: u16) -> u16 {
-    asked.clamp(512, LARGEST_UDP)
+/// Returns the maximum UDP response size, in bytes, for a client that advertises `requested` with EDNS.
+fn clamp_payload(requested: u16) -> u16 {
+    requested.clamp(512, MAX_UDP_PAYLOAD)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! It accepts only what it fully understands. Anything else, such as several questions, unusual
 //! characters or updates, is not a [`Question`] and goes to hickory.
 
-use super::{Kind, largest_payload};
+use super::{Kind, clamp_payload};
 
 /// Size of the DNS header.
 const HEADER: usize = 12;
@@ -21,7 +21,7 @@ const OPT_BYTES: usize = 11;
 /// A query with one question of class IN and at most an EDNS record.
 pub(super) struct Question<'a> {
     /// The message up to the end of the question, which the response repeats.
-    pub(super) asked: &'a [u8],
+    pub(super) raw: &'a [u8],
     pub(super) kind: Kind,
     /// The client's maximum response size in bytes, or `None` without EDNS.
     pub(super) payload: Option<u16>,
@@ -48,13 +48,13 @@ impl<'a> Question<'a> {
         if class != CLASS_IN {
             return None;
         }
-        let (asked, rest) = message.split_at(end + 4);
+        let (raw, rest) = message.split_at(end + 4);
         let payload = match additional {
             0 => rest.is_empty().then_some(None)?,
             _ => Some(read_payload(rest)?),
         };
         Some(Self {
-            asked,
+            raw,
             kind: kind_of([kind[0], kind[1]]),
             payload,
             name,
@@ -71,7 +71,7 @@ impl<'a> Question<'a> {
     /// Returns the maximum response size, in bytes.
     pub(super) fn limit(&self) -> usize {
         self.payload.map_or(MAX_BYTES_WITHOUT_EDNS, |payload| {
-            usize::from(largest_payload(payload))
+            usize::from(clamp_payload(payload))
         })
     }
 }
@@ -163,16 +163,16 @@ mod tests {
         let question = Question::read(&bytes).unwrap();
         assert_eq!(question.name(), "tasks.web");
         assert_eq!(question.kind, Kind::V4);
-        assert_eq!(question.asked, bytes);
+        assert_eq!(question.raw, bytes);
         assert_eq!((question.payload, question.limit()), (None, 512));
     }
 
     #[test]
     fn edns_sets_the_response_size_limit() {
-        for (text, limit) in [(0, 512), (900, 900), (4096, 1232)] {
+        for (advertised, limit) in [(0, 512), (900, 900), (4096, 1232)] {
             let mut message = message("web.", RecordType::AAAA);
             let mut edns = Edns::new();
-            edns.set_max_payload(text);
+            edns.set_max_payload(advertised);
             message.set_edns(edns);
             let bytes = message.to_vec().unwrap();
             let question = Question::read(&bytes).unwrap();
@@ -189,9 +189,9 @@ mod tests {
         let mut two = plain.clone();
         two.add_query(plain.queries[0].clone());
         assert!(!is_read(&two));
-        let mut answer = plain.clone();
-        answer.metadata.message_type = MessageType::Response;
-        assert!(!is_read(&answer));
+        let mut response = plain.clone();
+        response.metadata.message_type = MessageType::Response;
+        assert!(!is_read(&response));
         let mut update = plain.clone();
         update.metadata.op_code = OpCode::Update;
         assert!(!is_read(&update));

@@ -79,12 +79,12 @@ impl DnsServer {
 
     /// Listens on [`LISTEN_PORT`] at exactly these addresses, UDP and TCP, whether
     /// or not the host has them yet. Where it cannot, the next call tries again.
-    pub fn set_listeners(&mut self, wanted: &BTreeSet<Ipv4Addr>) -> Vec<ListenProblem> {
+    pub fn set_listeners(&mut self, addresses: &BTreeSet<Ipv4Addr>) -> Vec<ListenProblem> {
         // Reopen listeners whose socket has failed.
         self.listeners
-            .retain(|address, listener| wanted.contains(address) && !listener.has_failed());
+            .retain(|address, listener| addresses.contains(address) && !listener.has_failed());
         let mut problems = Vec::new();
-        for &address in wanted {
+        for &address in addresses {
             if self.listeners.contains_key(&address) {
                 continue;
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A pool of permits, each for one query or connection in progress. Clones share the pool.
 #[derive(Debug, Clone)]
 pub(super) struct Slots {
-    taken: Arc<Mutex<Usage>>,
+    usage: Arc<Mutex<Usage>>,
     /// The limit across all clients.
     max_total: usize,
     /// The limit per client.
@@ -31,7 +31,7 @@ pub(super) struct Slot {
 impl Slots {
     pub(super) fn new(max_total: usize, max_per_client: usize) -> Self {
         Self {
-            taken: Arc::default(),
+            usage: Arc::default(),
             max_total,
             max_per_client,
         }
@@ -39,13 +39,13 @@ impl Slots {
 
     /// Takes a slot for `caller`, if one is available.
     pub(super) fn take(&self, caller: Ipv4Addr) -> Option<Slot> {
-        let mut taken = self.taken.lock();
-        let of_caller = taken.by_caller.get(&caller).copied().unwrap_or(0);
-        if taken.all >= self.max_total || of_caller >= self.max_per_client {
+        let mut usage = self.usage.lock();
+        let of_caller = usage.by_caller.get(&caller).copied().unwrap_or(0);
+        if usage.all >= self.max_total || of_caller >= self.max_per_client {
             return None;
         }
-        taken.all += 1;
-        taken.by_caller.insert(caller, of_caller + 1);
+        usage.all += 1;
+        usage.by_caller.insert(caller, of_caller + 1);
         Some(Slot {
             slots: self.clone(),
             caller,
@@ -55,13 +55,13 @@ impl Slots {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let taken = self.slots.taken.lock();
-        let mut taken = taken;
-        taken.all -= 1;
-        if let Some(of_caller) = taken.by_caller.get_mut(&self.caller) {
+        let usage = self.slots.usage.lock();
+        let mut usage = usage;
+        usage.all -= 1;
+        if let Some(of_caller) = usage.by_caller.get_mut(&self.caller) {
             *of_caller -= 1;
             if *of_caller == 0 {
-                taken.by_caller.remove(&self.caller);
+                usage.by_caller.remove(&self.caller);
             }
         }
     }
@@ -85,6 +85,6 @@ mod tests {
         drop(first);
         assert!(slots.take(greedy).is_some());
         drop((second, third));
-        assert!(slots.taken.lock().by_caller.is_empty());
+        assert!(slots.usage.lock().by_caller.is_empty());
     }
 }

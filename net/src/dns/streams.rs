@@ -16,7 +16,7 @@ use super::handler::Handler;
 /// Deadline for reading a query, and for writing a response.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum query size, in bytes.
-const QUESTION_BYTES: usize = 4096;
+const MAX_QUERY_BYTES: usize = 4096;
 /// Pause after a failed accept, such as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -67,19 +67,19 @@ async fn serve_connection(
 ) -> io::Result<()> {
     loop {
         let question = timeout(DEADLINE, read(&mut stream)).await??;
-        let Some(answer) = handler.answer(question, from, Protocol::Tcp).await else {
+        let Some(response) = handler.answer(question, from, Protocol::Tcp).await else {
             return Ok(());
         };
-        let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
+        let length = u16::try_from(response.len()).map_err(io::Error::other)?;
         let mut message = length.to_be_bytes().to_vec();
-        message.extend(answer);
+        message.extend(response);
         timeout(DEADLINE, stream.write_all(&message)).await??;
     }
 }
 
 async fn read(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
-    if length > QUESTION_BYTES {
+    if length > MAX_QUERY_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut question = vec![0; length];

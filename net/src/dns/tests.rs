@@ -8,7 +8,7 @@ use hickory_server::proto::op::{Edns, Message, MessageType, OpCode, Query, Respo
 use hickory_server::proto::rr::{Name, RData, Record, RecordType};
 use proptest::prelude::*;
 
-use super::datagrams::{ANSWER_BYTES, Reply};
+use super::datagrams::{MAX_RESPONSE_BYTES, Reply};
 use super::handler::{Handler, Shared};
 use super::{DnsNetwork, Index, Served, Table, Zone};
 use crate::overlay::Subnet;
@@ -72,7 +72,7 @@ fn question(name: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
 
 /// Returns the fast path's response, if it handles the query.
 fn answer_fast(handler: &Handler, from: SocketAddrV4, question: &[u8]) -> Option<Vec<u8>> {
-    let mut buffer = [0xff; ANSWER_BYTES];
+    let mut buffer = [0xff; MAX_RESPONSE_BYTES];
     match handler.answer_fast(from, question, &mut buffer) {
         Reply::Written(length) => Some(buffer[..length].to_vec()),
         Reply::None => None,
@@ -91,15 +91,15 @@ fn slow_path_response(
     runtime.block_on(handler.answer(question.to_vec(), from, protocol))
 }
 
-fn ask(name: &str, kind: RecordType) -> Message {
+fn resolve(name: &str, kind: RecordType) -> Message {
     let question = question(name, kind, None);
-    let answer = slow_path_response(&handler(), CALLER, &question, Protocol::Udp);
-    Message::from_vec(&answer.unwrap()).unwrap()
+    let response = slow_path_response(&handler(), CALLER, &question, Protocol::Udp);
+    Message::from_vec(&response.unwrap()).unwrap()
 }
 
 /// Formats a response independently of the order of its answers.
-fn normalize_response(answer: &[u8]) -> String {
-    let mut message = Message::from_vec(answer).unwrap();
+fn normalize_response(response: &[u8]) -> String {
+    let mut message = Message::from_vec(response).unwrap();
     message.answers.sort_by_key(ToString::to_string);
     format!("{message:?}")
 }
@@ -126,21 +126,21 @@ fn fast_and_slow_paths_agree() {
         RecordType::TXT,
         RecordType::ANY,
     ];
-    let mut taken = 0;
+    let mut fast_path_count = 0;
     for name in names {
         for kind in kinds {
             for payload in [None, Some(600), Some(1232), Some(9000)] {
                 for from in [CALLER, UNKNOWN_CLIENT] {
                     let question = question(name, kind, payload);
-                    let Some(short) = answer_fast(&handler, from, &question) else {
+                    let Some(fast) = answer_fast(&handler, from, &question) else {
                         continue;
                     };
-                    taken += 1;
-                    let long =
+                    fast_path_count += 1;
+                    let slow =
                         slow_path_response(&handler, from, &question, Protocol::Udp).unwrap();
                     assert_eq!(
-                        normalize_response(&short),
-                        normalize_response(&long),
+                        normalize_response(&fast),
+                        normalize_response(&slow),
                         "{name} {kind}"
                     );
                 }
@@ -149,7 +149,10 @@ fn fast_and_slow_paths_agree() {
     }
     // The fast path handles all but the large answer when it does not fit.
     let too_long = 2 * 4;
-    assert_eq!(taken, names.len() * kinds.len() * 4 * 2 - too_long);
+    assert_eq!(
+        fast_path_count,
+        names.len() * kinds.len() * 4 * 2 - too_long
+    );
 }
 
 #[test]
@@ -158,38 +161,38 @@ fn large_responses_are_truncated_and_complete_over_tcp() {
     let question = question("tasks.many.", RecordType::A, Some(1232));
     assert!(answer_fast(&handler, CALLER, &question).is_none());
     let read = |protocol| {
-        let answer = slow_path_response(&handler, CALLER, &question, protocol).unwrap();
-        Message::from_vec(&answer).unwrap()
+        let response = slow_path_response(&handler, CALLER, &question, protocol).unwrap();
+        Message::from_vec(&response).unwrap()
     };
-    let cut = read(Protocol::Udp);
-    assert!(cut.metadata.truncation && cut.answers.len() < 200);
+    let truncated = read(Protocol::Udp);
+    assert!(truncated.metadata.truncation && truncated.answers.len() < 200);
     let whole = read(Protocol::Tcp);
     assert!(!whole.metadata.truncation);
     assert_eq!(whole.answers.len(), 200);
 }
 
 #[test]
-fn a_service_is_found_with_its_ports_and_addresses() {
-    let answer = ask("_8080._tcp.web.", RecordType::SRV);
-    let shown = |records: &[Record]| -> Vec<String> {
-        let shown = records.iter().map(|it| format!("{} {}", it.name, it.data));
-        shown.collect()
+fn srv_response_includes_ports_and_addresses() {
+    let response = resolve("_8080._tcp.web.", RecordType::SRV);
+    let formatted = |records: &[Record]| -> Vec<String> {
+        let formatted = records.iter().map(|it| format!("{} {}", it.name, it.data));
+        formatted.collect()
     };
-    let places = [
+    let srv_records = [
         "_8080._tcp.web. 0 1 8080 web.1.",
         "_8080._tcp.web. 0 1 8080 web.2.",
     ];
-    assert_eq!(shown(&answer.answers), places);
+    assert_eq!(formatted(&response.answers), srv_records);
     let addresses = ["web.1. 10.0.1.11", "web.1. fd00::1", "web.2. 10.0.1.12"];
-    assert_eq!(shown(&answer.additionals), addresses);
+    assert_eq!(formatted(&response.additionals), addresses);
 }
 
 #[test]
 fn addresses_rotate_on_both_paths() {
     let handler = handler();
     let question = question("tasks.web.", RecordType::A, None);
-    let first = |answer: Vec<u8>| {
-        let answers = Message::from_vec(&answer).unwrap().answers;
+    let first = |response: Vec<u8>| {
+        let answers = Message::from_vec(&response).unwrap().answers;
         assert_eq!(answers.len(), 10);
         match answers[0].data {
             RData::A(address) => address.0.octets()[3],
@@ -198,9 +201,9 @@ fn addresses_rotate_on_both_paths() {
     };
     let mut seen: Vec<u8> = (0..5)
         .flat_map(|_| {
-            let short = answer_fast(&handler, CALLER, &question).unwrap();
-            let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
-            [first(short), first(long)]
+            let fast = answer_fast(&handler, CALLER, &question).unwrap();
+            let slow = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
+            [first(fast), first(slow)]
         })
         .collect();
     seen.sort_unstable();
@@ -211,10 +214,10 @@ fn addresses_rotate_on_both_paths() {
 fn malformed_messages_get_an_error_unless_they_are_responses() {
     let mut question = question("web.", RecordType::A, None);
     question.truncate(14);
-    let answer = slow_path_response(&handler(), CALLER, &question, Protocol::Udp).unwrap();
-    let answer = Message::from_vec(&answer).unwrap();
-    assert_eq!(answer.metadata.response_code, ResponseCode::FormErr);
-    assert_eq!(answer.metadata.id, 77);
+    let response = slow_path_response(&handler(), CALLER, &question, Protocol::Udp).unwrap();
+    let response = Message::from_vec(&response).unwrap();
+    assert_eq!(response.metadata.response_code, ResponseCode::FormErr);
+    assert_eq!(response.metadata.id, 77);
     question[2] |= 0x80;
     assert!(slow_path_response(&handler(), CALLER, &question, Protocol::Udp).is_none());
     assert!(slow_path_response(&handler(), CALLER, &question[..11], Protocol::Udp).is_none());
@@ -239,18 +242,18 @@ proptest! {
             question[at] = value;
         }
         let handler = handler();
-        let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp);
-        if let Some(short) = answer_fast(&handler, CALLER, &question) {
-            prop_assert_eq!(normalize_response(&short), normalize_response(&long.unwrap()));
+        let slow = slow_path_response(&handler, CALLER, &question, Protocol::Udp);
+        if let Some(fast) = answer_fast(&handler, CALLER, &question) {
+            prop_assert_eq!(normalize_response(&fast), normalize_response(&slow.unwrap()));
         }
     }
 
     #[test]
     fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let handler = handler();
-        let long = slow_path_response(&handler, CALLER, &bytes, Protocol::Udp);
-        if let Some(answer) = long.or(answer_fast(&handler, CALLER, &bytes)) {
-            prop_assert!(answer[2] & 0x80 != 0, "responses are not treated as queries");
+        let slow = slow_path_response(&handler, CALLER, &bytes, Protocol::Udp);
+        if let Some(response) = slow.or(answer_fast(&handler, CALLER, &bytes)) {
+            prop_assert!(response[2] & 0x80 != 0, "responses are not treated as queries");
         }
     }
 }
@@ -299,10 +302,10 @@ fn an_unknown_name_in_the_zone_is_denied_with_authority_on_both_paths() {
     );
     for intercepted in [None, Some(*CALLER.ip())] {
         handler.intercepted = intercepted;
-        let short = answer_fast(&handler, CALLER, &question).unwrap();
-        let long = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
-        assert_eq!(normalize_response(&short), normalize_response(&long));
-        let metadata = Message::from_vec(&short).unwrap().metadata;
+        let fast = answer_fast(&handler, CALLER, &question).unwrap();
+        let slow = slow_path_response(&handler, CALLER, &question, Protocol::Udp).unwrap();
+        assert_eq!(normalize_response(&fast), normalize_response(&slow));
+        let metadata = Message::from_vec(&fast).unwrap().metadata;
         assert_eq!(
             (metadata.response_code, metadata.authoritative),
             (ResponseCode::NXDomain, true)

@@ -1,7 +1,7 @@
 //! Writes fast-path responses directly into the send buffer. Pure.
 
 use super::question::Question;
-use super::{Answer, TTL_S, largest_payload};
+use super::{Answer, TTL_S, clamp_payload};
 
 /// A compression pointer to the name in the question (RFC 1035, 4.1.4).
 const QUESTION_NAME_POINTER: [u8; 2] = [0xc0, 12];
@@ -28,15 +28,15 @@ pub(super) fn write(
         buffer: &mut buffer[..limit],
         length: 0,
     };
-    message.put(question.asked)?;
+    message.put(question.raw)?;
     let (code, records) = match answer {
         Answer::V4(addresses) => {
-            let in_turn = rotated(addresses, rotation);
-            (NO_ERROR, message.records(A, in_turn.map(|it| it.octets()))?)
+            let ordered = rotated(addresses, rotation);
+            (NO_ERROR, message.records(A, ordered.map(|it| it.octets()))?)
         }
         Answer::V6(addresses) => {
-            let in_turn = rotated(addresses, rotation);
-            let records = message.records(AAAA, in_turn.map(|it| it.octets()))?;
+            let ordered = rotated(addresses, rotation);
+            let records = message.records(AAAA, ordered.map(|it| it.octets()))?;
             (NO_ERROR, records)
         }
         Answer::Pointer(name) => (NO_ERROR, message.pointer(name)?),
@@ -46,7 +46,7 @@ pub(super) fn write(
         Answer::Served(_) | Answer::Alias(_) | Answer::Forward => return None,
     };
     if let Some(payload) = question.payload {
-        let payload = largest_payload(payload).to_be_bytes();
+        let payload = clamp_payload(payload).to_be_bytes();
         message.put(&[0, 0, 41, payload[0], payload[1], 0, 0, 0, 0, 0, 0])?;
     }
     let additional = u8::from(question.payload.is_some());

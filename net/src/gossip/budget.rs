@@ -5,22 +5,22 @@ use std::time::Duration;
 use super::time::Time;
 
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct TokenBucket {
     per_second: u32,
-    most: i64,
-    left: i64,
+    capacity: i64,
+    tokens: i64,
     refilled_at: Time,
 }
 
 /// Delay before an exhausted budget is checked again.
 pub(super) const REFILL: Duration = Duration::from_millis(10);
 
-impl Budget {
-    pub(super) fn new(per_second: u32, most: u32, now: Time) -> Self {
+impl TokenBucket {
+    pub(super) fn new(per_second: u32, capacity: u32, now: Time) -> Self {
         Self {
             per_second,
-            most: i64::from(most),
-            left: i64::from(most),
+            capacity: i64::from(capacity),
+            tokens: i64::from(capacity),
             refilled_at: now,
         }
     }
@@ -30,14 +30,14 @@ impl Budget {
         let elapsed = now.since(self.refilled_at).as_micros().min(60_000_000) as i64;
         let gained = elapsed * i64::from(self.per_second) / 1_000_000;
         if gained > 0 {
-            self.left = self.most.min(self.left + gained);
+            self.tokens = self.capacity.min(self.tokens + gained);
             self.refilled_at = now;
         }
-        self.left > 0
+        self.tokens > 0
     }
 
     pub(super) fn spend(&mut self, bytes: usize) {
-        self.left -= bytes as i64;
+        self.tokens -= bytes as i64;
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn budget_enforces_its_rate() {
-        let mut budget = Budget::new(1_000, 500, Time::ZERO);
+        let mut budget = TokenBucket::new(1_000, 500, Time::ZERO);
         let mut sent = 0;
         for ms in 0..10_000 {
             let now = Time::ZERO + Duration::from_millis(ms);

@@ -74,12 +74,12 @@ impl Gossip {
             .chain(0..start)
             .map(|index| index as MemberIndex);
         let briefs: Vec<NodeSummary> = indexes
-            .filter(|index| differing.contain(self.table.member_rings.id(*index)))
-            .map(|index| self.brief(index))
+            .filter(|index| differing.contains_node(self.table.member_rings.id(*index)))
+            .map(|index| self.summary_of(index))
             .take(MAX_SUMMARIES)
             .collect();
-        for some in briefs.chunks(SUMMARIES_PER_MESSAGE) {
-            let briefs = some.iter().copied().collect();
+        for chunk in briefs.chunks(SUMMARIES_PER_MESSAGE) {
+            let briefs = chunk.iter().copied().collect();
             self.enqueue(from, &Message::Summary { briefs });
         }
     }
@@ -100,19 +100,19 @@ impl Gossip {
         } else if theirs.dead {
             // Treat the reported death only as a suspicion. The member may have been unreachable
             // from just one side of a partition.
-            self.declared_dead(index, theirs.life, from);
+            self.on_death_report(index, theirs.life, from);
         } else {
             self.observe_incarnation(index, theirs.life, Some(from));
         }
-        let mine = self.brief(index);
+        let mine = self.summary_of(index);
         let same_start = mine.life.start == theirs.life.start;
         if same_start && theirs.version > mine.version && Some(index) != self.me {
-            let want = Message::Want {
+            let request = Message::Want {
                 node: theirs.node,
                 start: mine.life.start,
                 since: mine.version,
             };
-            self.enqueue(from, &want);
+            self.enqueue(from, &request);
         } else if mine.dead && !theirs.dead && mine.life >= theirs.life {
             let briefs = [mine].into_iter().collect();
             self.enqueue(from, &Message::Summary { briefs });
@@ -132,7 +132,7 @@ impl Gossip {
     pub(super) fn query_neighbours_about(&mut self, index: MemberIndex) {
         for at in 0..self.links.len() {
             let to = self.links[at].index;
-            let briefs = [self.brief(index)].into_iter().collect();
+            let briefs = [self.summary_of(index)].into_iter().collect();
             self.enqueue(to, &Message::Summary { briefs });
         }
     }
@@ -156,8 +156,8 @@ impl Gossip {
             self.send_delta(from, index, since);
         } else if record.version > since {
             // For a dead node, send its last known facts.
-            let pieces = record.news(self.table.member_rings.id(index), since);
-            for news in pieces {
+            let deltas = record.news(self.table.member_rings.id(index), since);
+            for news in deltas {
                 self.enqueue(from, &Message::News(news));
             }
         }
@@ -186,7 +186,7 @@ impl Gossip {
         self.enqueue(index, &Message::Ping { number: 0 });
     }
 
-    fn brief(&self, index: MemberIndex) -> NodeSummary {
+    fn summary_of(&self, index: MemberIndex) -> NodeSummary {
         let record = self.table.get(index);
         let node: NodeId = self.table.member_rings.id(index);
         NodeSummary {
@@ -223,22 +223,22 @@ mod tests {
             let fact = Fact::Task(TaskId(task), Phase::Serving);
             gossip.set(start, fact).unwrap();
         }
-        let brief = NodeSummary {
+        let summary_of = NodeSummary {
             node: me,
             life: Life::of_start(1),
             dead: false,
             version: 0,
         };
-        let want = Message::Want {
+        let request = Message::Want {
             node: me,
             start: 1,
             since: 0,
         };
         let summary = Message::Summary {
-            briefs: [brief; SUMMARIES_PER_MESSAGE].into_iter().collect(),
+            briefs: [summary_of; SUMMARIES_PER_MESSAGE].into_iter().collect(),
         };
         let mut now = start;
-        for message in [vec![want; 200], vec![summary]] {
+        for message in [vec![request; 200], vec![summary]] {
             let mut packet = Packet::new();
             let whole = message.iter().all(|it| packet.push(it).is_none());
             assert!(whole, "it is one datagram");

@@ -15,7 +15,7 @@ pub(super) struct Link {
     pub(super) heard: Time,
     pub(super) beat: Time,
     pub(super) active_probe: Option<ActiveProbe>,
-    pub(super) kernel: KnownKernel,
+    pub(super) kernel: KernelProbeState,
     pub(super) queue: Queue,
     /// Set while the neighbour's view hash differs from the local one. Holds the time at which to
     /// compare views, which leaves time for updates in flight to arrive, and the neighbour's hash.
@@ -46,7 +46,7 @@ pub(super) struct ActiveProbe {
 /// Tracks whether a neighbour's kernel answers probes. An unanswered probe indicates a host failure
 /// only if the kernel has answered before, because a firewall may drop all probes.
 #[derive(Debug)]
-pub(super) struct KnownKernel {
+pub(super) struct KernelProbeState {
     pub(super) answers: bool,
     pub(super) probes_left: u32,
     pub(super) next: Time,
@@ -80,7 +80,7 @@ impl Link {
             heard: now,
             beat,
             active_probe: None,
-            kernel: KnownKernel {
+            kernel: KernelProbeState {
                 answers: false,
                 probes_left: MAX_KERNEL_PROBES,
                 next: now,
@@ -138,8 +138,8 @@ impl Link {
     }
 
     /// Returns the time to wait for a response before the next ping.
-    pub(super) fn round(&self, least: Duration) -> Duration {
-        least.max(2 * self.round_trip)
+    pub(super) fn round(&self, minimum: Duration) -> Duration {
+        minimum.max(2 * self.round_trip)
     }
 
     /// Returns the kernel state to report when this neighbour is suspected.
@@ -206,8 +206,8 @@ mod tests {
             now += Duration::from_millis(milliseconds);
             assert_eq!(link.pong(number, now), more);
         }
-        let least = Duration::from_millis(1);
-        assert_eq!(link.round(least), Duration::from_millis(4));
+        let minimum = Duration::from_millis(1);
+        assert_eq!(link.round(minimum), Duration::from_millis(4));
         let number = link.ping(now);
         assert!(!link.pong(number + 1, now), "it was not a response");
         assert!(!link.pong(number, now));

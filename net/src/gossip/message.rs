@@ -87,11 +87,11 @@ pub(super) struct NodeDelta {
     pub(super) from: u64,
     /// Inclusive end of the version range. Equal to `from` if there are no changes.
     pub(super) to: u64,
-    pub(super) changes: BoundedVec<Stamped>,
+    pub(super) changes: BoundedVec<VersionedChange>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stamped {
+pub(super) struct VersionedChange {
     pub(super) version: u64,
     pub(super) change: Change,
 }

@@ -46,7 +46,7 @@ impl Life {
     }
 
     /// Returns an incarnation later than both `other` and `self`.
-    pub(super) fn beyond(self, other: Self) -> Self {
+    pub(super) fn successor_of(self, other: Self) -> Self {
         let base = self.max(other);
         match base.refutations.checked_add(1) {
             Some(refutations) => Self {
@@ -74,12 +74,12 @@ mod tests {
 
     #[test]
     fn live_node_can_refute_any_claim() {
-        let living = NodeId(1);
+        let live = NodeId(1);
         let other = NodeId(2);
         let forger = NodeId(3);
-        let member_rings = Arc::new(MemberRings::new([living, other, forger]));
+        let member_rings = Arc::new(MemberRings::new([live, other, forger]));
         let mut now = Time::from_micros(1_000_000);
-        let mut nodes = [living, other].map(|id| {
+        let mut nodes = [live, other].map(|id| {
             let mut gossip = Gossip::new(id, 1, 1, Timing::default(), now);
             gossip.set_members(now, Arc::clone(&member_rings));
             (id, gossip)
@@ -91,7 +91,7 @@ mod tests {
             };
             let mut packet = Packet::new();
             packet.push(&Message::Dead {
-                node: living,
+                node: live,
                 life,
                 reason: Reason::Silent,
             });
@@ -111,14 +111,14 @@ mod tests {
                     }
                 }
                 for (from, to, datagram) in sent {
-                    let there = nodes.iter_mut().find(|(id, _)| *id == to);
-                    if let Some((_, gossip)) = there {
+                    let receiver = nodes.iter_mut().find(|(id, _)| *id == to);
+                    if let Some((_, gossip)) = receiver {
                         gossip.receive(now, from, &datagram);
                     }
                 }
             }
-            let standing = nodes[1].1.standing(living);
-            assert_eq!(standing, Some(MemberState::Alive), "{start}");
+            let state = nodes[1].1.standing(live);
+            assert_eq!(state, Some(MemberState::Alive), "{start}");
         }
     }
 }

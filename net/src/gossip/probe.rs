@@ -117,8 +117,8 @@ impl Gossip {
         }
         let about = self.table.member_rings.id(index);
         let up = |index: MemberIndex| self.table.is_up(index);
-        let around = self.table.member_rings.neighbours(index, up);
-        for neighbour in around.iter().take(RELAYS) {
+        let neighbours = self.table.member_rings.neighbours(index, up);
+        for neighbour in neighbours.iter().take(RELAYS) {
             self.enqueue(neighbour.index, &Message::Ask { about });
         }
     }
@@ -189,7 +189,7 @@ impl Gossip {
     /// Recomputes the neighbours.
     pub(super) fn recompute_neighbours(&mut self) {
         let now = self.clock.now();
-        let around = match self.me {
+        let neighbours = match self.me {
             Some(me) => {
                 let up = |index: MemberIndex| self.table.is_up(index);
                 self.table.member_rings.neighbours(me, up)
@@ -197,7 +197,7 @@ impl Gossip {
             None => Vec::new(),
         };
         let mut before = std::mem::take(&mut self.links);
-        for neighbour in around {
+        for neighbour in neighbours {
             let known = before.iter().position(|link| link.index == neighbour.index);
             if let Some(at) = known {
                 let mut link = before.swap_remove(at);
@@ -310,12 +310,12 @@ impl Gossip {
     /// Returns up to `RELAYS` members that are neighbours of both the local node and the member
     /// `index`.
     fn common_neighbours(&self, index: MemberIndex) -> Vec<MemberIndex> {
-        let around = self
+        let neighbours = self
             .table
             .member_rings
             .neighbours(index, |index| self.table.is_up(index));
         let mine = |index: MemberIndex| self.links.iter().any(|link| link.index == index);
-        let shared = around.iter().map(|it| it.index).filter(|it| mine(*it));
+        let shared = neighbours.iter().map(|it| it.index).filter(|it| mine(*it));
         shared.take(RELAYS).collect()
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::bounded_vec::BoundedVec;
 use super::fact::{Change, Fact, FactKey};
-use super::message::{NodeDelta, Reason, Stamped};
+use super::message::{NodeDelta, Reason, VersionedChange};
 use super::node::{Life, NodeId};
 use super::time::Time;
 
@@ -52,8 +52,8 @@ pub(super) enum ApplyResult {
 
 impl Record {
     pub(super) fn facts(&self) -> impl Iterator<Item = &Fact> {
-        let held = self.facts.iter().flat_map(|facts| facts.by_key.values());
-        held.filter_map(|held| held.change.fact())
+        let stored = self.facts.iter().flat_map(|facts| facts.by_key.values());
+        stored.filter_map(|stored| stored.change.fact())
     }
 
     pub(super) fn fact(&self, key: FactKey) -> Option<&Fact> {
@@ -62,14 +62,14 @@ impl Record {
 
     /// Applies the local node's own change under a new version. Returns `false` if there are too
     /// many facts.
-    pub(super) fn set(&mut self, change: Change, now: Time, remember: Duration) -> bool {
+    pub(super) fn set(&mut self, change: Change, now: Time, tombstone_ttl: Duration) -> bool {
         let facts = self.facts.get_or_insert_default();
-        facts.prune_tombstones(now, remember);
+        facts.prune_tombstones(now, tombstone_ttl);
         if facts.by_key.len() >= MOST_FACTS && !facts.by_key.contains_key(&change.key()) {
             return false;
         }
         self.version += 1;
-        facts.hold(self.version, change, now);
+        facts.store(self.version, change, now);
         true
     }
 
@@ -88,17 +88,22 @@ impl Record {
 
     /// Moves the local node to a later incarnation and announces all its facts again.
     pub(super) fn reannounce(&mut self, life: Life, now: Time) {
-        let message: Vec<Fact> = self.facts().copied().collect();
+        let existing: Vec<Fact> = self.facts().copied().collect();
         self.advance_incarnation(life);
         let facts = self.facts.get_or_insert_default();
-        for fact in message {
+        for fact in existing {
             self.version += 1;
-            facts.hold(self.version, Change::Set(fact), now);
+            facts.store(self.version, Change::Set(fact), now);
         }
     }
 
     /// Applies an update that has the same start time as this record.
-    pub(super) fn take(&mut self, news: &NodeDelta, now: Time, remember: Duration) -> ApplyResult {
+    pub(super) fn take(
+        &mut self,
+        news: &NodeDelta,
+        now: Time,
+        tombstone_ttl: Duration,
+    ) -> ApplyResult {
         if news.to <= self.version && !news.whole {
             return ApplyResult::Known;
         }
@@ -106,22 +111,23 @@ impl Record {
             return ApplyResult::Gap;
         }
         let facts = self.facts.get_or_insert_default();
-        facts.prune_tombstones(now, remember);
+        facts.prune_tombstones(now, tombstone_ttl);
         let mut changed = facts.remove_unlisted(news);
         let known = self.version;
-        let valid =
-            |it: &&Stamped| it.version > known && it.version > news.from && it.version <= news.to;
-        for Stamped { version, change } in news.changes.iter().filter(valid) {
-            let held = facts.by_key.get(&change.key());
-            if held.is_some_and(|held| held.version >= *version)
-                || held.is_none() && facts.by_key.len() >= MOST_FACTS
+        let valid = |it: &&VersionedChange| {
+            it.version > known && it.version > news.from && it.version <= news.to
+        };
+        for VersionedChange { version, change } in news.changes.iter().filter(valid) {
+            let stored = facts.by_key.get(&change.key());
+            if stored.is_some_and(|stored| stored.version >= *version)
+                || stored.is_none() && facts.by_key.len() >= MOST_FACTS
             {
                 continue;
             }
-            if held.and_then(|held| held.change.fact()) != change.fact() {
+            if stored.and_then(|stored| stored.change.fact()) != change.fact() {
                 changed.push(*change);
             }
-            facts.hold(*version, *change, now);
+            facts.store(*version, *change, now);
         }
         self.version = news.to.max(known);
         ApplyResult::New(changed)
@@ -147,38 +153,38 @@ impl Record {
             )];
         };
         let since = if whole { 0 } else { since };
-        let mut changes: Vec<Stamped> = facts.since(since).collect();
+        let mut changes: Vec<VersionedChange> = facts.since(since).collect();
         changes.sort_unstable_by_key(|it| it.version);
         let mut from = since.min(self.version);
-        let mut pieces = Vec::new();
+        let mut deltas = Vec::new();
         for chunk in changes.chunks(CHANGES_PER_MESSAGE) {
             let to = chunk.last().map_or(from, |it| it.version);
-            pieces.push(piece(from, to, chunk.iter().copied().collect()));
+            deltas.push(piece(from, to, chunk.iter().copied().collect()));
             from = to;
         }
-        match pieces.last_mut() {
+        match deltas.last_mut() {
             Some(last) => last.to = self.version,
-            None => pieces.push(piece(from, self.version, BoundedVec::default())),
+            None => deltas.push(piece(from, self.version, BoundedVec::default())),
         }
-        pieces
+        deltas
     }
 }
 
 impl Facts {
-    fn hold(&mut self, version: u64, change: Change, since: Time) {
-        let held = StoredFact {
+    fn store(&mut self, version: u64, change: Change, since: Time) {
+        let stored = StoredFact {
             version,
             change,
             since,
         };
-        self.by_key.insert(change.key(), held);
+        self.by_key.insert(change.key(), stored);
     }
 
-    fn since(&self, version: u64) -> impl Iterator<Item = Stamped> + '_ {
+    fn since(&self, version: u64) -> impl Iterator<Item = VersionedChange> + '_ {
         let later = self.by_key.values().filter(move |it| it.version > version);
-        later.map(|held| Stamped {
-            version: held.version,
-            change: held.change,
+        later.map(|stored| VersionedChange {
+            version: stored.version,
+            change: stored.change,
         })
     }
 
@@ -187,25 +193,25 @@ impl Facts {
     /// current.
     fn remove_unlisted(&mut self, news: &NodeDelta) -> Vec<Change> {
         let mut gone = Vec::new();
-        self.by_key.retain(|key, held| {
-            let unnamed = held.version > news.from
-                && held.version <= news.to
+        self.by_key.retain(|key, stored| {
+            let is_unlisted = stored.version > news.from
+                && stored.version <= news.to
                 && !news.changes.iter().any(|it| it.change.key() == *key);
-            if unnamed && held.change.fact().is_some() {
+            if is_unlisted && stored.change.fact().is_some() {
                 gone.push(Change::Gone(*key));
             }
-            !unnamed
+            !is_unlisted
         });
         gone
     }
 
-    /// Discards tombstones that are older than `remember`.
-    fn prune_tombstones(&mut self, now: Time, remember: Duration) {
+    /// Discards tombstones that are older than `tombstone_ttl`.
+    fn prune_tombstones(&mut self, now: Time, tombstone_ttl: Duration) {
         let pruned_version = &mut self.pruned_version;
-        self.by_key.retain(|_, held| {
-            let keep = held.change.fact().is_some() || now.since(held.since) < remember;
+        self.by_key.retain(|_, stored| {
+            let keep = stored.change.fact().is_some() || now.since(stored.since) < tombstone_ttl;
             if !keep {
-                *pruned_version = held.version.max(*pruned_version);
+                *pruned_version = stored.version.max(*pruned_version);
             }
             keep
         });
@@ -245,20 +251,20 @@ mod tests {
         ) {
             let mut own = Record::default();
             let mut copy = Record::default();
-            let mut told: BTreeMap<FactKey, Fact> = BTreeMap::new();
+            let mut observed: BTreeMap<FactKey, Fact> = BTreeMap::new();
             let mut now = Time::ZERO;
-            for (change, seconds, luck) in steps {
+            for (change, seconds, sync_chance) in steps {
                 now += Duration::from_secs(seconds);
                 own.set(change, now, TOMBSTONE_TTL);
-                if luck == 0 {
+                if sync_chance == 0 {
                     continue;
                 }
                 for news in own.news(NODE, copy.version) {
                     match copy.take(&news, now, TOMBSTONE_TTL) {
                         ApplyResult::New(changes) => for change in changes {
                             match change {
-                                Change::Set(fact) => { told.insert(fact.key(), fact); }
-                                Change::Gone(key) => { told.remove(&key); }
+                                Change::Set(fact) => { observed.insert(fact.key(), fact); }
+                                Change::Gone(key) => { observed.remove(&key); }
                             }
                         },
                         ApplyResult::Known => {}
@@ -267,7 +273,7 @@ mod tests {
                 }
                 prop_assert_eq!(copy.version, own.version);
                 prop_assert_eq!(facts(&copy), facts(&own));
-                prop_assert_eq!(told.values().copied().collect::<Vec<_>>(), facts(&own));
+                prop_assert_eq!(observed.values().copied().collect::<Vec<_>>(), facts(&own));
             }
         }
     }
@@ -305,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_cannot_fill_the_memory_of_another() {
+    fn facts_per_node_are_limited() {
         let mut record = Record::default();
         for task in 0..MOST_FACTS as u128 + 10 {
             let change = Change::Set(Fact::Task(TaskId(task), Phase::Serving));

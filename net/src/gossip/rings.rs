@@ -134,18 +134,24 @@ mod tests {
         MemberRings::new((0..count).map(|id| NodeId(id * 7 + 1)))
     }
 
-    fn ids_around(member_rings: &MemberRings, index: MemberIndex) -> BTreeSet<NodeId> {
-        let around = member_rings.neighbours(index, |_| true);
-        around.iter().map(|it| member_rings.id(it.index)).collect()
+    fn neighbour_ids(member_rings: &MemberRings, index: MemberIndex) -> BTreeSet<NodeId> {
+        let neighbours = member_rings.neighbours(index, |_| true);
+        neighbours
+            .iter()
+            .map(|it| member_rings.id(it.index))
+            .collect()
     }
 
     #[test]
-    fn neighbours_are_mutual_and_eight() {
+    fn neighbours_are_symmetric_and_at_most_eight() {
         let member_rings = member_rings(1_000);
         for index in 0..1_000 {
-            let around = member_rings.neighbours(index, |_| true);
-            assert!((6..=8).contains(&around.len()), "{index} has {around:?}");
-            for other in around {
+            let neighbours = member_rings.neighbours(index, |_| true);
+            assert!(
+                (6..=8).contains(&neighbours.len()),
+                "{index} has {neighbours:?}"
+            );
+            for other in neighbours {
                 let back = Neighbour { index, ..other };
                 assert!(
                     member_rings
@@ -172,7 +178,7 @@ mod tests {
         let same = |index: &MemberIndex| {
             let id = before.id(*index);
             let then = after.index(id).expect("it is still there");
-            ids_around(&before, *index) == ids_around(&after, then)
+            neighbour_ids(&before, *index) == neighbour_ids(&after, then)
         };
         let moved = (0..500).filter(|index| !same(index)).count();
         assert!((1..=8).contains(&moved), "{moved} nodes got new neighbours");
@@ -183,9 +189,13 @@ mod tests {
         let member_rings = member_rings(300);
         let up = |index: MemberIndex| !index.is_multiple_of(3);
         for index in (0..300).filter(|index| up(*index)) {
-            let around = member_rings.neighbours(index, up);
-            assert!(around.len() >= 6, "{index} has only {around:?}");
-            assert!(around.iter().all(|it| up(it.index) && it.index != index));
+            let neighbours = member_rings.neighbours(index, up);
+            assert!(neighbours.len() >= 6, "{index} has only {neighbours:?}");
+            assert!(
+                neighbours
+                    .iter()
+                    .all(|it| up(it.index) && it.index != index)
+            );
         }
     }
 
@@ -193,12 +203,12 @@ mod tests {
     fn each_neighbour_shares_another_one() {
         let member_rings = member_rings(1_000);
         for index in 0..1_000 {
-            let around = member_rings.neighbours(index, |_| true);
-            for watcher in &around {
+            let neighbours = member_rings.neighbours(index, |_| true);
+            for watcher in &neighbours {
                 let theirs = member_rings.neighbours(watcher.index, |_| true);
                 let shared = theirs
                     .iter()
-                    .any(|it| around.iter().any(|mine| mine.index == it.index));
+                    .any(|it| neighbours.iter().any(|mine| mine.index == it.index));
                 assert!(shared, "{} shares no neighbour with {index}", watcher.index);
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::budget::{self, Budget};
+use super::budget::{self, TokenBucket};
 use super::fact::{Change, Fact, FactKey};
 use super::health::Health;
 use super::link::Link;
@@ -38,7 +38,7 @@ pub struct Gossip {
     pub(super) asked: Vec<IndirectProbe>,
     pub(super) health: Health,
     pub(super) health_recovered_at: Time,
-    pub(super) budget: Budget,
+    pub(super) budget: TokenBucket,
     pub(super) compared_at: Time,
     pub(super) knock: Time,
     /// When the local node last notified each member that the member is suspected or considered
@@ -86,7 +86,7 @@ impl Gossip {
             asked: Vec::new(),
             health: Health::default(),
             health_recovered_at: now,
-            budget: Budget::new(timing.bytes_per_second, timing.burst_bytes, now),
+            budget: TokenBucket::new(timing.bytes_per_second, timing.burst_bytes, now),
             compared_at: Time::ZERO,
             knock: now + timing.knock,
             notified: BTreeMap::new(),
@@ -100,12 +100,12 @@ impl Gossip {
 
     /// Replaces the list of members.
     pub fn set_members(&mut self, now: Time, member_rings: Arc<MemberRings>) {
-        self.turn(now, |gossip| gossip.remap_indexes(member_rings));
+        self.step(now, |gossip| gossip.remap_indexes(member_rings));
     }
 
     /// Handles a datagram. The caller must have authenticated `from` as its sender.
     pub fn receive(&mut self, now: Time, from: NodeId, datagram: &[u8]) {
-        self.turn(now, |gossip| {
+        self.step(now, |gossip| {
             let Some(from) = gossip.index(from).filter(|it| Some(*it) != gossip.me) else {
                 return;
             };
@@ -118,7 +118,7 @@ impl Gossip {
 
     /// Reports that the node's kernel answered the probe requested by [`Output::AskKernel`].
     pub fn kernel_answered(&mut self, now: Time, node: NodeId) {
-        self.turn(now, |gossip| {
+        self.step(now, |gossip| {
             if let Some(index) = gossip.index(node) {
                 gossip.record_kernel_reply(index);
             }
@@ -128,7 +128,7 @@ impl Gossip {
     /// Reports evidence from outside gossip that `node` may have failed. The node is probed
     /// immediately, without waiting for the silence timeout.
     pub fn doubt(&mut self, now: Time, node: NodeId) {
-        self.turn(now, |gossip| {
+        self.step(now, |gossip| {
             if let Some(index) = gossip.index(node).filter(|it| Some(*it) != gossip.me) {
                 gossip.verify_liveness(index);
             }
@@ -137,12 +137,12 @@ impl Gossip {
 
     /// Runs the timers that are due.
     pub fn wake(&mut self, now: Time) {
-        self.turn(now, |_| {});
+        self.step(now, |_| {});
     }
 
     /// Announces a fact about this node. Fails if the node already has too many.
     pub fn set(&mut self, now: Time, fact: Fact) -> Result<(), TooManyFacts> {
-        self.turn(now, |gossip| match fact {
+        self.step(now, |gossip| match fact {
             Fact::Load(load) => {
                 gossip.load.0 = Some(load);
                 Ok(())
@@ -153,7 +153,7 @@ impl Gossip {
 
     /// Withdraws a fact about this node.
     pub fn unset(&mut self, now: Time, key: FactKey) {
-        self.turn(now, |gossip| {
+        self.step(now, |gossip| {
             let Some(me) = gossip.me else { return };
             if gossip.table.get(me).fact(key).is_some() {
                 // Removing an existing fact cannot exceed the limit.
@@ -204,7 +204,7 @@ impl Gossip {
         self.table.view()
     }
 
-    fn turn<T>(&mut self, now: Time, input: impl FnOnce(&mut Self) -> T) -> T {
+    fn step<T>(&mut self, now: Time, input: impl FnOnce(&mut Self) -> T) -> T {
         if self.clock.advance(now).is_some() {
             self.on_process_pause();
         }
@@ -252,8 +252,10 @@ impl Gossip {
             return Ok(());
         }
         let now = self.clock.now();
-        let remember = self.timing.remember;
-        let kept = self.table.change(me, |own| own.set(change, now, remember));
+        let tombstone_ttl = self.timing.remember;
+        let kept = self
+            .table
+            .change(me, |own| own.set(change, now, tombstone_ttl));
         if !kept {
             return Err(TooManyFacts);
         }

@@ -82,11 +82,11 @@ impl Suspicion {
         }
         // Lifeguard: each independent confirmation shortens the timeout, by less than the previous
         // one.
-        let wanted = confirmers.saturating_sub(1);
-        let agreeing = self.accusers.len().saturating_sub(1).min(wanted);
-        let share = match wanted {
+        let required = confirmers.saturating_sub(1);
+        let agreeing = self.accusers.len().saturating_sub(1).min(required);
+        let share = match required {
             0 => 1.0,
-            _ => ((agreeing + 1) as f64).ln() / ((wanted + 1) as f64).ln(),
+            _ => ((agreeing + 1) as f64).ln() / ((required + 1) as f64).ln(),
         };
         let range = timing.lone_timeout.saturating_sub(timing.patience);
         let time_limit = timing.lone_timeout - range.mul_f64(share.clamp(0.0, 1.0));

@@ -45,7 +45,7 @@ impl Table {
             records,
         };
         for index in 0..table.records.len() as MemberIndex {
-            table.flip(index);
+            table.toggle_hash(index);
         }
         table
     }
@@ -70,14 +70,14 @@ impl Table {
     pub(super) fn change<T>(
         &mut self,
         index: MemberIndex,
-        how: impl FnOnce(&mut Record) -> T,
+        modify: impl FnOnce(&mut Record) -> T,
     ) -> T {
-        self.flip(index);
+        self.toggle_hash(index);
         let record = &mut self.records[index as usize];
         self.dead -= usize::from(record.dead.is_some());
-        let result = how(record);
+        let result = modify(record);
         self.dead += usize::from(record.dead.is_some());
-        self.flip(index);
+        self.toggle_hash(index);
         result
     }
 
@@ -111,15 +111,15 @@ impl Table {
 
     /// XORs a record's hash into its bucket. This adds the hash if it was absent, and removes it if
     /// it was present.
-    fn flip(&mut self, index: MemberIndex) {
+    fn toggle_hash(&mut self, index: MemberIndex) {
         let record = &self.records[index as usize];
         let id = self.member_rings.id(index);
-        let standing = u64::from(record.life.refutations) << 1 | u64::from(record.dead.is_some());
+        let liveness = u64::from(record.life.refutations) << 1 | u64::from(record.dead.is_some());
         let hash = rng::hash(&[
             (id.0 >> 64) as u64,
             id.0 as u64,
             record.life.start,
-            standing,
+            liveness,
             record.version,
         ]);
         let bucket = bucket(id) % self.buckets.len();
@@ -138,7 +138,7 @@ impl Buckets {
         !self.differ.contains(&true)
     }
 
-    pub(super) fn contain(&self, id: NodeId) -> bool {
+    pub(super) fn contains_node(&self, id: NodeId) -> bool {
         let at = bucket(id) % self.differ.len().max(1);
         self.differ.get(at).is_some_and(|it| *it)
     }
@@ -167,9 +167,9 @@ mod tests {
         assert_ne!(one.view(), other.view());
         let hashes: Vec<_> = other.buckets().collect();
         let differing = one.differing(&hashes);
-        assert!(differing.contain(one.member_rings.id(17)));
+        assert!(differing.contains_node(one.member_rings.id(17)));
         let members = one.member_rings.members().iter();
-        let suspects = members.filter(|id| differing.contain(**id)).count();
+        let suspects = members.filter(|id| differing.contains_node(**id)).count();
         assert!((1..50).contains(&suspects), "{suspects}");
     }
 

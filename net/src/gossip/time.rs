@@ -59,7 +59,7 @@ fn micros(duration: Duration) -> u64 {
 pub(super) struct AwakeClock {
     /// The current time, excluding pauses.
     now: Time,
-    asleep: Duration,
+    paused: Duration,
     /// The requested wake-up time, on the caller's clock.
     requested_wakeup: Time,
 }
@@ -72,7 +72,7 @@ impl AwakeClock {
     pub(super) fn new(now: Time) -> Self {
         Self {
             now,
-            asleep: Duration::ZERO,
+            paused: Duration::ZERO,
             requested_wakeup: Time::NEVER,
         }
     }
@@ -85,8 +85,8 @@ impl AwakeClock {
     pub(super) fn advance(&mut self, real: Time) -> Option<Duration> {
         let late = real.since(self.requested_wakeup);
         let stopped = (late > TOLERANCE).then_some(late);
-        self.asleep += stopped.unwrap_or_default();
-        self.now = self.now.max(real - self.asleep);
+        self.paused += stopped.unwrap_or_default();
+        self.now = self.now.max(real - self.paused);
         // Nothing can be late until the next wake-up is requested.
         self.requested_wakeup = Time::NEVER;
         stopped
@@ -94,7 +94,7 @@ impl AwakeClock {
 
     /// Records a wake-up at `wake` on this clock, and returns that time on the caller's clock.
     pub(super) fn schedule_wakeup(&mut self, wake: Time) -> Time {
-        self.requested_wakeup = wake.max(self.now) + self.asleep;
+        self.requested_wakeup = wake.max(self.now) + self.paused;
         self.requested_wakeup
     }
 }

@@ -66,7 +66,9 @@ impl Gossip {
                 }
             }),
             Message::Dead { node, life, reason } => {
-                self.about(node, |it, node| it.give_up(node, life, reason, Some(from)));
+                self.about(node, |it, node| {
+                    it.mark_dead(node, life, reason, Some(from))
+                });
             }
             Message::News(news) => {
                 self.about(news.node, |it, node| it.apply_delta(node, &news, from));
@@ -76,8 +78,8 @@ impl Gossip {
                 let possible = briefs
                     .iter()
                     .filter(|it| it.life.has_plausible_start(now_ms));
-                for brief in possible {
-                    self.about(brief.node, |it, node| it.on_summary(from, node, brief));
+                for summary in possible {
+                    self.about(summary.node, |it, node| it.on_summary(from, node, summary));
                 }
             }
             Message::Want { node, start, since } => {
@@ -144,7 +146,7 @@ impl Gossip {
 
     /// Handles the claim that the peer `from` has declared the member `index` dead. The local node
     /// records only a suspicion with a shorter timeout, which that member can still refute.
-    pub(super) fn declared_dead(&mut self, index: MemberIndex, life: Life, from: MemberIndex) {
+    pub(super) fn on_death_report(&mut self, index: MemberIndex, life: Life, from: MemberIndex) {
         self.suspect(index, life, from, Kernel::Unknown, Some(from));
         let Some(mut suspicion) = self.suspicions.end(index) else {
             return;
@@ -161,12 +163,12 @@ impl Gossip {
     /// at least one.
     fn confirmers(&self, index: MemberIndex) -> usize {
         let up = |index: MemberIndex| self.table.is_up(index);
-        let around = self.table.member_rings.neighbours(index, up);
-        let judges = around
+        let neighbours = self.table.member_rings.neighbours(index, up);
+        let confirming_peers = neighbours
             .iter()
             .filter(|it| self.suspicions.get(it.index).is_none())
             .count();
-        self.timing.confirmers.min(judges).max(1)
+        self.timing.confirmers.min(confirming_peers).max(1)
     }
 
     pub(super) fn expire_suspicions(&mut self, now: Time) {
@@ -187,12 +189,12 @@ impl Gossip {
                 self.suspicions.keep(index, suspicion, until);
                 self.query_neighbours_about(index);
             } else {
-                self.give_up(index, life, reason, None);
+                self.mark_dead(index, life, reason, None);
             }
         }
     }
 
-    fn give_up(
+    fn mark_dead(
         &mut self,
         index: MemberIndex,
         life: Life,
@@ -272,11 +274,11 @@ impl Gossip {
             return;
         }
         let now = self.clock.now();
-        let remember = self.timing.remember;
-        let taken = self
+        let tombstone_ttl = self.timing.remember;
+        let result = self
             .table
-            .change(index, |record| record.take(news, now, remember));
-        if let ApplyResult::New(changes) = taken {
+            .change(index, |record| record.take(news, now, tombstone_ttl));
+        if let ApplyResult::New(changes) = result {
             let node = news.node;
             let urgent = changes.iter().any(|it| it.key() != super::FactKey::Load);
             for change in changes {
@@ -325,7 +327,7 @@ impl Gossip {
         let next = if new_start {
             Life::of_start(own.start.max(life.start).saturating_add(1))
         } else {
-            own.beyond(life)
+            own.successor_of(life)
         };
         let now = self.clock.now();
         self.table.change(me, |own| {

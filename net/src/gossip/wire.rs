@@ -88,7 +88,7 @@ mod tests {
 
     use super::super::bounded_vec::BoundedVec;
     use super::super::fact::{Change, Fact, FactKey, Phase, TaskId};
-    use super::super::message::{Kernel, NodeDelta, NodeSummary, Reason, Stamped};
+    use super::super::message::{Kernel, NodeDelta, NodeSummary, Reason, VersionedChange};
     use super::super::node::{Life, NodeId};
     use super::*;
 
@@ -109,8 +109,8 @@ mod tests {
     }
 
     fn news() -> impl Strategy<Value = Message> {
-        let stamped =
-            (any::<u64>(), change()).prop_map(|(version, change)| Stamped { version, change });
+        let stamped = (any::<u64>(), change())
+            .prop_map(|(version, change)| VersionedChange { version, change });
         let changes = prop::collection::vec(stamped, 0..20);
         (any::<u128>(), life(), any::<(bool, u64, u64)>(), changes).prop_map(
             |(node, life, (whole, from, to), changes)| {
@@ -126,7 +126,7 @@ mod tests {
         )
     }
 
-    fn brief() -> impl Strategy<Value = NodeSummary> {
+    fn summary() -> impl Strategy<Value = NodeSummary> {
         (any::<u128>(), life(), any::<bool>(), any::<u64>()).prop_map(
             |(node, life, dead, version)| NodeSummary {
                 node: NodeId(node),
@@ -161,7 +161,7 @@ mod tests {
             prop::collection::vec(any::<[u8; 4]>(), 0..=256).prop_map(|hashes| Message::Buckets {
                 hashes: BoundedVec(hashes)
             }),
-            prop::collection::vec(brief(), 0..20).prop_map(|briefs| Message::Summary {
+            prop::collection::vec(summary(), 0..20).prop_map(|briefs| Message::Summary {
                 briefs: BoundedVec(briefs)
             }),
             (node(), any::<(u64, u64)>()).prop_map(|(node, (start, since))| Message::Want {
@@ -174,16 +174,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packets_round_trip(text in prop::collection::vec(message(), 0..30)) {
+        fn packets_round_trip(sent in prop::collection::vec(message(), 0..30)) {
             let mut packet = Packet::new();
             let mut datagrams: Vec<Vec<u8>> =
-                text.iter().filter_map(|message| packet.push(message)).collect();
+                sent.iter().filter_map(|message| packet.push(message)).collect();
             datagrams.push(packet.into_bytes());
             for datagram in &datagrams {
                 prop_assert!(datagram.len() <= DATAGRAM_BYTES);
             }
             let read: Vec<Message> = datagrams.iter().flat_map(|it| messages(it)).collect();
-            prop_assert_eq!(read, text);
+            prop_assert_eq!(read, sent);
         }
 
         #[test]
@@ -196,9 +196,9 @@ mod tests {
         }
 
         #[test]
-        fn corrupt_datagrams_never_panic(text in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
+        fn corrupt_datagrams_never_panic(sent in message(), at in any::<prop::sample::Index>(), bits in 1u8..) {
             let mut packet = Packet::new();
-            prop_assert!(packet.push(&text).is_none());
+            prop_assert!(packet.push(&sent).is_none());
             let mut bytes = packet.into_bytes();
             let at = at.index(bytes.len());
             bytes[at] ^= bits;
@@ -235,14 +235,14 @@ mod tests {
             Change::Gone(FactKey::Task(TaskId(8))),
         ];
         let changes = changes.into_iter().zip(1..);
-        let changes = changes.map(|(change, version)| Stamped { version, change });
-        let brief = NodeSummary {
+        let changes = changes.map(|(change, version)| VersionedChange { version, change });
+        let summary = NodeSummary {
             node,
             life,
             dead: true,
             version: 6,
         };
-        let text = [
+        let sent = [
             Message::Heartbeat { view: [1; 8] },
             Message::Ping { number: 7 },
             Message::Ack { number: 7 },
@@ -272,7 +272,7 @@ mod tests {
                 hashes: BoundedVec(vec![[1; 4], [2; 4]]),
             },
             Message::Summary {
-                briefs: BoundedVec(vec![brief]),
+                briefs: BoundedVec(vec![summary]),
             },
             Message::Want {
                 node,
@@ -280,16 +280,16 @@ mod tests {
                 since: 3,
             },
         ];
-        let pack = |text: Vec<Message>| {
+        let pack = |sent: Vec<Message>| {
             let mut packet = Packet::new();
-            text.iter()
+            sent.iter()
                 .for_each(|it| assert!(packet.push(it).is_none()));
             packet.into_bytes()
         };
-        let again = |bytes: &[u8]| Ok::<_, String>(pack(messages(bytes).collect()));
+        let reencode = |bytes: &[u8]| Ok::<_, String>(pack(messages(bytes).collect()));
         let mut group = golden::Group::open("gossip", golden::Form::Exact);
-        for (number, message) in text.into_iter().enumerate() {
-            group.check_sample(&format!("{number:02}"), pack(vec![message]), again);
+        for (number, message) in sent.into_iter().enumerate() {
+            group.check_sample(&format!("{number:02}"), pack(vec![message]), reencode);
         }
         group.finish();
     }

@@ -131,7 +131,7 @@ fn firewalld_zone_of_the_engine_does_not_open_ports() {
 }
 
 #[test]
-fn rules_of_the_engine_and_of_swarmr_are_no_firewall() {
+fn engine_and_swarmr_tables_are_ignored() {
     let iptables = "-P INPUT ACCEPT\n-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n";
     let dropping = |table: &str, chain: &str| {
         format!(

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_certificate_is_that_of_a_node() {
+    fn client_and_server_certificates_have_no_node_identity() {
         let now = SystemTime::now();
         let end = now + Duration::from_secs(3600);
         let ca = Ca::create("c1", now).unwrap();

@@ -17,8 +17,8 @@ mod name;
 mod node;
 mod peer;
 mod role;
+mod rotation;
 mod serial;
-mod succession;
 mod token;
 
 pub use base36::random_id;
@@ -30,7 +30,7 @@ pub use name::{NameError, server_name};
 pub use node::{IdentityError, NodeIdentity};
 pub use peer::{CertificateError, PeerIdentity};
 pub use role::Role;
-pub use succession::SuccessionError;
+pub use rotation::SuccessionError;
 pub use token::{Token, TokenError};
 
 pub(crate) use crypto::{provider, sha256};

@@ -59,15 +59,15 @@ impl Token {
     /// Generates a token for the cluster whose root has this digest ([`super::Ca::digest`]).
     pub fn generate(digest: [u8; 32]) -> Self {
         let mut secret: [u8; 16] = rand::random();
-        let check = check(&secret);
-        secret[RANDOM_BYTES..].copy_from_slice(&check);
+        let checksum = checksum(&secret);
+        secret[RANDOM_BYTES..].copy_from_slice(&checksum);
         Self { digest, secret }
     }
 
     /// Returns whether the secret's checksum is correct. A mistyped token almost always fails this
     /// check. So does a valid token from an older release, whose secrets had no checksum.
     pub fn is_sound(&self) -> bool {
-        self.secret[RANDOM_BYTES..] == check(&self.secret)
+        self.secret[RANDOM_BYTES..] == checksum(&self.secret)
     }
 
     /// Parses a token, ignoring surrounding whitespace.
@@ -138,7 +138,7 @@ impl FromStr for Token {
     }
 }
 
-fn check(secret: &[u8; 16]) -> [u8; 2] {
+fn checksum(secret: &[u8; 16]) -> [u8; 2] {
     let [first, second, ..] = sha256(&secret[..RANDOM_BYTES]);
     [first, second]
 }
@@ -274,24 +274,29 @@ mod tests {
 
     #[test]
     fn typo_in_a_token_is_detected() {
-        let made = Token::generate([3; 32]).to_string();
-        assert!(Token::parse(&made).unwrap().is_sound());
-        assert!(Token::parse(&made).unwrap().with_digest([4; 32]).is_sound());
-        let secret = made.rfind('-').unwrap() + 1;
-        let slips = (secret..made.len()).filter_map(|at| {
-            let other = if &made[at..=at] == "0" { "1" } else { "0" };
-            let slip = format!("{}{other}{}", &made[..at], &made[at + 1..]);
-            Token::parse(&slip).ok()
+        let generated = Token::generate([3; 32]).to_string();
+        assert!(Token::parse(&generated).unwrap().is_sound());
+        assert!(
+            Token::parse(&generated)
+                .unwrap()
+                .with_digest([4; 32])
+                .is_sound()
+        );
+        let secret = generated.rfind('-').unwrap() + 1;
+        let typos = (secret..generated.len()).filter_map(|at| {
+            let other = if &generated[at..=at] == "0" { "1" } else { "0" };
+            let typo = format!("{}{other}{}", &generated[..at], &generated[at + 1..]);
+            Token::parse(&typo).ok()
         });
         let mut all = 0;
-        let mut sound = 0;
-        for slip in slips {
+        let mut valid = 0;
+        for typo in typos {
             all += 1;
-            sound += usize::from(slip.is_sound());
+            valid += usize::from(typo.is_sound());
         }
         assert!(
-            all > 20 && sound < 3,
-            "{sound} of {all} are accepted as valid"
+            all > 20 && valid < 3,
+            "{valid} of {all} are accepted as valid"
         );
     }
 

@@ -23,7 +23,7 @@ pub(super) enum Input {
     NotConnected(NodeId),
     Datagram { from: Arc<Peer>, datagram: Bytes },
     KernelAnswered(NodeId),
-    Doubted(NodeId),
+    SuspectedFailure(NodeId),
 }
 
 pub(super) struct Driver {
@@ -37,7 +37,7 @@ pub(super) struct Driver {
     pool: Pool,
     view: View,
     published: watch::Sender<Arc<View>>,
-    began: Instant,
+    started_at: Instant,
     /// When the gossip traffic counters were last logged.
     traffic_logged_at: Instant,
     stop: CancellationToken,
@@ -77,7 +77,7 @@ impl Driver {
             pool,
             view: View::default(),
             published,
-            began: Instant::now(),
+            started_at: Instant::now(),
             traffic_logged_at: Instant::now(),
             stop,
         }
@@ -98,13 +98,13 @@ impl Driver {
                 () = stop.cancelled() => return,
                 changed = members.changed() => {
                     if changed.is_err() { return }
-                    let news = members.borrow_and_update().clone();
-                    self.update_members(news);
+                    let updated = members.borrow_and_update().clone();
+                    self.update_members(updated);
                 }
                 changed = local_facts.changed() => {
                     if changed.is_err() { return }
-                    let news = local_facts.borrow_and_update().clone();
-                    self.announce_local_facts(news);
+                    let updated = local_facts.borrow_and_update().clone();
+                    self.announce_local_facts(updated);
                 }
                 input = inputs.recv() => {
                     let mut next = input;
@@ -158,7 +158,7 @@ impl Driver {
                 self.hosts.answered(node);
                 self.publish();
             }
-            Input::Doubted(node) => self.gossip.doubt(now, node),
+            Input::SuspectedFailure(node) => self.gossip.doubt(now, node),
         }
     }
 
@@ -203,7 +203,7 @@ impl Driver {
 
     /// Performs the state machine's pending actions.
     fn process_outputs(&mut self) {
-        let mut news = false;
+        let mut updated = false;
         while let Some(output) = self.gossip.take() {
             match output {
                 Output::Send { to, datagram } => {
@@ -215,11 +215,11 @@ impl Driver {
                 Output::Event(event) => {
                     tracing::debug!(?event, "gossip");
                     self.view.take(event);
-                    news = true;
+                    updated = true;
                 }
             }
         }
-        if news {
+        if updated {
             self.publish();
         }
         if tracing::enabled!(tracing::Level::DEBUG)
@@ -243,22 +243,22 @@ impl Driver {
         }
         self.view.live_hosts = self.hosts.live();
         self.published.send_if_modified(|published| {
-            let news = **published != self.view;
-            if news {
+            let updated = **published != self.view;
+            if updated {
                 *published = Arc::new(self.view.clone());
             }
-            news
+            updated
         });
     }
 
     fn now(&self) -> Time {
-        let elapsed = self.began.elapsed().as_micros();
+        let elapsed = self.started_at.elapsed().as_micros();
         Time::from_micros(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
     fn wake_at(&self) -> Instant {
         let after = Duration::from_micros(self.gossip.wake_at().as_micros());
-        let latest = self.began.elapsed().saturating_add(MAX_SLEEP);
-        self.began + after.min(latest)
+        let latest = self.started_at.elapsed().saturating_add(MAX_SLEEP);
+        self.started_at + after.min(latest)
     }
 }

@@ -43,8 +43,8 @@ impl KernelProber {
         };
         let inputs = self.inputs.clone();
         self.tracker.spawn(async move {
-            let answer = timeout(DEADLINE, TcpStream::connect(address)).await;
-            let answered = match answer {
+            let result = timeout(DEADLINE, TcpStream::connect(address)).await;
+            let answered = match result {
                 Ok(Ok(_)) => true,
                 Ok(Err(error)) => matches!(
                     error.kind(),

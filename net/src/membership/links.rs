@@ -22,7 +22,7 @@ const MAX_QUEUED: usize = 8;
 /// Maximum number of concurrent dials.
 const MAX_CONCURRENT_DIALS: usize = 64;
 /// Idle timeout of a connection. Neighbours send a heartbeat every half second.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Links {
@@ -65,7 +65,7 @@ impl Links {
     pub(super) fn send(&mut self, to: NodeId, name: &str, datagram: Vec<u8>) {
         let datagram = Bytes::from(datagram);
         if let Some(connections) = self.up.get_mut(&to) {
-            forget_lost(connections, &mut self.sent);
+            prune_closed(connections, &mut self.sent);
             if let Some(connection) = connections.last() {
                 // Sending fails if the datagram is too large for the path, or the connection has
                 // just closed. Treat that as packet loss.
@@ -93,7 +93,7 @@ impl Links {
             let _ = connection.send_datagram(datagram);
         }
         let connections = self.up.entry(node).or_default();
-        forget_lost(connections, &mut self.sent);
+        prune_closed(connections, &mut self.sent);
         connections.push(connection);
     }
 
@@ -124,11 +124,11 @@ impl Links {
         let alpn = self.alpn;
         let inputs = self.inputs.clone();
         let name = name.to_owned();
-        let yields = self.me > node;
+        let should_defer = self.me > node;
         let stop = self.stop.clone();
         self.tracker.spawn(async move {
             let dial = async {
-                if yields {
+                if should_defer {
                     tokio::time::sleep(TIE_BREAK_DELAY).await;
                 }
                 pool.get(&name, alpn, DIAL_DEADLINE).await
@@ -151,7 +151,7 @@ impl Links {
     }
 }
 
-fn forget_lost(connections: &mut Vec<Connection>, sent: &mut Sent) {
+fn prune_closed(connections: &mut Vec<Connection>, sent: &mut Sent) {
     connections.retain(|connection| {
         let lost = connection.lost().is_some();
         if lost {
@@ -170,11 +170,13 @@ fn add(one: Sent, other: Sent) -> Sent {
 
 /// Forwards received datagrams to the driver until the connection is lost or idle.
 pub(super) async fn read(connection: Connection, inputs: mpsc::Sender<Input>) {
-    let here = Input::Connected(connection.clone());
-    if inputs.send(here).await.is_err() {
+    let connected = Input::Connected(connection.clone());
+    if inputs.send(connected).await.is_err() {
         return;
     }
-    while let Ok(Ok(datagram)) = tokio::time::timeout(IDLE, connection.read_datagram()).await {
+    while let Ok(Ok(datagram)) =
+        tokio::time::timeout(IDLE_TIMEOUT, connection.read_datagram()).await
+    {
         let datagram = Input::Datagram {
             from: connection.peer().clone(),
             datagram,

@@ -35,7 +35,7 @@ pub use view::{Absence, View};
 
 /// Capacity of the task's input queue. Further datagrams and probe results are dropped, as on any
 /// network.
-const INPUTS: usize = 1_024;
+const INPUT_QUEUE_CAPACITY: usize = 1_024;
 
 /// The phases that this node announces for its own tasks.
 pub type LocalFacts = BTreeMap<TaskId, Phase>;
@@ -73,7 +73,7 @@ impl Membership {
         tracker: &TaskTracker,
         stop: &CancellationToken,
     ) -> Self {
-        let (inputs, received) = mpsc::channel(INPUTS);
+        let (inputs, received) = mpsc::channel(INPUT_QUEUE_CAPACITY);
         let (published, view) = watch::channel(Arc::default());
         let stop = stop.child_token();
         let driver = Driver::new(
@@ -101,7 +101,7 @@ impl Membership {
     /// immediately.
     pub fn doubt(&self, node: NodeId) {
         // Dropping the hint only delays detection until gossip notices by itself.
-        let _ = self.inputs.try_send(Input::Doubted(node));
+        let _ = self.inputs.try_send(Input::SuspectedFailure(node));
     }
 
     /// Serves a connection that another node has opened. Use it as the router's handler.

@@ -94,9 +94,9 @@ impl Cluster {
         }
     }
 
-    fn of(&self, count: u128) -> Vec<Node> {
-        let anywhere = "127.0.0.1:0".parse().unwrap();
-        let nodes: Vec<Node> = (1..=count).map(|id| self.start(id, 1, anywhere)).collect();
+    fn start_nodes(&self, count: u128) -> Vec<Node> {
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let nodes: Vec<Node> = (1..=count).map(|id| self.start(id, 1, any_port)).collect();
         let members = list(&nodes);
         for node in &nodes {
             node.members.send_replace(Arc::clone(&members));
@@ -115,7 +115,7 @@ fn list(nodes: &[Node]) -> Arc<Members> {
 }
 
 impl Node {
-    async fn end(self) -> SocketAddr {
+    async fn shutdown(self) -> SocketAddr {
         let address = self.endpoint.local_addr().unwrap();
         self.stop.cancel();
         self.tracker.close();
@@ -128,9 +128,9 @@ impl Node {
 
     async fn wait_for_view(&self, what: &str, mut holds: impl FnMut(&View) -> bool) {
         let mut view = self.view.clone();
-        let believed = tokio::time::timeout(WAIT_LIMIT, view.wait_for(|view| holds(view))).await;
+        let result = tokio::time::timeout(WAIT_LIMIT, view.wait_for(|view| holds(view))).await;
         assert!(
-            believed.is_ok(),
+            result.is_ok(),
             "{:?} did not reach the expected state: {what}",
             self.id
         );
@@ -140,18 +140,18 @@ impl Node {
 #[tokio::test]
 async fn task_reports_reach_all_nodes_and_are_withdrawn() {
     let cluster = Cluster::new();
-    let nodes = cluster.of(12);
+    let nodes = cluster.start_nodes(12);
     let task = TaskId(77);
-    let message = (nodes[3].id, task);
+    let key = (nodes[3].id, task);
     nodes[3]
         .local_facts
         .send_replace(Arc::new(LocalFacts::from([(task, Phase::Draining)])));
-    for node in nodes.iter().filter(|node| node.id != message.0) {
-        let draining = |view: &View| view.tasks.get(&message) == Some(&Phase::Draining);
+    for node in nodes.iter().filter(|node| node.id != key.0) {
+        let draining = |view: &View| view.tasks.get(&key) == Some(&Phase::Draining);
         node.wait_for_view("the task drains", draining).await;
     }
     nodes[3].local_facts.send_replace(Arc::default());
-    for node in nodes.iter().filter(|node| node.id != message.0) {
+    for node in nodes.iter().filter(|node| node.id != key.0) {
         let gone = |view: &View| view.tasks.is_empty();
         node.wait_for_view("the gossip facts are withdrawn", gone)
             .await;
@@ -162,14 +162,14 @@ async fn task_reports_reach_all_nodes_and_are_withdrawn() {
             .await;
     }
     for node in nodes {
-        node.end().await;
+        node.shutdown().await;
     }
 }
 
 #[tokio::test]
 async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.of(6);
+    let mut nodes = cluster.start_nodes(6);
     let members = list(&nodes);
     let lost = nodes.remove(2);
     let id = lost.id;
@@ -177,7 +177,7 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
         node.wait_for_view("all members are present", |view| view.absent.is_empty())
             .await;
     }
-    let address = lost.end().await;
+    let address = lost.shutdown().await;
     let absence = |view: &View| view.absent.get(&id).copied();
     for node in &nodes {
         let mut seen = Vec::new();
@@ -189,13 +189,13 @@ async fn stopped_node_is_suspected_declared_dead_and_rejoins() {
         .await;
         assert!(!seen.contains(&Absence::Silent), "{seen:?}");
     }
-    let again = cluster.start(id.0, 2, address);
-    again.members.send_replace(members);
+    let restarted = cluster.start(id.0, 2, address);
+    restarted.members.send_replace(members);
     for node in &nodes {
         node.wait_for_view("it is back", |view| view.absent.is_empty())
             .await;
     }
-    again
+    restarted
         .wait_for_view("all members are present", |view| view.absent.is_empty())
         .await;
 }

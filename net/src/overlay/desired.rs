@@ -101,8 +101,8 @@ impl DesiredNetwork {
 
     /// Returns an IPv4 address of the network and its derived IPv6 address, if any.
     pub(crate) fn both(&self, address: Ipv4Addr) -> impl Iterator<Item = IpAddr> {
-        let twin = self.twin(address).map(IpAddr::from);
-        std::iter::once(address.into()).chain(twin)
+        let derived = self.twin(address).map(IpAddr::from);
+        std::iter::once(address.into()).chain(derived)
     }
 
     /// Returns all remote endpoints: the peers' gateways and their containers.

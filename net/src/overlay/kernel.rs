@@ -78,7 +78,7 @@ impl Kernel {
     pub(super) async fn execute(&mut self, step: &Step) -> Result<(), NetlinkError> {
         let result = tokio::time::timeout(DEADLINE, self.dispatch(step)).await;
         match result.map_err(|_| NetlinkError::TimedOut)? {
-            Err(NetlinkError::Refused(errno)) if is_settled(step, errno) => Ok(()),
+            Err(NetlinkError::Refused(errno)) if is_already_applied(step, errno) => Ok(()),
             Err(NetlinkError::NoDevice(_)) if is_removal(step) => Ok(()),
             other => other,
         }
@@ -232,9 +232,9 @@ impl Kernel {
     ) -> Result<(), NetlinkError> {
         let mut message = NetlinkMessage::from(message);
         message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-        let mut answers = self.handle.request(message)?;
-        while let Some(answer) = answers.next().await {
-            if let NetlinkPayload::Error(error) = answer.payload
+        let mut responses = self.handle.request(message)?;
+        while let Some(response) = responses.next().await {
+            if let NetlinkPayload::Error(error) = response.payload
                 && error.raw_code() != 0
             {
                 return Err(NetlinkError::from_code(error.raw_code()));
@@ -258,7 +258,7 @@ fn is_removal(step: &Step) -> bool {
 }
 
 /// Returns whether `errno` means that the step has already been done.
-fn is_settled(step: &Step, errno: Errno) -> bool {
+fn is_already_applied(step: &Step, errno: Errno) -> bool {
     match errno {
         Errno::ENOENT | Errno::ENODEV | Errno::EADDRNOTAVAIL => is_removal(step),
         Errno::EEXIST => !matches!(step, Step::AddTunnel { .. }),

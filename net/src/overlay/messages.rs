@@ -19,7 +19,7 @@ use super::Mac;
 pub(super) fn neighbour(bridge: u32, ip: IpAddr, mac: Mac) -> NeighbourMessage {
     let mut message = neighbour_key(bridge, ip);
     message.header.state = NeighbourState::Permanent;
-    message.attributes.push(hardware(mac));
+    message.attributes.push(link_layer_address(mac));
     message
 }
 
@@ -89,10 +89,10 @@ fn bridge_message(tunnel: u32, mac: Mac, flags: NeighbourFlags) -> NeighbourMess
     message.header.family = AddressFamily::Bridge;
     message.header.ifindex = tunnel;
     message.header.flags = flags;
-    message.attributes.push(hardware(mac));
+    message.attributes.push(link_layer_address(mac));
     message
 }
 
-fn hardware(mac: Mac) -> NeighbourAttribute {
+fn link_layer_address(mac: Mac) -> NeighbourAttribute {
     NeighbourAttribute::LinkLayerAddress(mac.0.to_vec())
 }

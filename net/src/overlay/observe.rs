@@ -66,22 +66,22 @@ async fn read(kernel: &Kernel) -> Result<Tables, NetlinkError> {
     })
 }
 
-fn collect(tables: &Tables, wanted: &BTreeSet<String>) -> ObservedOverlay {
+fn collect(tables: &Tables, bridges: &BTreeSet<String>) -> ObservedOverlay {
     let names: BTreeMap<u32, &str> = tables
         .links
         .iter()
         .filter_map(|link| Some((link.header.index, name_of(link)?)))
         .collect();
     let mut observed = ObservedOverlay::default();
-    let mut concerned = wanted.clone();
+    let mut relevant = bridges.clone();
     for link in &tables.links {
         if let Some((name, tunnel)) = read_tunnel(link, &names) {
-            concerned.extend(tunnel.bridge.clone());
+            relevant.extend(tunnel.bridge.clone());
             observed.tunnels.insert(name.to_owned(), tunnel);
         }
     }
     for link in &tables.links {
-        if let Some(name) = name_of(link).filter(|name| concerned.contains(*name)) {
+        if let Some(name) = name_of(link).filter(|name| relevant.contains(*name)) {
             observed.bridges.insert(name.to_owned(), read_bridge(link));
         }
     }

@@ -46,10 +46,10 @@ pub struct Overlay {
     /// stale.
     observed: Option<ObservedOverlay>,
     /// The desired state that was last applied completely.
-    done: Option<DesiredOverlay>,
+    applied: Option<DesiredOverlay>,
     /// Whether all required sysctls were set at the last check. If not, each call of `plan` tries
     /// again, so that the problem is reported until it is solved.
-    prepared: bool,
+    sysctls_set: bool,
     /// Whether a sysctl was written since the last call of `take_sysctl_change`.
     has_written_sysctl: bool,
     /// The bridges that swarmr has configured.
@@ -63,8 +63,8 @@ impl Overlay {
         Ok(Self {
             kernel: Kernel::open()?,
             observed: None,
-            done: None,
-            prepared: false,
+            applied: None,
+            sysctls_set: false,
             has_written_sysctl: false,
             used: BTreeSet::new(),
         })
@@ -74,12 +74,12 @@ impl Overlay {
     /// tables.
     pub fn doubt(&mut self) {
         self.observed = None;
-        self.done = None;
+        self.applied = None;
     }
 
     /// Returns whether `desired` is known to have been applied completely.
     pub(crate) fn is_applied(&self, desired: &DesiredOverlay) -> bool {
-        self.done.as_ref() == Some(desired)
+        self.applied.as_ref() == Some(desired)
     }
 
     /// Returns whether `plan` has written a sysctl since the last call.
@@ -99,19 +99,19 @@ impl Overlay {
         desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<Plan> {
-        if self.done.as_ref() == Some(desired) {
+        if self.applied.as_ref() == Some(desired) {
             return Some(Plan::default());
         }
-        self.done = None;
-        let believed = self.observed.take();
-        let believed = believed.filter(|_| self.prepared).filter(|observed| {
+        self.applied = None;
+        let cached = self.observed.take();
+        let cached = cached.filter(|_| self.sysctls_set).filter(|observed| {
             // A bridge that was missing from the cached state may exist by now.
             desired.networks.iter().all(|network| {
                 let bridge = observed.bridges.get(&network.bridge);
                 bridge.is_some_and(|bridge| is_bridge_ready(network, bridge))
             })
         });
-        let observed = match believed {
+        let observed = match cached {
             Some(observed) => observed,
             None => {
                 let observed = self.observe_kernel(desired, problems).await?;
@@ -119,7 +119,7 @@ impl Overlay {
                 observed
             }
         };
-        Some(self.follow(desired, observed, problems))
+        Some(self.diff_and_cache(desired, observed, problems))
     }
 
     /// Reads the kernel's tables, and returns the steps to reach `desired` and the sysctls that are
@@ -134,11 +134,11 @@ impl Overlay {
         let sysctls = sysctls(desired, &observed).into_iter();
         let lost = sysctls.filter(|sysctl| !sysctl.is_set());
         let lost: Vec<String> = lost.map(|sysctl| sysctl.to_string()).collect();
-        self.prepared &= lost.is_empty();
-        Some((self.follow(desired, observed, problems), lost))
+        self.sysctls_set &= lost.is_empty();
+        Some((self.diff_and_cache(desired, observed, problems), lost))
     }
 
-    fn follow(
+    fn diff_and_cache(
         &mut self,
         desired: &DesiredOverlay,
         observed: ObservedOverlay,
@@ -162,11 +162,11 @@ impl Overlay {
     /// Executes `plan.grow`, the steps that must precede the load balancer's update, and returns
     /// the errors of failed steps.
     pub async fn grow(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
-        let wanted = desired
+        let desired_bridges = desired
             .networks
             .iter()
             .map(|network| network.bridge.clone());
-        self.used.extend(wanted);
+        self.used.extend(desired_bridges);
         self.execute(&plan.grow).await
     }
 
@@ -174,22 +174,25 @@ impl Overlay {
     /// the errors of failed steps.
     pub async fn shrink(&mut self, desired: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
-        let wanted: BTreeSet<String> = desired
+        let desired_bridges: BTreeSet<String> = desired
             .networks
             .iter()
             .map(|network| network.bridge.clone())
             .collect();
         if problems.is_empty() {
-            for bridge in self.used.difference(&wanted) {
+            for bridge in self.used.difference(&desired_bridges) {
                 sysctl::release_bridge(bridge);
             }
             if let Some(observed) = &mut self.observed {
-                observed.bridges.retain(|name, _| wanted.contains(name));
+                observed
+                    .bridges
+                    .retain(|name, _| desired_bridges.contains(name));
             }
-            self.used = wanted;
-            let whole = self.observed.is_some() && self.prepared && plan.missing.is_empty();
-            if whole && self.done.is_none() {
-                self.done = Some(desired.clone());
+            self.used = desired_bridges;
+            let is_complete =
+                self.observed.is_some() && self.sysctls_set && plan.missing.is_empty();
+            if is_complete && self.applied.is_none() {
+                self.applied = Some(desired.clone());
             }
         }
         problems
@@ -200,8 +203,8 @@ impl Overlay {
         desired: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<ObservedOverlay> {
-        let wanted = desired.networks.iter().map(|network| &network.bridge);
-        let bridges: BTreeSet<String> = wanted.chain(&self.used).cloned().collect();
+        let desired_bridges = desired.networks.iter().map(|network| &network.bridge);
+        let bridges: BTreeSet<String> = desired_bridges.chain(&self.used).cloned().collect();
         let observed = match observe(&mut self.kernel, &bridges).await {
             Ok(observed) => observed,
             Err(error) => {
@@ -229,7 +232,7 @@ impl Overlay {
         sysctls.retain(|it| !it.is_set());
         self.has_written_sysctl |= !sysctls.is_empty();
         let unset: Vec<_> = sysctls.iter().filter_map(|it| it.set().err()).collect();
-        self.prepared = unset.is_empty();
+        self.sysctls_set = unset.is_empty();
         problems.extend(unset);
     }
 

@@ -134,8 +134,8 @@ mod tests {
     #[test]
     fn a_derived_address_has_the_same_host_number() {
         let Range { v4, v6 } = range("10.0.16.0/20", "fd00:1::/64");
-        let twin = v6.unwrap().twin(v4, Ipv4Addr::new(10, 0, 17, 2));
-        assert_eq!(twin.to_string(), "fd00:1::102");
+        let derived = v6.unwrap().twin(v4, Ipv4Addr::new(10, 0, 17, 2));
+        assert_eq!(derived.to_string(), "fd00:1::102");
     }
 
     #[test]
@@ -164,10 +164,10 @@ mod tests {
             let v6 = Subnet6::new(Ipv6Addr::from_bits(network6), prefix6).unwrap();
             let hosts = u32::MAX >> prefix;
             let address = Ipv4Addr::from_bits(v4.network().to_bits() | number & hosts);
-            let twin = v6.twin(v4, address);
-            prop_assert!(v6.contains(twin) && twin <= v6.last());
+            let derived = v6.twin(v4, address);
+            prop_assert!(v6.contains(derived) && derived <= v6.last());
             let range = Range { v4, v6: Some(v6) };
-            prop_assert_eq!(range.origin(twin.into()), Some(address));
+            prop_assert_eq!(range.origin(derived.into()), Some(address));
             prop_assert_eq!(range.origin(address.into()), Some(address));
         }
     }

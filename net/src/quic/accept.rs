@@ -170,7 +170,7 @@ fn acquire_permit(shared: &Shared, peer: &Peer, access: Access) -> Result<Option
     let Some(identity) = identity else {
         return shared
             .limiter
-            .stay_anonymous(peer.addr.ip())
+            .try_acquire_anonymous(peer.addr.ip())
             .map(Some)
             .ok_or_else(|| busy("too many connections without a certificate"));
     };

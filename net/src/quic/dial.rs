@@ -77,14 +77,14 @@ pub(crate) struct DialParams {
 pub(crate) async fn dial(
     shared: &Arc<Shared>,
     address: &Address,
-    call: DialParams,
+    params: DialParams,
 ) -> Result<Connection, DialError> {
-    let until = Instant::now() + call.deadline;
+    let until = Instant::now() + params.deadline;
     let unreachable = |reason: String| DialError::Unreachable {
         address: address.to_string(),
         reason,
     };
-    let candidates = match local_address(shared, &call.expect).filter(|_| !is_loopback(address)) {
+    let candidates = match local_address(shared, &params.expect).filter(|_| !is_loopback(address)) {
         Some(local) => vec![local],
         None => timeout_at(until, address.resolve())
             .await
@@ -98,7 +98,7 @@ pub(crate) async fn dial(
         let share = Instant::now() + left / untried;
         let attempt = tokio::select! {
             () = shared.stopping.cancelled() => return Err(DialError::Closed),
-            attempt = attempt(shared, candidate, &call, share) => attempt,
+            attempt = attempt(shared, candidate, &params, share) => attempt,
         };
         match attempt {
             Err(error @ DialError::Unreachable { .. }) => last = error,
@@ -134,32 +134,32 @@ fn is_loopback(address: &Address) -> bool {
 async fn attempt(
     shared: &Arc<Shared>,
     address: SocketAddr,
-    call: &DialParams,
+    params: &DialParams,
     until: Instant,
 ) -> Result<Connection, DialError> {
-    let verifier = verifier(shared, &call.expect)?;
-    let credentials = match call.expect {
-        Expect::ManagerUnder(_) => None,
+    let verifier = verifier(shared, &params.expect)?;
+    let credentials = match params.expect {
+        Expect::PinnedManager(_) => None,
         Expect::Node(_) | Expect::Manager => Some(&shared.credentials),
     };
     let unreachable = |reason: String| DialError::Unreachable {
         address: address.to_string(),
         reason,
     };
-    let mut config = tls::client_config(credentials, Arc::clone(&verifier), call.alpn)
+    let mut config = tls::client_config(credentials, Arc::clone(&verifier), params.alpn)
         .map_err(|error| unreachable(error.to_string()))?;
     config.transport_config(Arc::clone(&shared.client_transport));
     let handshake = shared
         .endpoint
-        .connect_with(config, address, &call.expect.server_name())
+        .connect_with(config, address, &params.expect.server_name())
         .map_err(|error| match error {
             ConnectError::EndpointStopping => DialError::Closed,
             error => unreachable(error.to_string()),
         })?;
-    let classify_failure = |error| classify_failure(error, address, call, verifier.rejection());
+    let classify_failure = |error| classify_failure(error, address, params, verifier.rejection());
     let quic = timeout_at(until, handshake)
         .await
-        .map_err(|_| timeout_error(address, call))?
+        .map_err(|_| timeout_error(address, params))?
         .map_err(classify_failure)?;
     // The peer has responded, so the attempt is not abandoned for the one round trip that is left.
     let until = until.max(Instant::now() + quic.rtt() * 2);
@@ -167,13 +167,13 @@ async fn attempt(
         .await
         .map_err(|_| DialError::Timeout {
             address: address.to_string(),
-            deadline: call.deadline,
+            deadline: params.deadline,
         })?
         .map_err(|error| match error {
             HelloError::Lost(error) => classify_failure(error),
-            HelloError::Strange { reason } => unreachable(reason),
+            HelloError::Invalid { reason } => unreachable(reason),
         })?;
-    register(shared, quic, address, call)
+    register(shared, quic, address, params)
 }
 
 /// Registers and authorizes an outgoing connection. As with incoming connections, registration
@@ -182,7 +182,7 @@ fn register(
     shared: &Shared,
     quic: quinn::Connection,
     address: SocketAddr,
-    call: &DialParams,
+    params: &DialParams,
 ) -> Result<Connection, DialError> {
     let chain = certificates(&quic);
     let identity = PeerIdentity::from_chain(&chain).map_err(|error| DialError::NotTrusted {
@@ -194,13 +194,13 @@ fn register(
         addr: canonical(quic.remote_address()),
         key: leaf_key_digest(&chain),
     };
-    let access = match call.expect {
+    let access = match params.expect {
         Expect::Node(_) => Access::Node,
         Expect::Manager => Access::Manager,
-        Expect::ManagerUnder(_) => Access::Anonymous,
+        Expect::PinnedManager(_) => Access::Anonymous,
     };
     let registry = &shared.registry;
-    let connection = Connection::register(quic, peer, call.alpn, access, None, registry);
+    let connection = Connection::register(quic, peer, params.alpn, access, None, registry);
     if let Err(refusal) = shared.check_admission(&connection) {
         connection.refuse(&refusal);
         return Err(DialError::NotTrusted {
@@ -216,7 +216,7 @@ fn verifier(shared: &Shared, expect: &Expect) -> Result<Arc<PeerVerifier>, DialE
         roots: Arc::clone(&material.roots),
         cluster: material.identity.cluster_id().to_owned(),
     });
-    if trust.is_none() && !matches!(expect, Expect::ManagerUnder(_)) {
+    if trust.is_none() && !matches!(expect, Expect::PinnedManager(_)) {
         return Err(DialError::NoIdentity);
     }
     Ok(PeerVerifier::new(expect.clone(), trust))
@@ -235,19 +235,19 @@ pub(crate) fn certificates(quic: &quinn::Connection) -> Vec<CertificateDer<'stat
 fn classify_failure(
     error: ConnectionError,
     address: SocketAddr,
-    call: &DialParams,
+    params: &DialParams,
     rejection: Option<&Rejection>,
 ) -> DialError {
     let address_text = address.to_string();
     if let Some(rejection) = rejection {
-        return rejection_error(rejection, address_text, &call.expect);
+        return rejection_error(rejection, address_text, &params.expect);
     }
     match error {
-        ConnectionError::TimedOut => timeout_error(address, call),
+        ConnectionError::TimedOut => timeout_error(address, params),
         ConnectionError::LocallyClosed => DialError::Closed,
         ConnectionError::ConnectionClosed(close) => {
             let reason = printable(close.to_string().as_bytes());
-            alert(close.error_code, address_text, reason, call.alpn)
+            alert(close.error_code, address_text, reason, params.alpn)
         }
         ConnectionError::TransportError(error) => DialError::NotTrusted {
             address: address_text,
@@ -315,12 +315,12 @@ fn alert(
     }
 }
 
-fn timeout_error(address: SocketAddr, call: &DialParams) -> DialError {
+fn timeout_error(address: SocketAddr, params: &DialParams) -> DialError {
     DialError::Unreachable {
         address: address.to_string(),
         reason: format!(
             "no response within {:?}; is the node up and UDP port {} open?",
-            call.deadline,
+            params.deadline,
             address.port()
         ),
     }

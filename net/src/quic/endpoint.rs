@@ -274,7 +274,7 @@ impl Endpoint {
         alpn: &'static str,
         deadline: Duration,
     ) -> Result<Connection, DialError> {
-        let expect = Expect::ManagerUnder(digest);
+        let expect = Expect::PinnedManager(digest);
         self.dial(address.into(), expect, alpn, deadline).await
     }
 
@@ -342,12 +342,12 @@ impl Endpoint {
         alpn: &'static str,
         deadline: Duration,
     ) -> Result<Connection, DialError> {
-        let call = DialParams {
+        let params = DialParams {
             expect,
             alpn,
             deadline,
         };
-        dial(self.shared(), &address, call).await
+        dial(self.shared(), &address, params).await
     }
 }
 

@@ -13,7 +13,7 @@ use super::connection::{Connection, ConnectionLost};
 use super::frame::{self, TooLarge};
 
 /// A send fails if the peer accepts no data for this long.
-const STALL: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_READ_BYTES: usize = 64 << 10;
 
@@ -53,7 +53,7 @@ pub enum FrameError {
     Torn,
     #[error("the peer closed the stream with code {code}")]
     EndedByPeer { code: u64 },
-    #[error("the peer read no data for {STALL:?}")]
+    #[error("the peer read no data for {STALL_TIMEOUT:?}")]
     Stalled,
     #[error("connection lost")]
     Lost(#[from] ConnectionLost),
@@ -130,7 +130,7 @@ impl FramedSender {
     async fn flush(&mut self) -> Result<(), FrameError> {
         while !self.pending.is_empty() {
             let chunks = self.pending.make_contiguous();
-            let written = timeout(STALL, self.stream.write_chunks(chunks))
+            let written = timeout(STALL_TIMEOUT, self.stream.write_chunks(chunks))
                 .await
                 .map_err(|_| FrameError::Stalled)??;
             self.pending.drain(..written.chunks);

@@ -86,7 +86,7 @@ impl HandshakeLimiter {
         )
     }
 
-    pub(crate) fn enter(&mut self, kind: PermitKind, address: IpAddr) {
+    pub(crate) fn acquire(&mut self, kind: PermitKind, address: IpAddr) {
         match kind {
             PermitKind::Unvalidated => self.unvalidated += 1,
             PermitKind::Validated => self.validated.add(address),
@@ -94,7 +94,7 @@ impl HandshakeLimiter {
         }
     }
 
-    pub(crate) fn leave(&mut self, kind: PermitKind, address: IpAddr) {
+    pub(crate) fn release(&mut self, kind: PermitKind, address: IpAddr) {
         match kind {
             PermitKind::Unvalidated => self.unvalidated = self.unvalidated.saturating_sub(1),
             PermitKind::Validated => self.validated.remove(address),
@@ -113,8 +113,8 @@ impl HandshakeLimiter {
 
 impl Counter {
     fn has_capacity(&self, address: IpAddr, max: usize, max_per_address: usize) -> bool {
-        let here = self.by_address.get(&network(address)).copied();
-        self.total < max && here.unwrap_or(0) < max_per_address
+        let count = self.by_address.get(&network(address)).copied();
+        self.total < max && count.unwrap_or(0) < max_per_address
     }
 
     fn add(&mut self, address: IpAddr) {
@@ -125,9 +125,9 @@ impl Counter {
     fn remove(&mut self, address: IpAddr) {
         self.total = self.total.saturating_sub(1);
         let network = network(address);
-        if let Some(here) = self.by_address.get_mut(&network) {
-            *here -= 1;
-            if *here == 0 {
+        if let Some(count) = self.by_address.get_mut(&network) {
+            *count -= 1;
+            if *count == 0 {
                 self.by_address.remove(&network);
             }
         }
@@ -176,17 +176,17 @@ impl SharedLimiter {
                 } else {
                     PermitKind::Unvalidated
                 };
-                limiter.enter(kind, address);
+                limiter.acquire(kind, address);
                 Ok(self.new_permit(kind, address))
             }
             verdict => Err(verdict),
         }
     }
 
-    pub(crate) fn stay_anonymous(&self, address: IpAddr) -> Option<Permit> {
+    pub(crate) fn try_acquire_anonymous(&self, address: IpAddr) -> Option<Permit> {
         let mut limiter = self.lock();
         limiter.allows_anonymous(address).then(|| {
-            limiter.enter(PermitKind::Anonymous, address);
+            limiter.acquire(PermitKind::Anonymous, address);
             self.new_permit(PermitKind::Anonymous, address)
         })
     }
@@ -202,7 +202,7 @@ impl SharedLimiter {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.limiter.lock().leave(self.kind, self.address);
+        self.limiter.lock().release(self.kind, self.address);
     }
 }
 
@@ -266,9 +266,15 @@ mod tests {
     #[test]
     fn a_v6_network_counts_as_one_address_and_mapped_v4_as_itself() {
         let limiter = SharedLimiter::new(limits());
-        let _held = limiter.stay_anonymous(ip("2001:db8::1")).unwrap();
-        assert!(limiter.stay_anonymous(ip("2001:db8::ffff")).is_none());
-        let _other = limiter.stay_anonymous(ip("2001:db8:0:1::1")).unwrap();
+        let _held = limiter.try_acquire_anonymous(ip("2001:db8::1")).unwrap();
+        assert!(
+            limiter
+                .try_acquire_anonymous(ip("2001:db8::ffff"))
+                .is_none()
+        );
+        let _other = limiter
+            .try_acquire_anonymous(ip("2001:db8:0:1::1"))
+            .unwrap();
         assert_eq!(limiter.lock().anonymous(), 2);
         assert_eq!(network(ip("::ffff:10.0.0.1")), ip("10.0.0.1"));
     }

@@ -18,7 +18,7 @@ pub(crate) enum HelloError {
     /// The connection closed before the hello arrived. The reason may be a TLS alert.
     Lost(ConnectionError),
     /// The peer sent an invalid hello.
-    Strange { reason: String },
+    Invalid { reason: String },
 }
 
 pub(crate) async fn send(connection: &quinn::Connection) -> Result<(), ConnectionError> {
@@ -35,7 +35,7 @@ pub(crate) async fn receive(connection: &quinn::Connection) -> Result<(), HelloE
     let mut stream = connection.accept_uni().await.map_err(HelloError::Lost)?;
     let hello = stream.read_to_end(MAX_LEN).await.map_err(|error| {
         connection.close_reason().map_or_else(
-            || HelloError::Strange {
+            || HelloError::Invalid {
                 reason: error.to_string(),
             },
             HelloError::Lost,
@@ -43,7 +43,7 @@ pub(crate) async fn receive(connection: &quinn::Connection) -> Result<(), HelloE
     })?;
     match hello.first() {
         Some(&VERSION) => Ok(()),
-        other => Err(HelloError::Strange {
+        other => Err(HelloError::Invalid {
             reason: format!("unsupported hello version {other:?}, expected {VERSION}"),
         }),
     }

@@ -21,7 +21,7 @@ const QUIET_INTERVALS: u32 = 40;
 /// The measurement is abandoned after this many `FILLER_INTERVAL`s.
 const MAX_INTERVALS: u32 = 400;
 /// Idle timeout on the responding side.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the size in bytes of the largest IPv4 packet that reaches the peer, whose handler must
 /// be [`be_measured`]. The result is at most 1,500, and on a narrower path up to 137 bytes below
@@ -55,6 +55,6 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
 
 /// Serves the responding side of a measurement until it is over.
 pub async fn be_measured(connection: Connection) {
-    while let Ok(Ok(_)) = tokio::time::timeout(IDLE, connection.read_datagram()).await {}
+    while let Ok(Ok(_)) = tokio::time::timeout(IDLE_TIMEOUT, connection.read_datagram()).await {}
     connection.close("idle");
 }

@@ -59,7 +59,7 @@ enum Slot {
     Up(Connection),
     Failed {
         error: DialError,
-        pause: Duration,
+        backoff: Duration,
         retry_at: Instant,
     },
 }
@@ -199,27 +199,32 @@ impl PoolShared {
         if let Some(step) = slot.next(Instant::now()) {
             return Ok(step);
         }
-        let (announce, dialling) = watch::channel(None);
-        let pause = slot.next_backoff(&self.options);
+        let (result_tx, dialling) = watch::channel(None);
+        let backoff = slot.next_backoff(&self.options);
         *slot = Slot::Dialling(dialling.clone());
-        let task = dial_for_all(
+        let task = run_shared_dial(
             Arc::downgrade(self),
             Target {
                 node_id: node_id.to_owned(),
                 address: node.address.clone(),
                 alpn,
             },
-            pause,
+            backoff,
             Arc::clone(self.endpoint.shared()),
             self.options.dial_timeout,
-            announce,
+            result_tx,
         );
         self.endpoint.spawn(task);
         Ok(Step::Wait(dialling))
     }
 
     /// Stores the outcome of a dial, unless the node's address has changed meanwhile.
-    fn settle(&self, target: &Target, pause: Duration, outcome: &Result<Connection, DialError>) {
+    fn record_dial(
+        &self,
+        target: &Target,
+        backoff: Duration,
+        outcome: &Result<Connection, DialError>,
+    ) {
         let mut nodes = self.nodes.lock();
         let Some(node) = nodes
             .get_mut(&target.node_id)
@@ -231,8 +236,8 @@ impl PoolShared {
             Ok(connection) => Slot::Up(connection.clone()),
             Err(error) => Slot::Failed {
                 error: error.clone(),
-                pause,
-                retry_at: Instant::now() + pause.mul_f64(0.5 + rand::random::<f64>()),
+                backoff,
+                retry_at: Instant::now() + backoff.mul_f64(0.5 + rand::random::<f64>()),
             },
         };
         node.slots.insert(target.alpn, slot);
@@ -276,7 +281,7 @@ impl Slot {
     /// Returns the backoff to use if the dial that starts now fails.
     fn next_backoff(&self, options: &PoolOptions) -> Duration {
         match self {
-            Self::Failed { pause, .. } => (*pause * 2).min(options.max_backoff),
+            Self::Failed { backoff, .. } => (*backoff * 2).min(options.max_backoff),
             _ => options.min_backoff,
         }
     }
@@ -288,24 +293,24 @@ struct Target {
     alpn: &'static str,
 }
 
-async fn dial_for_all(
+async fn run_shared_dial(
     pool: Weak<PoolShared>,
     target: Target,
-    pause: Duration,
+    backoff: Duration,
     endpoint: Arc<super::endpoint::Shared>,
     dial_timeout: Duration,
-    announce: watch::Sender<Option<Result<Connection, DialError>>>,
+    result_tx: watch::Sender<Option<Result<Connection, DialError>>>,
 ) {
-    let call = DialParams {
+    let params = DialParams {
         expect: Expect::Node(target.node_id.clone()),
         alpn: target.alpn,
         deadline: dial_timeout,
     };
-    let outcome = dial(&endpoint, &target.address, call).await;
+    let outcome = dial(&endpoint, &target.address, params).await;
     if let Some(pool) = pool.upgrade() {
-        pool.settle(&target, pause, &outcome);
+        pool.record_dial(&target, backoff, &outcome);
     }
-    announce.send_replace(Some(outcome));
+    result_tx.send_replace(Some(outcome));
 }
 
 fn time_until(until: Instant) -> Duration {

@@ -139,20 +139,20 @@ mod tests {
         use Access::{Anonymous, Manager, Node};
         let worker = peer(Role::Worker, "c");
         let manager = peer(Role::Manager, "c");
-        let stranger = peer(Role::Manager, "d");
+        let foreign = peer(Role::Manager, "d");
         let table = [
             (Anonymous, None, None),
             (Anonymous, Some(&worker), None),
             (Anonymous, Some(&manager), None),
-            (Anonymous, Some(&stranger), Some(RefusalCode::OtherCluster)),
+            (Anonymous, Some(&foreign), Some(RefusalCode::OtherCluster)),
             (Node, None, Some(RefusalCode::CertificateRequired)),
             (Node, Some(&worker), None),
             (Node, Some(&manager), None),
-            (Node, Some(&stranger), Some(RefusalCode::OtherCluster)),
+            (Node, Some(&foreign), Some(RefusalCode::OtherCluster)),
             (Manager, None, Some(RefusalCode::CertificateRequired)),
             (Manager, Some(&worker), Some(RefusalCode::ManagerRequired)),
             (Manager, Some(&manager), None),
-            (Manager, Some(&stranger), Some(RefusalCode::OtherCluster)),
+            (Manager, Some(&foreign), Some(RefusalCode::OtherCluster)),
         ];
         for (access, peer, expected) in table {
             let got = check_access(access, peer, "c").err().map(|r| r.code);

@@ -17,7 +17,7 @@ use super::dial::DialError;
 use super::frame::{self, TooLarge};
 
 /// Deadline for the client to send a request, and to read the response.
-const TRANSFER: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_READ_BYTES: usize = 64 << 10;
 
@@ -67,7 +67,7 @@ pub async fn call(
     deadline: Duration,
     max_response: usize,
 ) -> Result<Bytes, CallError> {
-    timeout(deadline, ask(connection, request, max_response))
+    timeout(deadline, send_request(connection, request, max_response))
         .await
         .unwrap_or(Err(CallError::Timeout { within: deadline }))
 }
@@ -110,7 +110,7 @@ where
     }
 }
 
-async fn ask(
+async fn send_request(
     connection: &Connection,
     request: Bytes,
     max_response: usize,
@@ -122,20 +122,22 @@ async fn ask(
         Ok(()) => {}
         // A server may respond or refuse before it has read everything. Its response is on the
         // other half of the stream.
-        Err(Transfer::Stopped) => {}
-        Err(Transfer::TooLarge { .. }) => return Err(CallError::RequestTooLarge { got }),
+        Err(TransferError::Stopped) => {}
+        Err(TransferError::TooLarge { .. }) => return Err(CallError::RequestTooLarge { got }),
         Err(_) => return Err(CallError::Lost(lost())),
     }
     read(&mut receive, max_response)
         .await
         .map_err(|error| match error {
-            Transfer::TooLarge { got } => CallError::AnswerTooLarge {
+            TransferError::TooLarge { got } => CallError::AnswerTooLarge {
                 got,
                 allowed: max_response,
             },
-            Transfer::Reset(TOO_LARGE) => CallError::RequestTooLarge { got },
-            Transfer::Lost => CallError::Lost(lost()),
-            Transfer::Reset(_) | Transfer::Stopped | Transfer::Torn => CallError::GivenUp,
+            TransferError::Reset(TOO_LARGE) => CallError::RequestTooLarge { got },
+            TransferError::Lost => CallError::Lost(lost()),
+            TransferError::Reset(_) | TransferError::Stopped | TransferError::Truncated => {
+                CallError::GivenUp
+            }
         })
 }
 
@@ -147,14 +149,14 @@ async fn handle_call<F>(
 ) where
     F: Future<Output = Bytes>,
 {
-    let request = match timeout(TRANSFER, read(&mut receive, max_request)).await {
+    let request = match timeout(TRANSFER_TIMEOUT, read(&mut receive, max_request)).await {
         Ok(Ok(request)) => request,
-        Ok(Err(Transfer::TooLarge { .. })) => return refuse(send, receive, TOO_LARGE),
+        Ok(Err(TransferError::TooLarge { .. })) => return refuse(send, receive, TOO_LARGE),
         Ok(Err(_)) | Err(_) => return refuse(send, receive, UNREADABLE),
     };
     let response = handler(request).await;
     // A failure means that the client has gone, so there is no one to report it to.
-    let _ = timeout(TRANSFER, write(&mut send, response)).await;
+    let _ = timeout(TRANSFER_TIMEOUT, write(&mut send, response)).await;
 }
 
 /// Aborts both halves of a stream. That fails only if the peer has already closed them.
@@ -165,37 +167,37 @@ fn refuse(mut send: SendStream, mut receive: RecvStream, code: VarInt) {
 
 /// The ways in which transferring a message can fail.
 #[derive(Debug, PartialEq, Eq)]
-enum Transfer {
+enum TransferError {
     TooLarge {
         got: usize,
     },
     /// The stream ended within a message.
-    Torn,
+    Truncated,
     Reset(VarInt),
     Stopped,
     Lost,
 }
 
-async fn write(stream: &mut SendStream, message: Bytes) -> Result<(), Transfer> {
+async fn write(stream: &mut SendStream, message: Bytes) -> Result<(), TransferError> {
     let got = message.len();
-    let header = frame::header(got).ok_or(Transfer::TooLarge { got })?;
+    let header = frame::header(got).ok_or(TransferError::TooLarge { got })?;
     stream
         .write_all_chunks(&mut [header, message])
         .await
         .map_err(|error| match error {
-            WriteError::Stopped(_) => Transfer::Stopped,
-            _ => Transfer::Lost,
+            WriteError::Stopped(_) => TransferError::Stopped,
+            _ => TransferError::Lost,
         })?;
     // This fails only if the peer has stopped the stream meanwhile.
     let _ = stream.finish();
     Ok(())
 }
 
-async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
+async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, TransferError> {
     let mut buffer = BytesMut::new();
     loop {
         let whole = frame::take(&mut buffer, max);
-        if let Some(message) = whole.map_err(|TooLarge { got }| Transfer::TooLarge { got })? {
+        if let Some(message) = whole.map_err(|TooLarge { got }| TransferError::TooLarge { got })? {
             // Read the end of the stream, which usually arrives with the message. Otherwise
             // dropping the stream would send STOP_SENDING, in an extra packet that needs an
             // acknowledgement.
@@ -206,10 +208,10 @@ async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
             .read_chunk(MAX_READ_BYTES, true)
             .await
             .map_err(|error| match error {
-                ReadError::Reset(code) => Transfer::Reset(code),
-                _ => Transfer::Lost,
+                ReadError::Reset(code) => TransferError::Reset(code),
+                _ => TransferError::Lost,
             })?
-            .ok_or(Transfer::Torn)?;
+            .ok_or(TransferError::Truncated)?;
         buffer.extend_from_slice(&chunk.bytes);
     }
 }

@@ -30,8 +30,8 @@ pub(crate) fn server_config(
 ) -> Result<quinn::ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(Arc::new(Current(credentials.clone())))
-        .with_cert_resolver(Arc::new(Current(credentials.clone())));
+        .with_client_cert_verifier(Arc::new(CurrentCredentials(credentials.clone())))
+        .with_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     config.alpn_protocols = alpns.map(|alpn| alpn.as_bytes().to_vec()).collect();
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -54,7 +54,7 @@ pub(crate) fn client_config(
         .with_custom_certificate_verifier(verifier);
     let mut config = match credentials {
         Some(credentials) => {
-            builder.with_client_cert_resolver(Arc::new(Current(credentials.clone())))
+            builder.with_client_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())))
         }
         None => builder.with_no_client_auth(),
     };
@@ -68,9 +68,9 @@ pub(crate) fn client_config(
 
 /// Implements the rustls callbacks from the current credentials.
 #[derive(Debug)]
-struct Current(Credentials);
+struct CurrentCredentials(Credentials);
 
-impl Current {
+impl CurrentCredentials {
     fn certified(&self) -> Option<Arc<CertifiedKey>> {
         self.0
             .current()
@@ -78,13 +78,13 @@ impl Current {
     }
 }
 
-impl ResolvesServerCert for Current {
+impl ResolvesServerCert for CurrentCredentials {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.certified()
     }
 }
 
-impl ResolvesClientCert for Current {
+impl ResolvesClientCert for CurrentCredentials {
     fn resolve(
         &self,
         _root_hint_subjects: &[&[u8]],
@@ -100,7 +100,7 @@ impl ResolvesClientCert for Current {
 
 /// One verifier for all protocols. It accepts a missing certificate but never an invalid one. The
 /// router decides which protocols require one.
-impl ClientCertVerifier for Current {
+impl ClientCertVerifier for CurrentCredentials {
     fn client_auth_mandatory(&self) -> bool {
         false
     }

@@ -21,7 +21,7 @@ pub(crate) enum Expect {
     /// Any manager of this cluster.
     Manager,
     /// Any manager of the cluster whose root has this SHA-256.
-    ManagerUnder([u8; 32]),
+    PinnedManager([u8; 32]),
 }
 
 /// The trusted roots and cluster ID, from this node's own identity.
@@ -45,7 +45,7 @@ pub(crate) enum Rejection {
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
     expect: Expect,
-    /// `None` only with [`Expect::ManagerUnder`].
+    /// `None` only with [`Expect::PinnedManager`].
     trust: Option<Trust>,
     rejection: OnceLock<Rejection>,
 }
@@ -55,7 +55,7 @@ impl Expect {
     pub(crate) fn server_name(&self) -> String {
         match self {
             Self::Node(id) => server_name(id),
-            Self::Manager | Self::ManagerUnder(_) => "manager".to_owned(),
+            Self::Manager | Self::PinnedManager(_) => "manager".to_owned(),
         }
     }
 }
@@ -80,14 +80,16 @@ impl PeerVerifier {
         now: UnixTime,
     ) -> Result<(), Rejection> {
         match &self.expect {
-            Expect::ManagerUnder(digest) => {
+            Expect::PinnedManager(digest) => {
                 let roots = pinned_root(intermediates, digest)?;
                 verify_chain(end_entity, intermediates, &roots, now)?;
-                must_be_manager(&identity(end_entity)?)
+                require_manager(&identity(end_entity)?)
             }
-            Expect::Manager => must_be_manager(&self.member(end_entity, intermediates, now)?),
+            Expect::Manager => {
+                require_manager(&self.verify_member(end_entity, intermediates, now)?)
+            }
             Expect::Node(expected) => {
-                let peer = self.member(end_entity, intermediates, now)?;
+                let peer = self.verify_member(end_entity, intermediates, now)?;
                 if peer.node_id == *expected {
                     return Ok(());
                 }
@@ -96,7 +98,7 @@ impl PeerVerifier {
         }
     }
 
-    fn member(
+    fn verify_member(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -218,7 +220,7 @@ fn identity(end_entity: &CertificateDer<'_>) -> Result<PeerIdentity, Rejection> 
 
 /// Requires the manager role. Otherwise a worker could pose as a manager and receive the join
 /// tokens of joining nodes.
-fn must_be_manager(peer: &PeerIdentity) -> Result<(), Rejection> {
+fn require_manager(peer: &PeerIdentity) -> Result<(), Rejection> {
     if peer.role == Role::Manager {
         return Ok(());
     }

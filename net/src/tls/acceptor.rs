@@ -176,8 +176,9 @@ impl ResolvesServerCert for HandshakeResolver {
         let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
         names.insert(self.dialled.to_string());
         names.extend(hello.server_name().map(str::to_owned));
-        let made = self.acceptor.certify(names);
-        made.inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
+        let issued = self.acceptor.certify(names);
+        issued
+            .inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
             .ok()
             .map(Arc::new)
     }

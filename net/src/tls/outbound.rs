@@ -16,7 +16,7 @@ use super::Stream;
 use crate::identity::provider;
 
 /// The environment variable that overrides the path of the root certificate bundle, as in OpenSSL.
-const VARIABLE: &str = "SSL_CERT_FILE";
+const CERT_FILE_ENV: &str = "SSL_CERT_FILE";
 /// The root bundles of Debian, Fedora, SUSE, Red Hat and Alpine.
 const BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -64,13 +64,13 @@ async fn connect(host: &str, port: u16, config: ClientConfig) -> io::Result<Stre
 
 /// Loads the host's current roots. Blocks on disk I/O.
 fn load_roots() -> io::Result<RootCertStore> {
-    let named = std::env::var_os(VARIABLE).map(PathBuf::from);
+    let named = std::env::var_os(CERT_FILE_ENV).map(PathBuf::from);
     let mut files = named.into_iter().chain(BUNDLES.map(PathBuf::from));
     let Some(file) = files.find(|file| file.is_file()) else {
-        let why = format!(
-            "no root certificates found on this host: install the ca-certificates package or set {VARIABLE}"
+        let reason = format!(
+            "no root certificates found on this host: install the ca-certificates package or set {CERT_FILE_ENV}"
         );
-        return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     };
     let pem = fs::read(&file)?;
     let mut roots = RootCertStore::empty();

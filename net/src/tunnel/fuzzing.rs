@@ -41,7 +41,7 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
 pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     let from = SocketAddr::from(([192, 0, 2, 2], 2378));
     let mut buffer = vec![0; bytes.len().max(MAX_CONTROL_BYTES)];
-    let Demuxed::For(_, pair) = PEERS.demux(bytes, from.ip(), &mut buffer) else {
+    let Demuxed::Session(_, pair) = PEERS.demux(bytes, from.ip(), &mut buffer) else {
         return None;
     };
     let received = pair.open(bytes, from, &mut buffer, |_| {});
@@ -109,7 +109,7 @@ fn check_coalesced(bytes: &[u8], offload: Offload, originals: &[Vec<u8>]) {
     assert!(packet.len() <= MAX_PACKET_BYTES);
     let header = VirtioHeader::decode(header);
     // Coalescing does not preserve the outer flags, IDs or checksums.
-    let essence = |packet: &[u8]| {
+    let normalize = |packet: &[u8]| {
         let mut packet = packet.to_vec();
         let mut clear = |fields: &[usize]| fields.iter().for_each(|at| put(&mut packet, *at, 0));
         if header.gso_type != GSO_NONE {
@@ -122,8 +122,8 @@ fn check_coalesced(bytes: &[u8], offload: Offload, originals: &[Vec<u8>]) {
         packet
     };
     let mut segments = Vec::new();
-    let emit = |segment: &[u8]| segments.push(essence(segment));
+    let emit = |segment: &[u8]| segments.push(normalize(segment));
     split(&header, &mut packet.to_vec(), emit).expect("the header fits the packet");
-    let originals: Vec<_> = originals.iter().map(|it| essence(it)).collect();
+    let originals: Vec<_> = originals.iter().map(|it| normalize(it)).collect();
     assert_eq!(segments, originals);
 }

@@ -289,14 +289,18 @@ mod tests {
         );
         let bytes = gso_packet.finish().to_vec();
         assert!(gso_packet.is_empty());
-        let (header, sealed) = bytes.split_at(HEADER);
+        let (header, coalesced) = bytes.split_at(HEADER);
         assert_eq!(header[..2], [NEEDS_CHECKSUM, GSO_UDP]);
         assert_eq!(u16::from_ne_bytes([header[4], header[5]]), 100);
-        assert_eq!(sealed.len(), HEADERS + 250);
-        assert_eq!(u16::from_be_bytes([sealed[2], sealed[3]]), 278);
-        assert_eq!(u16::from_be_bytes([sealed[24], sealed[25]]), 258);
-        assert_eq!(sum(&sealed[..IP]), 0xffff, "the header checksum is correct");
-        assert_eq!(sealed[HEADERS..][100..200], [2; 100]);
+        assert_eq!(coalesced.len(), HEADERS + 250);
+        assert_eq!(u16::from_be_bytes([coalesced[2], coalesced[3]]), 278);
+        assert_eq!(u16::from_be_bytes([coalesced[24], coalesced[25]]), 258);
+        assert_eq!(
+            sum(&coalesced[..IP]),
+            0xffff,
+            "the header checksum is correct"
+        );
+        assert_eq!(coalesced[HEADERS..][100..200], [2; 100]);
     }
 
     #[test]
@@ -316,9 +320,9 @@ mod tests {
         fragment[6] = 0x20;
         let mut tcp = plain.clone();
         tcp[9] = 6;
-        let mut lying = plain.clone();
-        lying[3] += 1;
-        for other in [fragment, tcp, lying, vec![0x45], Vec::new()] {
+        let mut wrong_length = plain.clone();
+        wrong_length[3] += 1;
+        for other in [fragment, tcp, wrong_length, vec![0x45], Vec::new()] {
             let mut gso_packet = GsoPacket::new(Offload::Udp);
             assert!(gso_packet.push(&other));
             assert!(!gso_packet.push(&plain), "behind {other:?}");
@@ -332,8 +336,8 @@ mod tests {
     fn coalesced_packet_respects_the_size_limit() {
         let mut gso_packet = GsoPacket::new(Offload::Udp);
         let long = packet(1, &[1; 8900]);
-        let taken = (0..20).take_while(|_| gso_packet.push(&long)).count();
-        assert_eq!(taken, 7);
+        let accepted = (0..20).take_while(|_| gso_packet.push(&long)).count();
+        assert_eq!(accepted, 7);
         assert!(gso_packet.finish().len() <= HEADER + MAX_PACKET_BYTES);
     }
 }

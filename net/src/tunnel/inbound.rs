@@ -66,12 +66,12 @@ impl Receiver<'_> {
     fn receive(&mut self, peers: &Peers, message: &[u8], from: SocketAddr) {
         let socket = &self.shared.socket;
         let (peer, pair) = match peers.demux(message, from.ip(), &mut self.plain) {
-            Demuxed::For(peer, pair) => (peer, pair),
-            Demuxed::Answer(length) => return socket.send(from, &self.plain[..length], None),
+            Demuxed::Session(peer, pair) => (peer, pair),
+            Demuxed::CookieReply(length) => return socket.send(from, &self.plain[..length], None),
             Demuxed::Unknown => return,
         };
-        let answer = |answer: &[u8]| socket.send(from, answer, None);
-        match pair.open(message, from, &mut self.plain, answer) {
+        let reply = |reply: &[u8]| socket.send(from, reply, None);
+        match pair.open(message, from, &mut self.plain, reply) {
             Received::Packet(length) => {
                 peer.record_source(from);
                 if source(&self.plain[..length]) == Some(peer.address) {

@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn debug_redacts_the_private_key() {
         let key = PrivateKey::generate();
-        let shown = format!("{key:?}");
-        assert!(!shown.contains(&String::from(key)));
+        let debug_text = format!("{key:?}");
+        assert!(!debug_text.contains(&String::from(key)));
     }
 }

@@ -62,18 +62,18 @@ impl Pair {
     }
 
     /// Processes a received message. `buffer` must be at least as long as the message and as
-    /// [`MAX_CONTROL_BYTES`]. Messages to send in reply are passed to `answer`.
+    /// [`MAX_CONTROL_BYTES`]. Messages to send in reply are passed to `reply`.
     pub(super) fn open(
         &self,
         message: &[u8],
         from: SocketAddr,
         buffer: &mut [u8],
-        mut answer: impl FnMut(&[u8]),
+        mut reply: impl FnMut(&[u8]),
     ) -> Received {
         let mut session = self.session.lock();
         match session.decapsulate(Some(from.ip()), message, buffer) {
             TunnResult::WriteToTunnelV4(packet, _) => return Received::Packet(packet.len()),
-            TunnResult::WriteToNetwork(message) => answer(message),
+            TunnResult::WriteToNetwork(message) => reply(message),
             TunnResult::Done => {}
             // The tunnel carries only IPv4, because even containers' IPv6 packets are encapsulated
             // in VXLAN over IPv4.
@@ -81,7 +81,7 @@ impl Pair {
         }
         // Send the packets that were queued during the handshake.
         while let TunnResult::WriteToNetwork(message) = session.decapsulate(None, &[], buffer) {
-            answer(message);
+            reply(message);
         }
         Received::Control
     }

@@ -16,7 +16,7 @@ use super::{DesiredTunnel, PrivateKey, PublicKey};
 
 /// Maximum number of handshake initiations processed per second. Above this rate, senders must
 /// validate their address with a WireGuard cookie.
-const HANDSHAKES: u64 = 500;
+const MAX_HANDSHAKES_PER_SECOND: u64 = 500;
 /// Number of low bits of a WireGuard receiver index that distinguish the sessions of one `Pair`.
 /// The remaining bits identify the `Pair`.
 const INDEX_SHIFT: u32 = 8;
@@ -53,9 +53,9 @@ struct LocalKey {
 
 /// The session that an incoming message belongs to.
 pub(super) enum Demuxed<'a> {
-    For(&'a Peer, &'a Pair),
+    Session(&'a Peer, &'a Pair),
     /// The sender must validate its address first. The buffer holds a cookie reply of this length.
-    Answer(usize),
+    CookieReply(usize),
     Unknown,
 }
 
@@ -72,9 +72,9 @@ impl Peers {
         let Some(ours) = desired.key() else {
             return peers;
         };
-        for wanted in &desired.peers {
+        for desired_peer in &desired.peers {
             let mut pairs = Vec::new();
-            for theirs in &wanted.keys {
+            for theirs in &desired_peer.keys {
                 let id = PairId {
                     ours: ours.clone(),
                     theirs: *theirs,
@@ -84,14 +84,14 @@ impl Peers {
                     None => Arc::new(Pair::new(id, peers.allocate_index(before))),
                 });
             }
-            let previous = before.by_address.get(&wanted.address);
-            let previous = previous.filter(|previous| previous.configured == wanted.endpoint);
-            let endpoint = previous.map_or(pack(wanted.endpoint), |previous| {
+            let previous = before.by_address.get(&desired_peer.address);
+            let previous = previous.filter(|previous| previous.configured == desired_peer.endpoint);
+            let endpoint = previous.map_or(pack(desired_peer.endpoint), |previous| {
                 previous.endpoint.load(Ordering::Relaxed)
             });
             peers.insert(Peer {
-                address: wanted.address,
-                configured: wanted.endpoint,
+                address: desired_peer.address,
+                configured: desired_peer.endpoint,
                 endpoint: AtomicU64::new(endpoint),
                 pairs,
             });
@@ -150,7 +150,7 @@ impl Peers {
             Err(_) => return Demuxed::Unknown,
         };
         match self.by_index.get(&(index >> INDEX_SHIFT)) {
-            Some((peer, pair)) => Demuxed::For(peer, pair),
+            Some((peer, pair)) => Demuxed::Session(peer, pair),
             None => Demuxed::Unknown,
         }
     }
@@ -164,7 +164,7 @@ impl Peers {
         };
         let first = match ours.limiter.verify_packet(Some(from), message, buffer) {
             Ok(Packet::HandshakeInit(first)) => first,
-            Err(TunnResult::WriteToNetwork(answer)) => return Demuxed::Answer(answer.len()),
+            Err(TunnResult::WriteToNetwork(reply)) => return Demuxed::CookieReply(reply.len()),
             _ => return Demuxed::Unknown,
         };
         let parsed = parse_handshake_anon(&ours.key.secret(), &ours.public.point(), &first);
@@ -174,7 +174,7 @@ impl Peers {
         let theirs = PublicKey::from_bytes(sender.peer_static_public);
         let mut pairs = self.by_index.values();
         match pairs.find(|(_, pair)| pair.id.theirs == theirs) {
-            Some((peer, pair)) => Demuxed::For(peer, pair),
+            Some((peer, pair)) => Demuxed::Session(peer, pair),
             None => Demuxed::Unknown,
         }
     }
@@ -186,7 +186,7 @@ impl LocalKey {
         Self {
             key: key.clone(),
             public,
-            limiter: RateLimiter::new(&public.point(), HANDSHAKES),
+            limiter: RateLimiter::new(&public.point(), MAX_HANDSHAKES_PER_SECOND),
         }
     }
 }

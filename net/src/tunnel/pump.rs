@@ -24,7 +24,7 @@ use super::virtio::Offload;
 /// Number of packets in one turn that indicates a backlog.
 const BACKLOG: usize = BATCH_SIZE;
 /// Time for which the directions stay on separate threads.
-const PARALLEL: Duration = Duration::from_millis(200);
+const PARALLEL_DURATION: Duration = Duration::from_millis(200);
 
 /// State shared by the tunnel's threads.
 pub(super) struct Shared {
@@ -122,7 +122,7 @@ pub(super) fn run(shared: &Shared) {
 }
 
 fn run_in_parallel(shared: &Shared, inbound: &mut Inbound<'_>, outbound: &mut Outbound<'_>) {
-    let deadline = Instant::now() + PARALLEL;
+    let deadline = Instant::now() + PARALLEL_DURATION;
     let is_readable = |source: BorrowedFd<'_>| {
         let left = deadline.checked_duration_since(Instant::now());
         left.is_some() && shared.wait(&[source], left) == Event::First

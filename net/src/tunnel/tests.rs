@@ -65,16 +65,16 @@ impl TestHost {
     fn open(&self, message: &[u8], from: &Self) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let from = SocketAddr::V4(from.endpoint);
         let mut buffer = vec![0; 2048];
-        let Demuxed::For(_, pair) = self.peers.demux(message, from.ip(), &mut buffer) else {
+        let Demuxed::Session(_, pair) = self.peers.demux(message, from.ip(), &mut buffer) else {
             return Default::default();
         };
-        let mut answers = Vec::new();
-        let answer = |message: &[u8]| answers.push(message.to_vec());
-        let packets = match pair.open(message, from, &mut buffer, answer) {
+        let mut responses = Vec::new();
+        let reply = |message: &[u8]| responses.push(message.to_vec());
+        let packets = match pair.open(message, from, &mut buffer, reply) {
             Received::Packet(length) => vec![buffer[..length].to_vec()],
             _ => Vec::new(),
         };
-        (packets, answers)
+        (packets, responses)
     }
 }
 
@@ -96,9 +96,9 @@ fn exchange(a: &TestHost, b: &TestHost, first: Vec<u8>) -> Vec<Vec<u8>> {
     for _ in 0..8 {
         let mut to_a = Vec::new();
         for message in to_b.drain(..).filter(|it| !it.is_empty()) {
-            let (packets, answers) = b.open(&message, a);
+            let (packets, responses) = b.open(&message, a);
             arrived.extend(packets);
-            to_a.extend(answers);
+            to_a.extend(responses);
         }
         for message in to_a {
             to_b.extend(a.open(&message, b).1);
@@ -142,11 +142,11 @@ fn corrupt_replayed_or_foreign_packets_are_rejected() {
     assert_eq!(b.open(&message, &a).0, from_ref(&sent));
     assert!(b.open(&message, &a).0.is_empty(), "a second time");
 
-    let mut stranger = TestHost::new(3);
-    stranger.set_peer(b.peer_info());
-    let first = stranger.seal(&b, &sent);
-    let (packets, answers) = b.open(&first, &stranger);
-    assert!(packets.is_empty() && answers.is_empty());
+    let mut unknown_peer = TestHost::new(3);
+    unknown_peer.set_peer(b.peer_info());
+    let first = unknown_peer.seal(&b, &sent);
+    let (packets, responses) = b.open(&first, &unknown_peer);
+    assert!(packets.is_empty() && responses.is_empty());
 }
 
 #[test]
@@ -190,23 +190,23 @@ fn handshake_flood_gets_cookie_replies() {
     let (a, b) = configured_pair();
     let mut buffer = vec![0; 256];
     let pair = a.peers.at(b.address).unwrap().pair().unwrap().clone();
-    let mut proofs = 0;
+    let mut cookie_replies = 0;
     for _ in 0..2000 {
         let length = pair.initiate_handshake(&mut buffer);
-        let mut answer = vec![0; 256];
+        let mut reply = vec![0; 256];
         let from = SocketAddr::V4(a.endpoint).ip();
-        let sorted = b.peers.demux(&buffer[..length], from, &mut answer);
-        proofs += usize::from(matches!(sorted, Demuxed::Answer(_)));
+        let demuxed = b.peers.demux(&buffer[..length], from, &mut reply);
+        cookie_replies += usize::from(matches!(demuxed, Demuxed::CookieReply(_)));
     }
-    assert!(proofs > 1000, "{proofs}");
+    assert!(cookie_replies > 1000, "{cookie_replies}");
     // The limit is per second, and the current second may not be over.
     let until = Instant::now() + Duration::from_secs(30);
     loop {
         b.peers.reset_rate_limiters();
         let length = pair.initiate_handshake(&mut buffer);
         let from = SocketAddr::V4(a.endpoint).ip();
-        let sorted = b.peers.demux(&buffer[..length], from, &mut [0; 256]);
-        if matches!(sorted, Demuxed::For(..)) {
+        let demuxed = b.peers.demux(&buffer[..length], from, &mut [0; 256]);
+        if matches!(demuxed, Demuxed::Session(..)) {
             return;
         }
         assert!(

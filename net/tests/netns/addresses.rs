@@ -12,7 +12,7 @@ use crate::site::{CLIENT, Site};
 
 const CLIENT6: &str = "fd77::63";
 
-fn at(ip: impl Into<IpAddr>, port: DesiredPort) -> DesiredPort {
+fn bound_to(ip: impl Into<IpAddr>, port: DesiredPort) -> DesiredPort {
     DesiredPort {
         host_ip: Some(ip.into()),
         ..port
@@ -21,7 +21,7 @@ fn at(ip: impl Into<IpAddr>, port: DesiredPort) -> DesiredPort {
 
 /// Applies the state until it succeeds. A child process that another test is spawning may briefly
 /// keep a released socket open.
-fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
+fn apply_with_retry(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
     for host in 0..3 {
         let desired = site.desired(host, vips, from_ref(port));
         let start = Instant::now();
@@ -42,10 +42,10 @@ fn two_services_share_a_port_at_different_addresses() {
     let outside = site.lab.outside();
     let container = site.containers[0].clone();
     let ports = [
-        at(one.0, site.port(80, &[12])),
-        at(two.0, site.port(80, &[21])),
-        at(two.1, site.port(80, &[21])),
-        at(Ipv6Addr::UNSPECIFIED, site.port(81, &[12])),
+        bound_to(one.0, site.port(80, &[12])),
+        bound_to(two.0, site.port(80, &[21])),
+        bound_to(two.1, site.port(80, &[21])),
+        bound_to(Ipv6Addr::UNSPECIFIED, site.port(81, &[12])),
     ];
     site.apply(&[site.vip(&[12, 21])], &ports);
     assert_eq!(read_response(&outside, one.0, 80), format!("b {CLIENT}"));
@@ -69,11 +69,11 @@ fn two_services_share_a_port_at_different_addresses() {
 }
 
 #[test]
-fn an_address_that_moves_to_another_host_takes_its_port_along() {
+fn port_follows_a_floating_address() {
     let mut site = Site::new();
     let _servers = site.serve();
     let floating = Ipv4Addr::new(192, 168, 77, 50);
-    let ports = [at(floating, site.port(80, &[12]))];
+    let ports = [bound_to(floating, site.port(80, &[12]))];
     site.apply(&[site.vip(&[12])], &ports);
     let outside = site.lab.outside();
     for host in &site.lab.hosts {
@@ -89,8 +89,8 @@ fn loopback_port_is_local_to_each_host() {
     let mut site = Site::new();
     let _servers = site.serve();
     let ports = [
-        at(Ipv4Addr::LOCALHOST, site.port(80, &[12])),
-        at(Ipv6Addr::LOCALHOST, site.port(80, &[12])),
+        bound_to(Ipv4Addr::LOCALHOST, site.port(80, &[12])),
+        bound_to(Ipv6Addr::LOCALHOST, site.port(80, &[12])),
     ];
     site.apply(&[site.vip(&[12])], &ports);
     for (number, host) in (1..).zip(&site.lab.hosts) {
@@ -113,7 +113,7 @@ fn loopback_port_is_local_to_each_host() {
 }
 
 #[test]
-fn a_port_that_moves_to_an_address_leaves_the_others() {
+fn port_restricted_to_one_address_is_closed_on_the_others() {
     let mut site = Site::new();
     let _servers = site.serve();
     let outside = site.lab.outside();
@@ -122,12 +122,12 @@ fn a_port_that_moves_to_an_address_leaves_the_others() {
     let vip = [site.vip(&[12])];
     site.apply(&vip, &[site.port(80, &[12])]);
     assert_eq!(read_response(&outside, other, 80), format!("b {CLIENT}"));
-    let port = at(host, site.port(80, &[12]));
-    apply_again(&mut site, &vip, &port);
+    let port = bound_to(host, site.port(80, &[12]));
+    apply_with_retry(&mut site, &vip, &port);
     assert_eq!(read_response(&outside, host, 80), format!("b {CLIENT}"));
     assert_unreachable(&outside, other, 80);
     let port = site.port(80, &[12]);
-    apply_again(&mut site, &vip, &port);
+    apply_with_retry(&mut site, &vip, &port);
     assert_eq!(read_response(&outside, other, 80), format!("b {CLIENT}"));
     // The kernel's state has no drift.
     for host in &mut site.lab.hosts {

@@ -6,11 +6,11 @@ use std::net::Ipv4Addr;
 use net::balance::Protocol;
 
 use crate::containers::{
-    Datagrams, Load, PendingConnection, Server, call, read_response, start_udp,
+    Load, PendingConnection, Server, UdpClient, call, read_response, start_udp,
 };
+use crate::fixtures::published;
 use crate::lab::ip;
 use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
-use crate::wants::published;
 
 #[test]
 fn without_backends_connections_are_refused_at_once() {
@@ -32,14 +32,14 @@ fn without_backends_connections_are_refused_at_once() {
     refused(&outside, host.address, 80);
     refused(&host.netns, Ipv4Addr::LOCALHOST, 80);
     refused(caller, site.lab.hosts[0].address, 80);
-    let error = Datagrams::new(&outside, host.address, 5353)
-        .ask()
+    let error = UdpClient::new(&outside, host.address, 5353)
+        .send_query()
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
 }
 
 #[test]
-fn taking_a_backend_out_fails_no_connection() {
+fn backend_removal_fails_no_connection() {
     let mut site = Site::new();
     let mut servers = site.serve();
     site.held = vec![12, 21];
@@ -109,12 +109,12 @@ fn udp_flow_moves_when_its_backend_is_released() {
     site.held = vec![12, 21];
     site.apply(&[], &[at(&[12])]);
     let host = site.lab.hosts[2].address;
-    let flow = Datagrams::new(&site.lab.outside(), host, 9000);
-    assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
+    let flow = UdpClient::new(&site.lab.outside(), host, 9000);
+    assert_eq!(flow.send_query().unwrap(), format!("b {CLIENT}"));
     site.apply(&[], &[at(&[21])]);
     // The flow is not interrupted before its backend has drained.
-    assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
+    assert_eq!(flow.send_query().unwrap(), format!("b {CLIENT}"));
     site.held = vec![21];
     site.apply(&[], &[at(&[21])]);
-    assert_eq!(flow.ask().unwrap(), format!("c {CLIENT}"));
+    assert_eq!(flow.send_query().unwrap(), format!("c {CLIENT}"));
 }

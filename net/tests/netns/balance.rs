@@ -7,15 +7,15 @@ use std::time::Instant;
 use net::balance::Protocol;
 
 use crate::containers::{
-    Datagrams, Server, assert_unreachable, call, call_from, read_response, start_udp,
+    Server, UdpClient, assert_unreachable, call, call_from, read_response, start_udp,
 };
+use crate::fixtures::{Overlay, desired, published};
 use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
 use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
-use crate::wants::{Overlay, desired, published};
 
 /// Waits until the port is free. A child process that another test is spawning may briefly keep the
 /// closed socket open.
-fn free(netns: &str, port: u16) {
+fn wait_until_free(netns: &str, port: u16) {
     WAIT.block_until("the port is free", || {
         inside(netns, || {
             let address = ("0.0.0.0", port);
@@ -190,12 +190,12 @@ fn datagrams_above_the_tunnel_mtu_are_fragmented() {
         &[published(Protocol::Udp, 9000, &backends)],
     );
     let host = site.lab.hosts[2].address;
-    let outer = Datagrams::new(&site.lab.outside(), host, 9000);
+    let outer = UdpClient::new(&site.lab.outside(), host, 9000);
     assert_eq!(
         outer.request_with_length(5000).unwrap(),
         format!("c {CLIENT}")
     );
-    let inner = Datagrams::new(&site.containers[0], site.overlay.ip(100), 8080);
+    let inner = UdpClient::new(&site.containers[0], site.overlay.ip(100), 8080);
     assert_eq!(inner.request_with_length(5000).unwrap(), "c 10.0.1.11");
 }
 
@@ -208,21 +208,21 @@ fn a_udp_sender_from_before_publishing_is_balanced_too() {
     let socket = inside(&site.lab.hosts[0].netns, || {
         UdpSocket::bind("0.0.0.0:9000").unwrap()
     });
-    let flow = Datagrams::new(&site.lab.outside(), host, 9000);
+    let flow = UdpClient::new(&site.lab.outside(), host, 9000);
     // Another process has the port so far, so conntrack records the flow without NAT.
-    let answer = std::thread::scope(|scope| {
-        let asked = scope.spawn(|| flow.ask());
+    let response = std::thread::scope(|scope| {
+        let request = scope.spawn(|| flow.send_query());
         let mut datagram = [0; 10];
         let (_, from) = socket.recv_from(&mut datagram).unwrap();
         socket.send_to(b"before", from).unwrap();
-        asked.join().unwrap()
+        request.join().unwrap()
     });
-    assert_eq!(answer.unwrap(), "before");
+    assert_eq!(response.unwrap(), "before");
     drop(socket);
-    free(&site.lab.hosts[0].netns, 9000);
+    wait_until_free(&site.lab.hosts[0].netns, 9000);
     let backends = [site.overlay.ip(12)];
     site.apply(&[], &[published(Protocol::Udp, 9000, &backends)]);
-    assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
+    assert_eq!(flow.send_query().unwrap(), format!("b {CLIENT}"));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn port_conflict_is_reported_and_the_owner_keeps_the_port() {
     let mut site = Site::new();
     let _servers = site.serve();
     let netns = site.lab.hosts[0].netns.clone();
-    let taken = inside(&netns, || TcpListener::bind("0.0.0.0:80").unwrap());
+    let occupant = inside(&netns, || TcpListener::bind("0.0.0.0:80").unwrap());
     let desired = site.desired(0, &[], &[site.port(80, &[11]), site.port(81, &[11])]);
     let problems = site.lab.hosts[0].try_apply(desired.clone());
     assert_eq!(problems.len(), 1, "{problems:?}");
@@ -241,7 +241,7 @@ fn port_conflict_is_reported_and_the_owner_keeps_the_port() {
     let outside = site.lab.outside();
     let host = site.lab.hosts[0].address;
     assert_eq!(read_response(&outside, host, 81), format!("a {CLIENT}"));
-    drop(taken);
+    drop(occupant);
     // The port may already be held before this apply, because the data path retries by itself.
     let start = Instant::now();
     while !site.lab.hosts[0].try_apply(desired.clone()).is_empty() {

@@ -54,9 +54,9 @@ pub(crate) fn start_udp(netns: &str, port: u16, name: &str) {
     thread::spawn(move || {
         let mut datagram = [0; 10_000];
         while let Ok((length, client)) = socket.recv_from(&mut datagram) {
-            let mut answer = format!("{name} {}", client.ip().to_canonical()).into_bytes();
-            answer.resize(answer.len().max(length), b' ');
-            let _ = socket.send_to(&answer, client);
+            let mut response = format!("{name} {}", client.ip().to_canonical()).into_bytes();
+            response.resize(response.len().max(length), b' ');
+            let _ = socket.send_to(&response, client);
         }
     });
 }
@@ -116,9 +116,9 @@ pub(crate) fn read_response(netns: &str, address: impl Into<IpAddr>, port: u16) 
 }
 
 /// A UDP client that keeps its port, so that it stays one flow.
-pub(crate) struct Datagrams(UdpSocket);
+pub(crate) struct UdpClient(UdpSocket);
 
-impl Datagrams {
+impl UdpClient {
     pub(crate) fn new(netns: &str, address: impl Into<IpAddr>, port: u16) -> Self {
         let address = address.into();
         let any = match address {
@@ -131,7 +131,7 @@ impl Datagrams {
         Self(socket)
     }
 
-    pub(crate) fn ask(&self) -> io::Result<String> {
+    pub(crate) fn send_query(&self) -> io::Result<String> {
         self.request_with_length(1)
     }
 

@@ -11,7 +11,7 @@ use crate::reach::{self, Kind, Probe};
 use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
 
 /// Loads rules on every host.
-fn filter(site: &Site, rules: &str) {
+fn load_rules(site: &Site, rules: &str) {
     for host in &site.lab.hosts {
         exec(&host.netns, "nft", rules);
     }
@@ -70,7 +70,7 @@ fn balanced_traffic_passes_the_engine_nftables_tables() {
     let bridge = site.overlay.bridge();
     for family in ["ip", "ip6"] {
         let table = format!("{family} docker-bridges");
-        filter(
+        load_rules(
             &site,
             &format!(
                 "add table {table}; \
@@ -152,7 +152,7 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
 #[test]
 fn dropping_table_is_reported_with_the_fix() {
     let (mut site, _servers) = site();
-    filter(
+    load_rules(
         &site,
         "add table inet own; \
          add chain inet own in { type filter hook input priority filter ; policy drop ; }; \

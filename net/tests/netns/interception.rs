@@ -9,11 +9,11 @@ use hickory_proto::rr::RecordType;
 use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
-use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
-use crate::names::{
-    addresses, ask, code, mock_resolver, outside_address, query_tcp, question, site,
+use crate::dns::{
+    addresses, code, mock_resolver, outside_address, query_tcp, question, send_query, site,
 };
-use crate::wants::{Overlay, desired};
+use crate::fixtures::{Overlay, desired};
+use crate::lab::{Lab, WAIT, WAIT_LIMIT, exec, inside, ip};
 
 const EMBEDDED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The mock engine's answer for every name.
@@ -61,7 +61,7 @@ impl Container {
 
     /// The addresses of `name`, which must be the same over UDP and TCP.
     fn resolve(&self, name: &str) -> Vec<Ipv4Addr> {
-        let found = addresses(&ask(&self.netns, EMBEDDED, name, RecordType::A));
+        let found = addresses(&send_query(&self.netns, EMBEDDED, name, RecordType::A));
         assert_eq!(addresses(&query_tcp(&self.netns, EMBEDDED, name)), found);
         found
     }
@@ -106,7 +106,7 @@ fn overlay_names_come_first_and_the_engine_answers_the_rest() {
     lab.hosts[0].apply(intercepting(overlays, &[(open.ip(11), &container)]));
     assert_eq!(container.resolve("web."), [open.ip(100)]);
     assert_eq!(container.resolve("example.com."), [FROM_ENGINE]);
-    let missing = ask(&container.netns, EMBEDDED, "missing.", RecordType::A);
+    let missing = send_query(&container.netns, EMBEDDED, "missing.", RecordType::A);
     assert_eq!(
         (code(&missing), missing.authorities.len()),
         (ResponseCode::NXDomain, 1)

@@ -6,11 +6,11 @@ use std::thread;
 use net::balance::Protocol;
 
 use crate::containers::{
-    Datagrams, Load, PendingConnection, Server, assert_unreachable, call, read_response, start_udp,
+    Load, PendingConnection, Server, UdpClient, assert_unreachable, call, read_response, start_udp,
 };
+use crate::fixtures::published;
 use crate::lab::{exec, inside, ip};
 use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
-use crate::wants::published;
 
 const CLIENT: &str = "fd77::63";
 
@@ -106,7 +106,7 @@ fn ipv4_only_listener_is_reached_through_the_host() {
 }
 
 #[test]
-fn taking_a_backend_out_fails_no_connection() {
+fn backend_removal_fails_no_connection() {
     let mut site = Site::dual();
     let mut servers = site.serve();
     site.held = vec![12, 21];
@@ -152,8 +152,8 @@ fn udp_flow_moves_when_its_backend_is_released() {
     site.held = vec![12, 21];
     site.apply(&[], &[at(12)]);
     let host = site.lab.hosts[2].address6;
-    let flow = Datagrams::new(&site.lab.outside(), host, 9000);
-    assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
+    let flow = UdpClient::new(&site.lab.outside(), host, 9000);
+    assert_eq!(flow.send_query().unwrap(), format!("b {CLIENT}"));
     // IPv6 routers do not fragment, so the first attempt teaches the sender the path MTU.
     let _response = flow.request_with_length(5000);
     assert_eq!(
@@ -162,7 +162,7 @@ fn udp_flow_moves_when_its_backend_is_released() {
     );
     site.held = vec![21];
     site.apply(&[], &[at(21)]);
-    assert_eq!(flow.ask().unwrap(), format!("c {CLIENT}"));
+    assert_eq!(flow.send_query().unwrap(), format!("c {CLIENT}"));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn outside_clients_cannot_bypass_the_balancer() {
 }
 
 #[test]
-fn containers_reach_nothing_of_their_host_and_the_outside_by_its_address() {
+fn host_is_closed_to_containers_and_outbound_traffic_is_masqueraded() {
     let mut site = Site::dual();
     site.apply(&[], &[]);
     let host = &site.lab.hosts[0];

@@ -7,10 +7,10 @@ use net::balance::Protocol;
 use net::dns::LISTEN_PORT;
 
 use crate::containers::Server;
+use crate::fixtures::{TUNNEL_PORT, published, vip};
 use crate::lab::{exec, inside, ip, outer6};
 use crate::nodes::{APP, DOCKER0, DOCKER0_V6, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
-use crate::wants::{TUNNEL_PORT, published, vip};
 
 /// `+` is open, `-` closed and `h` open with host access only. The columns are the
 /// sources:

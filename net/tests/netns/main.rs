@@ -4,17 +4,19 @@
 
 #[cfg(test)]
 mod addresses;
-#[cfg(test)]
-mod asleep;
+mod backend_selection;
 #[cfg(test)]
 mod backends;
 #[cfg(test)]
 mod balance;
 #[cfg(test)]
 mod containers;
-mod draws;
+#[cfg(test)]
+mod dns;
 #[cfg(test)]
 mod firewalls;
+#[cfg(test)]
+mod fixtures;
 #[cfg(test)]
 mod idle;
 #[cfg(test)]
@@ -25,8 +27,6 @@ mod ipv6;
 mod isolation;
 #[cfg(test)]
 mod lab;
-#[cfg(test)]
-mod names;
 #[cfg(test)]
 mod nat;
 #[cfg(test)]
@@ -44,6 +44,8 @@ mod reach;
 #[cfg(test)]
 mod reload;
 #[cfg(test)]
+mod scale_to_zero;
+#[cfg(test)]
 mod site;
 #[cfg(test)]
 mod tunnel;
@@ -51,5 +53,3 @@ mod tunnel;
 mod tunnel_offload;
 #[cfg(test)]
 mod vip_ports;
-#[cfg(test)]
-mod wants;

@@ -6,10 +6,10 @@ use std::slice::from_ref;
 use net::datapath::DesiredState;
 
 use crate::containers::Server;
+use crate::fixtures::{Overlay, desired};
 use crate::lab::{Lab, exec, ip};
 use crate::overlay::pair_with;
 use crate::reach::{Kind, Probe, check};
-use crate::wants::{Overlay, desired};
 
 /// Plain, encrypted by the kernel where it can, and encrypted in user space.
 const TUNNEL_MODES: [(bool, &[usize]); 3] = [(false, &[]), (true, &[]), (true, &[0, 1])];
@@ -35,9 +35,9 @@ fn public(host: usize) -> Ipv4Addr {
 /// Makes the outside machine map `192.0.2.N` to each host.
 fn add_nat(lab: &Lab) {
     let router = lab.outside();
-    let switches = "-qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 \
+    let sysctls = "-qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 \
                     net.ipv4.conf.eth0.send_redirects=0";
-    exec(&router, "sysctl", switches);
+    exec(&router, "sysctl", sysctls);
     for (number, host) in lab.hosts.iter().enumerate() {
         let private = host.address;
         let public = public(number);

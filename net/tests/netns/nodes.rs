@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use net::datapath::DesiredState;
 
+use crate::fixtures::{Overlay, TUNNEL_PORT, desired};
 use crate::lab::{Lab, exec};
-use crate::wants::{Overlay, TUNNEL_PORT, desired};
 
 /// Indexes into [`Nodes::overlays`], which are `10.0.1.0/24` and up.
 pub(crate) const APP: usize = 0;

@@ -5,8 +5,8 @@ use std::slice::from_ref;
 use net::datapath::DesiredState;
 
 use crate::containers::{Server, assert_unreachable, call, read_response};
+use crate::fixtures::{Overlay, desired};
 use crate::lab::{Lab, WAIT, exec, ip};
-use crate::wants::{Overlay, desired};
 
 /// Creates two hosts with one container each on one overlay, and applies the data path.
 pub(crate) fn pair(encrypted: bool) -> (Lab, Overlay, String, String) {
@@ -71,7 +71,7 @@ fn applying_twice_changes_nothing() {
 }
 
 #[test]
-fn a_replaced_daemon_finds_everything_in_place() {
+fn restarted_daemon_leaves_kernel_state_unchanged() {
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
     let before = lab.hosts[0].state();
@@ -82,10 +82,10 @@ fn a_replaced_daemon_finds_everything_in_place() {
 }
 
 #[test]
-fn damage_is_repaired() {
+fn overlay_drift_is_repaired() {
     let (mut lab, overlay, first, second) = pair(false);
     let _server = Server::start(&second, 8080, "b");
-    let whole = lab.hosts[0].state();
+    let intact = lab.hosts[0].state();
     let netns = lab.hosts[0].netns.clone();
     exec(&netns, "nft", "flush chain ip swarmr balance");
     ip(&netns, "link del swx-4097");
@@ -94,7 +94,7 @@ fn damage_is_repaired() {
     assert_eq!(read_response(&first, overlay.ip(21), 8080), "b 10.0.1.11");
     assert_eq!(
         without_indexes(&lab.hosts[0].state()),
-        without_indexes(&whole)
+        without_indexes(&intact)
     );
 }
 
@@ -186,18 +186,18 @@ fn new_container_port_gets_hairpin_automatically() {
 fn tunnel_packets_from_unknown_hosts_are_dropped() {
     let (lab, overlay, first, _) = pair(false);
     let _server = Server::start(&first, 8080, "a");
-    let stranger = lab.outside();
+    let unknown_host = lab.outside();
     ip(
-        &stranger,
+        &unknown_host,
         "link add vx type vxlan id 4097 dstport 4789 local 192.168.77.99 remote 192.168.77.1",
     );
-    ip(&stranger, "addr add 10.0.1.200/24 dev vx");
-    ip(&stranger, "link set vx up");
+    ip(&unknown_host, "addr add 10.0.1.200/24 dev vx");
+    ip(&unknown_host, "link set vx up");
     ip(
-        &stranger,
+        &unknown_host,
         "neigh add 10.0.1.11 lladdr 02:42:0a:00:01:0b dev vx",
     );
-    assert_unreachable(&stranger, overlay.ip(11), 8080);
+    assert_unreachable(&unknown_host, overlay.ip(11), 8080);
     let reached = exec(&first, "ip", "neigh show 10.0.1.200");
     assert_eq!(reached, "", "a frame from an unknown host was accepted");
 }

@@ -6,12 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use net::balance::{DesiredPort, Protocol};
 use net::dns::LISTEN_PORT;
 
-use crate::containers::{Datagrams, Server, read_response, start_udp};
+use crate::containers::{Server, UdpClient, read_response, start_udp};
+use crate::fixtures::{published, vip};
 use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::nodes::{APP, DOCKER0, ENGINES, INTERNAL, Nodes, OTHER};
 use crate::reach::{Kind, Probe, check, start_sink};
 use crate::site::CLIENT;
-use crate::wants::{published, vip};
 
 #[test]
 fn an_internal_network_is_reached_by_its_published_ports_alone() {
@@ -19,7 +19,7 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
     nodes.overlays[OTHER].internal = true;
     let only = nodes.add_task(0, &[INTERNAL], 11);
     let both = nodes.add_task(0, &[APP, INTERNAL], 12);
-    let stranger = nodes.add_task(0, &[OTHER], 13);
+    let other_network = nodes.add_task(0, &[OTHER], 13);
     let outside = nodes.lab.outside();
     let _servers =
         [(&only, "only"), (&both, "both"), (&outside, "outside")].map(|(netns, name)| {
@@ -61,7 +61,10 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
                     81 => format!("{name} {client}"),
                     _ => format!("{name} {}", gateways[family]),
                 };
-                assert_eq!(Datagrams::new(&outside, to, port).ask().unwrap(), expected);
+                assert_eq!(
+                    UdpClient::new(&outside, to, port).send_query().unwrap(),
+                    expected
+                );
                 assert_eq!(read_response(netns, to, port), format!("{name} {to}"));
             }
             let replies = read_response(netns, Ipv4Addr::LOCALHOST, port);
@@ -76,10 +79,10 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
     };
     for host in 0..2 {
         close(&only, nodes.node(host), 83);
-        close(&stranger, nodes.node(host), 81);
+        close(&other_network, nodes.node(host), 81);
     }
-    close(&stranger, nodes.on(INTERNAL, 11), 8080);
-    close(&stranger, nodes.on(INTERNAL, 100), 8080);
+    close(&other_network, nodes.on(INTERNAL, 11), 8080);
+    close(&other_network, nodes.on(INTERNAL, 100), 8080);
     ip(&outside, "route add default via 192.168.77.1");
     ip(&outside, "-6 route add default via fd77::1");
     close(&outside, nodes.on(INTERNAL, 11), 8080);
@@ -92,7 +95,7 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
 }
 
 #[test]
-fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
+fn masqueraded_port_hides_the_client_address_but_the_vip_keeps_it() {
     let mut nodes = Nodes::new();
     let task = nodes.add_task(0, &[APP], 11);
     let caller = nodes.add_task(1, &[APP], 21);
@@ -124,7 +127,10 @@ fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
         for (to, gateway) in nodes.node(host).into_iter().zip(nodes.on(APP, last)) {
             let expected = format!("a {gateway}");
             assert_eq!(read_response(&outside, to, 8080), expected);
-            assert_eq!(Datagrams::new(&outside, to, 8080).ask().unwrap(), expected);
+            assert_eq!(
+                UdpClient::new(&outside, to, 8080).send_query().unwrap(),
+                expected
+            );
         }
         assert_eq!(nodes.lab.hosts[host].compare(), [""; 0]);
     }
@@ -146,9 +152,9 @@ fn assert_resolves(netns: &str, socket: Option<&UdpSocket>) {
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let query = b"ID\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01";
     socket.send_to(query, resolver).unwrap();
-    let mut answer = [0; 600];
-    assert_eq!(socket.recv_from(&mut answer).unwrap().1, resolver);
-    assert!(answer.starts_with(b"ID"));
+    let mut response = [0; 600];
+    assert_eq!(socket.recv_from(&mut response).unwrap().1, resolver);
+    assert!(response.starts_with(b"ID"));
     check(&[Probe::new(netns, Kind::Tcp, resolver, true)]);
 }
 
@@ -156,7 +162,7 @@ fn assert_resolves(netns: &str, socket: Option<&UdpSocket>) {
 fn port_53_of_the_host_is_free_for_a_container() {
     let mut nodes = Nodes::new();
     let member = nodes.add_task(0, &[APP], 12);
-    let stranger = nodes.add_task(0, &[OTHER], 12);
+    let other_network = nodes.add_task(0, &[OTHER], 12);
     let server = nodes.add_plain();
     nodes.apply(|_| {});
     let host = nodes.lab.hosts[0].netns.clone();
@@ -188,7 +194,7 @@ fn port_53_of_the_host_is_free_for_a_container() {
     assert_resolves(&member, None);
     assert_resolves(&host, None);
     let resolver = (nodes.on(APP, 1)[0], 53);
-    check(&[Kind::Tcp, Kind::Dns].map(|kind| Probe::new(&stranger, kind, resolver, false)));
+    check(&[Kind::Tcp, Kind::Dns].map(|kind| Probe::new(&other_network, kind, resolver, false)));
 }
 
 #[test]
@@ -209,7 +215,10 @@ fn the_resolvers_ports_can_be_published() {
     for (host, port) in [(0, 53), (1, 53), (0, LISTEN_PORT), (1, LISTEN_PORT)] {
         let to = nodes.node(host)[0];
         assert_eq!(read_response(&outside, to, port), expected);
-        assert_eq!(Datagrams::new(&outside, to, port).ask().unwrap(), expected);
+        assert_eq!(
+            UdpClient::new(&outside, to, port).send_query().unwrap(),
+            expected
+        );
     }
     assert_resolves(&task, None);
 }

@@ -131,7 +131,7 @@ fn proxy_protocol_reports_clients_from_every_origin() {
 }
 
 #[test]
-fn taking_a_backend_out_fails_no_connection() {
+fn backend_removal_fails_no_connection() {
     let mut site = Site::new();
     let mut servers = vec![
         ProxyProtocolServer::start(&site.containers[1], "b"),

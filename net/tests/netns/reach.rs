@@ -13,7 +13,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::lab::{WAIT_LIMIT, enter, inside};
 
 /// How long one attempt waits for an answer.
-const ATTEMPT: Duration = Duration::from_millis(400);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long a destination that should be closed is tried.
 const CLOSED_PROBE_TIME: Duration = Duration::from_millis(1200);
 /// A query for the address of `a.`.
@@ -107,7 +107,7 @@ impl Probe {
         // An open UDP port must answer too. An injected packet has no way back.
         let is_delivery_enough = !self.is_open || matches!(self.kind, Kind::Vxlan(_));
         while Instant::now() < end {
-            let next = Instant::now() + ATTEMPT;
+            let next = Instant::now() + ATTEMPT_TIMEOUT;
             if self.is_answered(&token) {
                 return true;
             }
@@ -121,11 +121,11 @@ impl Probe {
 
     fn is_answered(&self, token: &[u8]) -> bool {
         let (protocol, message) = match (self.kind, self.to) {
-            (Kind::Tcp, _) => return TcpStream::connect_timeout(&self.to, ATTEMPT).is_ok(),
+            (Kind::Tcp, _) => return TcpStream::connect_timeout(&self.to, ATTEMPT_TIMEOUT).is_ok(),
             (Kind::Greeting, _) => {
-                let stream = TcpStream::connect_timeout(&self.to, ATTEMPT);
+                let stream = TcpStream::connect_timeout(&self.to, ATTEMPT_TIMEOUT);
                 return stream.is_ok_and(|stream| {
-                    stream.set_read_timeout(Some(ATTEMPT)).unwrap();
+                    stream.set_read_timeout(Some(ATTEMPT_TIMEOUT)).unwrap();
                     stream.peek(&mut [0]).is_ok_and(|length| length > 0)
                 });
             }
@@ -138,7 +138,7 @@ impl Probe {
         let domain = Domain::for_address(self.to);
         let socket = Socket::new(domain, Type::DGRAM, Some(protocol)).unwrap();
         socket.set_broadcast(true).unwrap();
-        socket.set_read_timeout(Some(ATTEMPT)).unwrap();
+        socket.set_read_timeout(Some(ATTEMPT_TIMEOUT)).unwrap();
         if let Some(from) = self.from {
             socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
         }

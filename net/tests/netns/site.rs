@@ -8,8 +8,8 @@ use net::balance::{DesiredPort, DesiredVip, Protocol};
 use net::datapath::DesiredState;
 
 use crate::containers::Server;
+use crate::fixtures::{Overlay, desired, published, vip};
 use crate::lab::Lab;
-use crate::wants::{Overlay, desired, published, vip};
 
 /// The address of the external client.
 pub(crate) const CLIENT: &str = "192.168.77.99";

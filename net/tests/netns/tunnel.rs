@@ -12,10 +12,10 @@ use net::overlay::mac_of;
 use net::tunnel::{DEVICE, KernelTunnel, PrivateKey};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::containers::{Datagrams, Load, Server, read_response, start_udp};
+use crate::containers::{Load, Server, UdpClient, read_response, start_udp};
+use crate::fixtures::{Overlay, desired, key};
 use crate::lab::{Lab, WAIT, exec, inside, ip};
 use crate::overlay::{pair, pair_with};
-use crate::wants::{Overlay, desired, key};
 
 const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
@@ -37,11 +37,11 @@ fn kernel_has_wireguard() -> bool {
         .enable_all()
         .build()
         .unwrap();
-    let can = runtime.block_on(KernelTunnel::open()).unwrap().is_some();
-    if !can {
+    let is_supported = runtime.block_on(KernelTunnel::open()).unwrap().is_some();
+    if !is_supported {
         eprintln!("skipped in part: this kernel has no WireGuard; scripts/test kernels has one");
     }
-    can
+    is_supported
 }
 
 /// Returns the output of `ip link` for the tunnel device.
@@ -124,7 +124,7 @@ fn capture_between(encrypted: bool, in_user_space: &'static [usize]) {
         assert_eq!(output, format!("{CANARY} 10.0.1.11"));
     }
     start_udp(&second, 9, CANARY);
-    let datagrams = Datagrams::new(&first, overlay.ip(21), 9);
+    let datagrams = UdpClient::new(&first, overlay.ip(21), 9);
     for length in [1, 1000, 5000] {
         assert!(
             datagrams
@@ -319,16 +319,16 @@ fn change_keys(in_user_space: &'static [usize]) {
     let _server = Server::start(&second, 8080, "b");
     read_response(&first, overlay.ip(21), 8080);
     let load = Load::start(&first, overlay.ip(21), 8080);
-    let wanted = |host: usize, keys: &[PrivateKey; 2], ours: &[usize], theirs: &[usize]| {
-        let mut wanted = desired(from_ref(&overlay), host, 2);
+    let with_keys = |host: usize, keys: &[PrivateKey; 2], ours: &[usize], theirs: &[usize]| {
+        let mut with_keys = desired(from_ref(&overlay), host, 2);
         let mut tunnel = overlay.tunnel(host, 2);
         let own = |which: &usize| keys[*which].clone();
         match host {
             0 => tunnel.keys = ours.iter().map(own).collect(),
             _ => tunnel.peers[0].keys = theirs.iter().map(|it| own(it).public()).collect(),
         }
-        wanted.tunnel = Some(tunnel);
-        wanted
+        with_keys.tunnel = Some(tunnel);
+        with_keys
     };
     let mut keys = [key(0), PrivateKey::generate()];
     for _ in 0..3 {
@@ -340,7 +340,7 @@ fn change_keys(in_user_space: &'static [usize]) {
             (&[1], &[1]),
         ] {
             for host in 0..2 {
-                lab.hosts[host].apply(wanted(host, &keys, ours, theirs));
+                lab.hosts[host].apply(with_keys(host, &keys, ours, theirs));
                 // Wait for a call that started after the change, besides the one in progress.
                 let before = load.calls();
                 WAIT.block_until("calls after a change", || load.calls() >= before + 2);

@@ -8,11 +8,11 @@ use net::balance::{
 };
 
 use crate::containers::{
-    Datagrams, Load, Server, assert_unreachable, call, read_response, start_udp,
+    Load, Server, UdpClient, assert_unreachable, call, read_response, start_udp,
 };
+use crate::fixtures::vip;
 use crate::lab::{WAIT, exec, inside};
 use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
-use crate::wants::vip;
 
 /// Returns port 80 of the VIP `.100`, with the last address byte and the port of each backend.
 fn mapped(site: &Site, protocol: Protocol, backends: &[(u8, u16)]) -> DesiredVipPort {
@@ -69,8 +69,8 @@ fn both(site: &Site, last: u8) -> [IpAddr; 2] {
     [site.overlay.ip(last).into(), site.overlay.ip6(last).into()]
 }
 
-fn name(answer: &str) -> String {
-    answer.split(' ').next().unwrap().to_owned()
+fn name(response: &str) -> String {
+    response.split(' ').next().unwrap().to_owned()
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn each_backend_is_reached_on_its_own_port_and_other_ports_are_refused() {
             let refused = call(caller, vip, port).unwrap_err();
             assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
         }
-        assert!(Datagrams::new(caller, vip, 80).ask().is_err());
+        assert!(UdpClient::new(caller, vip, 80).send_query().is_err());
     }
     let outside = site.lab.outside();
     let host = &site.lab.hosts[2];
@@ -168,11 +168,15 @@ fn a_switch_keeps_tcp_connections_and_moves_udp_flows() {
     let mut client = inside(&caller, || TcpStream::connect((vip, 80)).unwrap());
     let (mut server, _) = blue.accept().unwrap();
     let flows = [
-        Datagrams::new(&caller, vip, 80),
-        Datagrams::new(&caller, site.overlay.ip6(100), 80),
-        Datagrams::new(&site.lab.outside(), site.lab.hosts[2].address, 8000),
+        UdpClient::new(&caller, vip, 80),
+        UdpClient::new(&caller, site.overlay.ip6(100), 80),
+        UdpClient::new(&site.lab.outside(), site.lab.hosts[2].address, 8000),
     ];
-    let replies = || flows.each_ref().map(|flow| name(&flow.ask().unwrap()));
+    let replies = || {
+        flows
+            .each_ref()
+            .map(|flow| name(&flow.send_query().unwrap()))
+    };
     assert_eq!(replies(), ["blue"; 3]);
     apply(&mut site, &after);
     assert_eq!(replies(), ["green"; 3]);
@@ -253,14 +257,14 @@ fn a_flow_leaves_a_node_that_is_no_longer_a_backend() {
     start_udp(&site.lab.hosts[2].netns, 6443, "third");
     let [before, after] = [1, 2].map(|host| [to_hosts(&site, Protocol::Udp, &[host])]);
     apply(&mut site, &before);
-    let flow = Datagrams::new(&site.containers[0], site.overlay.ip(100), 80);
-    assert_eq!(name(&flow.ask().unwrap()), "second");
+    let flow = UdpClient::new(&site.containers[0], site.overlay.ip(100), 80);
+    assert_eq!(name(&flow.send_query().unwrap()), "second");
     apply(&mut site, &after);
-    assert_eq!(name(&flow.ask().unwrap()), "third");
+    assert_eq!(name(&flow.send_query().unwrap()), "third");
 }
 
 #[test]
-fn a_range_in_a_policy_allows_nodes_only_if_the_rule_says_so() {
+fn policy_block_matches_nodes_only_with_blocks_match_nodes() {
     let mut site = Site::new();
     let _servers = serve_on_hosts(&site);
     let nodes = Vec::from_iter(site.lab.hosts.iter().map(|it| IpAddr::from(it.address)));

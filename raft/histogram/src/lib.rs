@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_bounds_of_what_was_recorded() {
+    fn percentiles_are_bucket_upper_bounds() {
         let mut histogram = Histogram::<()>::new();
         assert_eq!(histogram.percentile_stats().p50, 0);
         histogram.record_n(5, 900);

@@ -48,7 +48,7 @@ struct Appends<'a, S> {
 struct CompletedAppend {
     number: u64,
     last: Option<LogId>,
-    answer: AppendResult,
+    reply: AppendResult,
     had_entries: bool,
     /// Whether the request was fully accepted, so that the next one may build on it.
     is_fully_accepted: bool,
@@ -76,24 +76,24 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
     /// Sends pending requests until a response is ready.
     async fn next(mut self) -> Option<(AppendResult, Self)> {
         while self.requests.is_some() || !self.sent.is_empty() {
-            let has_room =
+            let has_capacity =
                 !self.has_entries && !self.is_response_withheld && self.sent.len() < MAX_IN_FLIGHT;
             tokio::select! {
                 biased;
-                Some(answered) = self.sent.next() => {
-                    self.has_entries &= !answered.had_entries;
-                    self.awaited.retain(|(number, _)| *number != answered.number);
-                    if !answered.is_fully_accepted {
+                Some(completed) = self.sent.next() => {
+                    self.has_entries &= !completed.had_entries;
+                    self.awaited.retain(|(number, _)| *number != completed.number);
+                    if !completed.is_fully_accepted {
                         self.requests = None;
                         self.sent.clear();
-                    } else if self.is_ambiguous(&answered) {
+                    } else if self.is_ambiguous(&completed) {
                         self.is_response_withheld = true;
                         continue;
                     }
                     self.is_response_withheld = false;
-                    return Some((answered.answer, self));
+                    return Some((completed.reply, self));
                 }
-                request = next(self.requests.as_mut().filter(|_| has_room)) => match request {
+                request = next(self.requests.as_mut().filter(|_| has_capacity)) => match request {
                     Some(request) => {
                         let request = self.linger(request).await;
                         self.has_entries = !request.entries.is_empty();
@@ -101,8 +101,8 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
                         self.commit_sent_with_entries = self.has_entries.then_some(leader_commit);
                         self.count += 1;
                         self.awaited.push((self.count, last(&request)));
-                        let answered = ask(self.link, self.count, request);
-                        self.sent.push(answered.boxed());
+                        let completed = send_append(self.link, self.count, request);
+                        self.sent.push(completed.boxed());
                     }
                     None => self.requests = None,
                 }
@@ -132,13 +132,13 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         })
     }
 
-    /// Returns whether a later request in flight ends at the same log ID as `answered`. openraft
+    /// Returns whether a later request in flight ends at the same log ID as `completed`. openraft
     /// treats one response as acknowledging all requests with that log ID, and starts the leader's
     /// lease at the send time of the newest. The follower may not have received that one yet, so
     /// the response must be withheld.
-    fn is_ambiguous(&self, answered: &CompletedAppend) -> bool {
+    fn is_ambiguous(&self, completed: &CompletedAppend) -> bool {
         let mut awaited = self.awaited.iter();
-        awaited.any(|(number, last)| *number > answered.number && *last == answered.last)
+        awaited.any(|(number, last)| *number > completed.number && *last == completed.last)
     }
 }
 
@@ -156,16 +156,16 @@ async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> O
     }
 }
 
-async fn ask(link: &Link, number: u64, request: Request) -> CompletedAppend {
+async fn send_append(link: &Link, number: u64, request: Request) -> CompletedAppend {
     let had_entries = !request.entries.is_empty();
     let before = request.prev_log_id;
     let last = last(&request);
-    let (answer, is_fully_accepted) = match link.append(request).await {
+    let (reply, is_fully_accepted) = match link.append(request).await {
         Ok(response) => {
-            let is_cut =
+            let is_partial =
                 matches!(&response, AppendEntriesResponse::PartialSuccess(taken) if *taken != last);
             let result = response.into_stream_result(before, last);
-            let is_fully_accepted = result.is_ok() && !is_cut;
+            let is_fully_accepted = result.is_ok() && !is_partial;
             (Ok(result), is_fully_accepted)
         }
         Err(error) => (Err(error), false),
@@ -173,7 +173,7 @@ async fn ask(link: &Link, number: u64, request: Request) -> CompletedAppend {
     CompletedAppend {
         number,
         last,
-        answer,
+        reply,
         had_entries,
         is_fully_accepted,
     }

@@ -21,15 +21,13 @@ use crate::types::{Contact, Entry, Payload, Vote, log_id};
 
 struct Call {
     request: Request,
-    answer: oneshot::Sender<Result<Bytes, TransportError>>,
+    reply: oneshot::Sender<Result<Bytes, TransportError>>,
 }
 
 impl Call {
     fn succeed(self) {
-        let answer = codec::Response::Append(AppendEntriesResponse::Success);
-        self.answer
-            .send(Ok(codec::encode(&answer).unwrap()))
-            .unwrap();
+        let reply = codec::Response::Append(AppendEntriesResponse::Success);
+        self.reply.send(Ok(codec::encode(&reply).unwrap())).unwrap();
     }
 }
 
@@ -48,17 +46,17 @@ impl Transport for ManualTransport {
         else {
             panic!("only entries and commit updates are sent");
         };
-        let (answer, answered) = oneshot::channel();
-        assert!(self.0.send(Call { request, answer }).is_ok());
-        answered.map(Result::unwrap).boxed()
+        let (reply, reply_rx) = oneshot::channel();
+        assert!(self.0.send(Call { request, reply }).is_ok());
+        reply_rx.map(Result::unwrap).boxed()
     }
 }
 
 async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
-    let (held, calls) = mpsc::unbounded_channel();
+    let (calls_tx, calls) = mpsc::unbounded_channel();
     let (_, status) = watch::channel(Status::unknown(1));
     let timing = AdaptiveTiming::new(Timing::lan(), Arc::default());
-    let mut network = Network::new(1, timing, Arc::new(ManualTransport(held)), status);
+    let mut network = Network::new(1, timing, Arc::new(ManualTransport(calls_tx)), status);
     let link = network.new_client(2, &Contact::default()).await;
     (network, link, calls)
 }
@@ -93,36 +91,36 @@ fn entry(index: u64) -> Request {
 
 /// Responds to the first request and lets the stream pick up the next one.
 async fn pass_first(
-    answers: &mut BoxStream<'_, AppendResult>,
+    results: &mut BoxStream<'_, AppendResult>,
     calls: &mut mpsc::UnboundedReceiver<Call>,
 ) {
-    assert!(poll!(answers.next()).is_pending());
+    assert!(poll!(results.next()).is_pending());
     calls.try_recv().unwrap().succeed();
-    assert!(answers.next().await.unwrap().unwrap().is_ok());
-    assert!(poll!(answers.next()).is_pending());
+    assert!(results.next().await.unwrap().unwrap().is_ok());
+    assert!(poll!(results.next()).is_pending());
 }
 
 #[tokio::test(start_paused = true)]
 async fn response_does_not_acknowledge_later_requests() {
     let (_, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [commit_notification(4), commit_notification(5)]);
-    let mut answer = answers.next();
-    assert!(poll!(&mut answer).is_pending());
+    let mut results = send_all(&link, [commit_notification(4), commit_notification(5)]);
+    let mut reply = results.next();
+    assert!(poll!(&mut reply).is_pending());
     let [first, second] = [calls.try_recv().unwrap(), calls.try_recv().unwrap()];
     first.succeed();
     assert!(
-        poll!(&mut answer).is_pending(),
+        poll!(&mut reply).is_pending(),
         "the second may never arrive"
     );
     second.succeed();
-    assert!(answer.await.unwrap().unwrap().is_ok());
+    assert!(reply.await.unwrap().unwrap().is_ok());
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_entries_replace_a_pending_commit_notification() {
     let (_, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [entry(5), commit_notification(5), entry(6)]);
-    pass_first(&mut answers, &mut calls).await;
+    let mut results = send_all(&link, [entry(5), commit_notification(5), entry(6)]);
+    pass_first(&mut results, &mut calls).await;
     assert_eq!(calls.try_recv().unwrap().request.entries.len(), 1);
     assert!(calls.is_empty());
 }
@@ -132,11 +130,11 @@ async fn lone_commit_notification_is_sent_after_linger() {
     let (network, link, mut calls) = link().await;
     // The request with the entry already carries this commit index.
     network.announce(4);
-    let mut answers = send_all(&link, [entry(5), commit_notification(5)]);
-    pass_first(&mut answers, &mut calls).await;
+    let mut results = send_all(&link, [entry(5), commit_notification(5)]);
+    pass_first(&mut results, &mut calls).await;
     assert!(calls.is_empty());
     tokio::time::sleep(2 * LINGER).await;
-    assert!(poll!(answers.next()).is_pending());
+    assert!(poll!(results.next()).is_pending());
     let sent = calls.try_recv().unwrap();
     assert_eq!(sent.request.leader_commit, Some(log_id(1, 1, 5)));
 }
@@ -144,9 +142,9 @@ async fn lone_commit_notification_is_sent_after_linger() {
 #[tokio::test(start_paused = true)]
 async fn announced_commit_is_sent_immediately() {
     let (network, link, mut calls) = link().await;
-    let mut answers = send_all(&link, [entry(5), commit_notification(5)]);
-    pass_first(&mut answers, &mut calls).await;
+    let mut results = send_all(&link, [entry(5), commit_notification(5)]);
+    pass_first(&mut results, &mut calls).await;
     network.announce(5);
-    assert!(poll!(answers.next()).is_pending());
+    assert!(poll!(results.next()).is_pending());
     assert!(calls.try_recv().unwrap().request.entries.is_empty());
 }

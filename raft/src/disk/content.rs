@@ -98,12 +98,12 @@ impl Content {
         })
     }
 
-    /// Returns the content after a power cut. `fates` specifies which unsynced changes reached the
+    /// Returns the content after a power cut. `outcomes` specifies which unsynced changes reached the
     /// disk.
-    pub(super) fn cut(&self, fates: &mut impl Iterator<Item = Fate>) -> Self {
+    pub(super) fn cut(&self, outcomes: &mut impl Iterator<Item = Fate>) -> Self {
         let mut found = self.durable.clone();
         let mut end = None;
-        for (change, outcome) in self.pending.iter().zip(fates) {
+        for (change, outcome) in self.pending.iter().zip(outcomes) {
             match (change, outcome) {
                 (_, Fate::Lost) | (Change::Length(_), Fate::Torn(_)) => {}
                 (change, Fate::Kept) => change.apply(Arc::make_mut(&mut found)),

@@ -29,7 +29,7 @@ pub use self::volume::{Damage, Fate, Unsynced, Volume};
 /// A file system. File data is durable once the file is synced, and a directory entry once its
 /// directory is synced.
 pub trait Disk: Debug + Send + Sync + 'static {
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
+    fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>>;
 
     fn exists(&self, path: &Path) -> io::Result<bool>;
 

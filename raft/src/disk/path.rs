@@ -49,8 +49,8 @@ impl DiskPath {
         self.path.display()
     }
 
-    pub(crate) fn open(&self, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.open(&self.path, how)
+    pub(crate) fn open(&self, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open(&self.path, mode)
     }
 
     pub(crate) fn exists(&self) -> io::Result<bool> {

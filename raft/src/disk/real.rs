@@ -16,14 +16,14 @@ use super::{Disk, DiskFile, Open};
 pub struct RealDisk;
 
 impl Disk for RealDisk {
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options
             .read(true)
-            .write(how != Open::Read)
-            .create_new(how == Open::New)
-            .create(matches!(how, Open::Empty | Open::Any))
-            .truncate(how == Open::Empty);
+            .write(mode != Open::Read)
+            .create_new(mode == Open::New)
+            .create(matches!(mode, Open::Empty | Open::Any))
+            .truncate(mode == Open::Empty);
         Ok(Arc::new(options.open(path)?))
     }
 

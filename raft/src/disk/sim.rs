@@ -40,7 +40,7 @@ struct State {
     is_full: bool,
     free_bytes: Option<u64>,
     /// Number of the operation before which the process crashes.
-    ends_before: Option<u64>,
+    crashes_before: Option<u64>,
     has_ended: bool,
 }
 
@@ -133,7 +133,7 @@ impl SimDisk {
     /// Crashes the simulated process just before the operation numbered `operation`, or before the
     /// next operation if that one has already run.
     pub fn end_before(&self, operation: u64) {
-        self.state().ends_before = Some(operation);
+        self.state().crashes_before = Some(operation);
     }
 
     /// Returns whether the process has exited, as it does after a failed sync of its log.
@@ -177,7 +177,10 @@ impl SimDisk {
         work: impl FnOnce(&mut Volume, Option<Fault>) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.running()?;
-        if state.ends_before.is_some_and(|end| end <= state.operations) {
+        if state
+            .crashes_before
+            .is_some_and(|end| end <= state.operations)
+        {
             state.has_ended = true;
             return Err(ended());
         }
@@ -233,18 +236,18 @@ impl Fault {
 }
 
 impl Disk for SimDisk {
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let id = match how {
-            Open::Read | Open::Write => self.running()?.volume.open(path, how)?,
+    fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
+        let id = match mode {
+            Open::Read | Open::Write => self.running()?.volume.open(path, mode)?,
             Open::New | Open::Empty | Open::Any => {
-                self.operate(Kind::Name, |volume, _| volume.open(path, how))?
+                self.operate(Kind::Name, |volume, _| volume.open(path, mode))?
             }
         };
         *self.state().open.entry(id).or_default() += 1;
         Ok(Arc::new(SimFile {
             disk: self.clone(),
             id,
-            is_writable: how != Open::Read,
+            is_writable: mode != Open::Read,
             has_lock: AtomicBool::new(false),
         }))
     }
@@ -321,12 +324,12 @@ impl DiskFile for SimFile {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.check_writable()?;
         self.disk.operate(Kind::Write, |volume, fault| {
-            let arrives = match fault {
+            let written = match fault {
                 None => bytes,
                 Some(Fault::Write) => &[],
                 Some(_) => &bytes[..bytes.len() / 2],
             };
-            volume.content_mut(self.id)?.write(arrives, offset);
+            volume.content_mut(self.id)?.write(written, offset);
             Ok(())
         })
     }

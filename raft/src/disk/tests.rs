@@ -33,8 +33,8 @@ fn real_and_simulated_disks_behave_alike() {
         assert_eq!(below.list().unwrap_err().kind(), io::ErrorKind::NotFound);
         below.make_dirs().unwrap();
         let file = below.join("file");
-        for how in [Open::Read, Open::Write] {
-            let error = file.open(how).unwrap_err();
+        for mode in [Open::Read, Open::Write] {
+            let error = file.open(mode).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::NotFound);
         }
         write(&file, b"one");
@@ -94,8 +94,8 @@ fn directory_entry_is_durable_after_directory_sync() {
     old.parent().make_dirs().unwrap();
     write(&old, b"x");
     old.open(Open::Write).unwrap().sync_data().unwrap();
-    let there = Some(b"x".to_vec());
-    let maybe = BTreeSet::from([None, there.clone()]);
+    let present = Some(b"x".to_vec());
+    let maybe = BTreeSet::from([None, present.clone()]);
     assert_eq!(possible_contents(&disk, "/dir/old"), maybe);
     old.parent().sync_dir().unwrap();
     assert!(
@@ -105,7 +105,7 @@ fn directory_entry_is_durable_after_directory_sync() {
     old.parent().parent().sync_dir().unwrap();
     assert_eq!(
         possible_contents(&disk, "/dir/old"),
-        BTreeSet::from([there])
+        BTreeSet::from([present])
     );
     old.rename(&new).unwrap();
     assert_eq!(possible_contents(&disk, "/dir/new"), maybe);
@@ -129,7 +129,7 @@ fn a_torn_sector_ends_the_file() {
 
 #[test]
 fn each_fault_fires_once_with_its_effect() {
-    for (fault, arrives) in [(Fault::Write, 0), (Fault::ShortWrite, 5), (Fault::Full, 5)] {
+    for (fault, written) in [(Fault::Write, 0), (Fault::ShortWrite, 5), (Fault::Full, 5)] {
         let disk = SimDisk::default();
         let file = disk.path("/file").open(Open::New).unwrap();
         disk.fail(disk.operations() + 1, fault);
@@ -138,7 +138,7 @@ fn each_fault_fires_once_with_its_effect() {
         let is_full = fault == Fault::Full;
         let errno = if is_full { Errno::NOSPC } else { Errno::IO };
         assert_eq!(Errno::from_io_error(&error), Some(errno));
-        assert_eq!(file.length().unwrap(), 10 + arrives);
+        assert_eq!(file.length().unwrap(), 10 + written);
         assert_eq!(disk.fired(fault), 1);
         let again = file.write_all_at(&[1; 1], 0).err();
         let again = again.map(|error| error.kind());

@@ -34,7 +34,7 @@ enum Node {
 /// A change to the entries of one directory.
 #[derive(Clone, Debug, Hash)]
 enum DirChange {
-    Make(PathBuf, Node),
+    Create(PathBuf, Node),
     Rename(PathBuf, PathBuf, Node),
     Remove(PathBuf),
 }
@@ -94,12 +94,12 @@ impl Volume {
         names.chain(files.flat_map(Content::unsynced)).collect()
     }
 
-    /// Returns the volume after a power cut. `fates` has the outcome of each unsynced change, and
+    /// Returns the volume after a power cut. `outcomes` has the outcome of each unsynced change, and
     /// changes beyond its end are lost.
-    pub fn cut(&self, fates: &[Fate]) -> Self {
-        let mut fates = fates.iter().copied();
+    pub fn cut(&self, outcomes: &[Fate]) -> Self {
+        let mut outcomes = outcomes.iter().copied();
         let mut names = self.durable_names.clone();
-        for (change, outcome) in self.pending.iter().zip(&mut fates) {
+        for (change, outcome) in self.pending.iter().zip(&mut outcomes) {
             if outcome == Fate::Kept {
                 change.apply(&mut names);
             }
@@ -116,7 +116,7 @@ impl Volume {
         }
         found.durable_names = found.names.clone();
         for id in self.reachable() {
-            found.files.insert(id, self.files[&id].cut(&mut fates));
+            found.files.insert(id, self.files[&id].cut(&mut outcomes));
         }
         found.free_unlinked(&BTreeMap::new());
         found
@@ -127,13 +127,14 @@ impl Volume {
     pub fn draw(&self, mut below: impl FnMut(u64) -> u64) -> Vec<Fate> {
         let unsynced = self.unsynced();
         let choose = |_| [Fate::Lost, Fate::Kept][below(2) as usize];
-        let mut fates: Vec<Fate> = unsynced.iter().map(choose).collect();
-        if let (Some(Unsynced::Sector { bytes }), Some(last)) = (unsynced.last(), fates.last_mut())
+        let mut outcomes: Vec<Fate> = unsynced.iter().map(choose).collect();
+        if let (Some(Unsynced::Sector { bytes }), Some(last)) =
+            (unsynced.last(), outcomes.last_mut())
             && below(4) == 0
         {
             *last = Fate::Torn(below(*bytes as u64) as usize);
         }
-        fates
+        outcomes
     }
 
     /// Corrupts a file's durable content and returns whether it changed.
@@ -148,38 +149,38 @@ impl Volume {
     }
 
     pub(super) fn content(&self, id: FileId) -> io::Result<&Content> {
-        self.files.get(&id).ok_or_else(absent)
+        self.files.get(&id).ok_or_else(not_found)
     }
 
     pub(super) fn content_mut(&mut self, id: FileId) -> io::Result<&mut Content> {
-        self.files.get_mut(&id).ok_or_else(absent)
+        self.files.get_mut(&id).ok_or_else(not_found)
     }
 
     pub(super) fn exists(&self, path: &Path) -> bool {
         self.names.contains_key(path) || self.is_dir(path)
     }
 
-    /// Looks up or creates the file at `path`, according to `how`.
-    pub(super) fn open(&mut self, path: &Path, how: Open) -> io::Result<FileId> {
-        match (self.names.get(path), how) {
+    /// Looks up or creates the file at `path`, according to `mode`.
+    pub(super) fn open(&mut self, path: &Path, mode: Open) -> io::Result<FileId> {
+        match (self.names.get(path), mode) {
             (Some(Node::Dir), _) => Err(io::ErrorKind::IsADirectory.into()),
             (Some(Node::File(_)), Open::New) => Err(io::ErrorKind::AlreadyExists.into()),
             (Some(Node::File(id)), _) => {
                 let id = *id;
-                if how == Open::Empty {
+                if mode == Open::Empty {
                     self.content_mut(id)?.set_length(0);
                 }
                 Ok(id)
             }
-            (None, Open::Read | Open::Write) => Err(absent()),
+            (None, Open::Read | Open::Write) => Err(not_found()),
             (None, Open::New | Open::Empty | Open::Any) => {
                 if !self.is_dir(parent(path)) {
-                    return Err(absent());
+                    return Err(not_found());
                 }
                 let id = self.next_file;
                 self.next_file += 1;
                 self.files.insert(id, Content::default());
-                self.change(DirChange::Make(path.to_owned(), Node::File(id)));
+                self.change(DirChange::Create(path.to_owned(), Node::File(id)));
                 Ok(id)
             }
         }
@@ -187,7 +188,7 @@ impl Volume {
 
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
         if !self.is_dir(dir) {
-            return Err(absent());
+            return Err(not_found());
         }
         let inside = self.names.keys().filter(|path| parent(path) == dir);
         Ok(inside.cloned().collect())
@@ -201,12 +202,12 @@ impl Volume {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         self.make_dirs(parent(dir))?;
-        self.change(DirChange::Make(dir.to_owned(), Node::Dir));
+        self.change(DirChange::Create(dir.to_owned(), Node::Dir));
         Ok(())
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let node = *self.names.get(from).ok_or_else(absent)?;
+        let node = *self.names.get(from).ok_or_else(not_found)?;
         if parent(from) != parent(to) || node == Node::Dir {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -221,13 +222,13 @@ impl Volume {
                 Ok(())
             }
             Some(Node::Dir) => Err(io::ErrorKind::IsADirectory.into()),
-            None => Err(absent()),
+            None => Err(not_found()),
         }
     }
 
     pub(super) fn sync_dir(&mut self, dir: &Path) -> io::Result<()> {
         if !self.is_dir(dir) {
-            return Err(absent());
+            return Err(not_found());
         }
         for change in self.pending.extract_if(.., |change| change.dir() == dir) {
             change.apply(&mut self.durable_names);
@@ -254,11 +255,11 @@ impl Volume {
     /// Returns the files that have a directory entry, or may have one again after a power cut.
     fn reachable(&self) -> BTreeSet<FileId> {
         let named = self.names.values().chain(self.durable_names.values());
-        let made = self.pending.iter().filter_map(|change| match change {
-            DirChange::Make(_, node) | DirChange::Rename(_, _, node) => Some(node),
+        let created = self.pending.iter().filter_map(|change| match change {
+            DirChange::Create(_, node) | DirChange::Rename(_, _, node) => Some(node),
             DirChange::Remove(_) => None,
         });
-        let files = named.chain(made).filter_map(|node| match node {
+        let files = named.chain(created).filter_map(|node| match node {
             Node::Dir => None,
             Node::File(id) => Some(*id),
         });
@@ -269,7 +270,7 @@ impl Volume {
 impl DirChange {
     fn apply(&self, names: &mut Names) {
         match self {
-            Self::Make(path, node) => {
+            Self::Create(path, node) => {
                 names.insert(path.clone(), *node);
             }
             Self::Rename(from, to, node) => {
@@ -284,7 +285,7 @@ impl DirChange {
 
     fn dir(&self) -> &Path {
         match self {
-            Self::Make(path, _) | Self::Rename(path, ..) | Self::Remove(path) => parent(path),
+            Self::Create(path, _) | Self::Rename(path, ..) | Self::Remove(path) => parent(path),
         }
     }
 }
@@ -293,6 +294,6 @@ fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-fn absent() -> io::Error {
+fn not_found() -> io::Error {
     io::ErrorKind::NotFound.into()
 }

@@ -111,7 +111,7 @@ impl Index {
             )));
         }
         if let Some(location) = location {
-            self.note_entry_in(location.segment, index);
+            self.record_entry_in(location.segment, index);
         }
         let keep = location.is_none();
         if keep {
@@ -171,7 +171,7 @@ impl Index {
 
     /// Records an entry's location on disk, if the entry is still in the log.
     pub(super) fn set_location(&mut self, id: LogId, location: Location) {
-        self.note_entry_in(location.segment, id.index);
+        self.record_entry_in(location.segment, id.index);
         let Some(position) = id.index.checked_sub(self.first) else {
             return;
         };
@@ -284,7 +284,7 @@ impl Index {
         unused.into_keys().collect()
     }
 
-    fn note_entry_in(&mut self, segment: u64, index: u64) {
+    fn record_entry_in(&mut self, segment: u64, index: u64) {
         if let Some(segment) = self.segments.get_mut(&segment) {
             segment.last = segment.last.max(Some(index));
         }

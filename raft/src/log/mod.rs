@@ -74,7 +74,7 @@ pub(crate) struct Log {
 struct PendingCommit {
     committed: Option<LogId>,
     /// Whether a timer task is scheduled to write it.
-    is_watched: bool,
+    is_scheduled: bool,
 }
 
 /// A read-only handle to the log, for other tasks.
@@ -154,7 +154,7 @@ impl Log {
         TypeConfig::spawn(async move {
             tokio::time::sleep(COMMITTED_DELAY).await;
             let mut pending_commit = lock(&pending_commit);
-            pending_commit.is_watched = false;
+            pending_commit.is_scheduled = false;
             if let Some((id, commands)) = pending_commit.committed.take().zip(commands.upgrade()) {
                 // A writer that has stopped has already logged its error.
                 let _ = commands.send(Command::Committed(id));
@@ -199,7 +199,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             self.reader.lock().set_committed(id);
             let mut pending_commit = lock(&self.pending_commit);
             pending_commit.committed = Some(id);
-            if !std::mem::replace(&mut pending_commit.is_watched, true) {
+            if !std::mem::replace(&mut pending_commit.is_scheduled, true) {
                 self.schedule_commit_write();
             }
         }
@@ -305,7 +305,7 @@ impl LogReader {
 
     async fn read(&self, range: Range<u64>, limit_bytes: usize) -> io::Result<Vec<Entry>> {
         let found = self.lock().find(range, limit_bytes)?;
-        let is_here = found
+        let is_cached = found
             .iter()
             .all(|found| matches!(found, EntryLookup::Cached(_)));
         let sealing = self.sealing.clone();
@@ -313,7 +313,7 @@ impl LogReader {
             let fetch = |found| fetch(found, sealing.as_ref());
             found.into_iter().map(fetch).collect()
         };
-        if is_here {
+        if is_cached {
             return fetch_all();
         }
         blocking(fetch_all).await?

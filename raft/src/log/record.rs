@@ -76,7 +76,7 @@ pub(super) enum Fault {
     /// The record is intact, but this version does not understand it.
     Unknown(String),
     /// The record is intact, but is unexpectedly unencrypted or fails decryption.
-    Closed(String),
+    Undecryptable(String),
 }
 
 /// Encodes a record for `offset` in `segment`, appends it to `out` and returns its location.
@@ -90,7 +90,7 @@ pub(super) fn encode(
 ) -> Location {
     let start = out.len();
     out.resize(start + HEADER_BYTES, 0);
-    let (kind, id) = put_payload(record, out);
+    let (kind, id) = encode_payload(record, out);
     let extra_bytes = seal.map_or(0, |_| Seal::EXTRA_BYTES);
     let payload_bytes = out.len() - start - HEADER_BYTES + extra_bytes;
     let length = u32::try_from(payload_bytes).expect("the proposal size limit fits in u32");
@@ -174,9 +174,9 @@ pub(super) fn decode(
     let is_sealed = flags & FLAG_SEALED != 0;
     let location = associated_data(head, segment, offset);
     let opened = seal::open(sealing, is_sealed, &location, payload)
-        .map_err(|closed| Fault::Closed(closed.to_string()))?;
+        .map_err(|closed| Fault::Undecryptable(closed.to_string()))?;
     Ok(Stored {
-        record: take_payload(head[KIND_AT], id, opened.bytes.into())?,
+        record: decode_payload(head[KIND_AT], id, opened.bytes.into())?,
         location: frame.location,
         batch: frame.batch,
         batch_end: flags & FLAG_BATCH_END != 0,
@@ -207,7 +207,7 @@ enum Kind {
     Truncated = 7,
 }
 
-fn put_payload(record: &Record, out: &mut Vec<u8>) -> (Kind, LogId) {
+fn encode_payload(record: &Record, out: &mut Vec<u8>) -> (Kind, LogId) {
     match record {
         Record::Entry(entry) => {
             let kind = match &entry.payload {
@@ -237,7 +237,7 @@ fn put_payload(record: &Record, out: &mut Vec<u8>) -> (Kind, LogId) {
     }
 }
 
-fn take_payload(kind: u8, id: LogId, bytes: Bytes) -> Result<Record, Fault> {
+fn decode_payload(kind: u8, id: LogId, bytes: Bytes) -> Result<Record, Fault> {
     let entry = |payload| {
         Record::Entry(Entry {
             log_id: id,
@@ -335,14 +335,14 @@ mod tests {
     }
 
     /// Recomputes a record's checksum for another location.
-    fn moved(mut bytes: Vec<u8>, segment: u64, offset: u64) -> Vec<u8> {
+    fn with_checksum_at(mut bytes: Vec<u8>, segment: u64, offset: u64) -> Vec<u8> {
         let sum = checksum(&bytes, segment, offset);
         bytes[4..8].copy_from_slice(&sum.to_le_bytes());
         bytes
     }
 
     #[test]
-    fn a_sealed_record_shows_nothing_and_cannot_be_moved_or_changed() {
+    fn sealed_record_hides_payload_and_rejects_tampering() {
         let record = Record::Entry(Entry {
             log_id: log_id(2, 3, 4),
             payload: payload::normal(Bytes::from_static(b"hunter2")),
@@ -360,15 +360,15 @@ mod tests {
         assert_eq!((stored.record, stored.is_current), (record, true));
         let closed = |bytes: &[u8], segment, offset| {
             let read = decode(bytes, segment, offset, sealing);
-            assert!(matches!(read, Err(Fault::Closed(_))), "{read:?}");
+            assert!(matches!(read, Err(Fault::Undecryptable(_))), "{read:?}");
         };
-        closed(&moved(bytes.clone(), 2, 32), 2, 32);
-        closed(&moved(bytes.clone(), 1, 64), 1, 64);
+        closed(&with_checksum_at(bytes.clone(), 2, 32), 2, 32);
+        closed(&with_checksum_at(bytes.clone(), 1, 64), 1, 64);
         for byte in (8..10).chain(12..bytes.len()) {
             let mut bad = bytes.clone();
             // Flip only the lowest bit, because unknown flags are rejected before decryption.
             bad[byte] ^= 1;
-            closed(&moved(bad, 1, 32), 1, 32);
+            closed(&with_checksum_at(bad, 1, 32), 1, 32);
         }
     }
 

@@ -57,7 +57,7 @@ impl Counters {
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }
 
-    pub(super) fn flushed(&self, took: Duration) {
+    pub(super) fn record_flush(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.flushes.fetch_add(1, Relaxed);
         self.flush_micros.fetch_add(micros, Relaxed);
@@ -92,7 +92,7 @@ mod tests {
     fn flushes_are_counted_by_how_long_they_took() {
         let counters = Counters::default();
         for micros in [80, 100, 101, 3_000, 9_000_000] {
-            counters.flushed(Duration::from_micros(micros));
+            counters.record_flush(Duration::from_micros(micros));
         }
         let stats = counters.read();
         let within = |micros| {

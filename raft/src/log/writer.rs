@@ -227,8 +227,8 @@ impl Writer {
         if let Err(error) = self.file.write_all_at(&bytes, self.offset) {
             // Nothing in this batch was acknowledged. Truncate the partial write, so that the next
             // startup does not find it.
-            let taken_back = self.file.set_length(self.offset);
-            let _ = taken_back.and_then(|()| self.file.sync_data());
+            let rolled_back = self.file.set_length(self.offset);
+            let _ = rolled_back.and_then(|()| self.file.sync_data());
             return Err(error);
         }
         self.flush()?;
@@ -271,7 +271,7 @@ impl Writer {
         let begin = Instant::now();
         let synced = self.file.sync_data();
         synced.inspect_err(|error| self.dir.sync_failed(error))?;
-        self.counters.flushed(begin.elapsed());
+        self.counters.record_flush(begin.elapsed());
         Ok(())
     }
 

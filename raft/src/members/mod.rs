@@ -36,7 +36,7 @@ pub(crate) struct Members {
     snapshots: Arc<SnapshotStore>,
     runtime: Handle,
     /// A single permit, held by the change in progress.
-    turn: Arc<Semaphore>,
+    change_permit: Arc<Semaphore>,
     /// Pauses proposals during a leadership transfer.
     pause: Arc<watch::Sender<bool>>,
 }
@@ -56,7 +56,7 @@ impl Members {
             timing,
             snapshots,
             runtime,
-            turn: Arc::new(Semaphore::new(1)),
+            change_permit: Arc::new(Semaphore::new(1)),
             pause: Arc::new(pause),
         }
     }
@@ -86,7 +86,7 @@ impl Members {
     pub(crate) async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
         self.run_serialized(self.timing().quorum_timeout(), async move {
-            this.settle().await?;
+            this.finish_pending_change().await?;
             this.do_add_learner(&member).await
         })
         .await
@@ -101,7 +101,7 @@ impl Members {
         let this = self.clone();
         let limit = deadline + self.transfer_time() + self.timing().quorum_timeout();
         self.run_serialized(limit, async move {
-            this.settle().await?;
+            this.finish_pending_change().await?;
             this.do_promote(id, deadline).await
         })
         .await
@@ -118,7 +118,7 @@ impl Members {
     pub(crate) async fn update_addr(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
         self.run_serialized(self.timing().quorum_timeout(), async move {
-            let status = this.settle().await?;
+            let status = this.finish_pending_change().await?;
             let known = status
                 .member(member.id)
                 .ok_or(MembershipError::UnknownMember(member.id))?;
@@ -151,10 +151,10 @@ impl Members {
             if !half_done(&status.borrow()) {
                 continue;
             }
-            let Ok(_turn) = self.turn.acquire().await else {
+            let Ok(_permit) = self.change_permit.acquire().await else {
                 return;
             };
-            if let Err(error) = self.settle().await {
+            if let Err(error) = self.finish_pending_change().await {
                 tracing::debug!(%error, "cannot complete an interrupted membership change yet");
             }
         }
@@ -191,11 +191,14 @@ impl Members {
         limit: Duration,
         work: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
     ) -> Result<(), MembershipError> {
-        let turn = self.turn.clone();
+        let change_permit = self.change_permit.clone();
         let job = {
             let _runtime = self.runtime.enter();
             TypeConfig::spawn(async move {
-                let _turn = turn.acquire().await.map_err(|_| MembershipError::Stopped)?;
+                let _permit = change_permit
+                    .acquire()
+                    .await
+                    .map_err(|_| MembershipError::Stopped)?;
                 work.await
             })
         };
@@ -207,7 +210,7 @@ impl Members {
     }
 
     async fn do_add(&self, member: Member, deadline: Duration) -> Result<(), MembershipError> {
-        let status = self.settle().await?;
+        let status = self.finish_pending_change().await?;
         if status.members.contains(&member) {
             return Ok(());
         }
@@ -277,7 +280,7 @@ impl Members {
     }
 
     async fn do_remove(&self, id: MemberId) -> Result<(), MembershipError> {
-        let status = self.settle().await?;
+        let status = self.finish_pending_change().await?;
         if status.learners.iter().any(|member| member.id == id) {
             return self.change(Change::RemoveNodes(BTreeSet::from([id]))).await;
         }

@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 impl Members {
     /// Checks that this member is the leader, completes any unfinished change, and returns the
     /// resulting status.
-    pub(super) async fn settle(&self) -> Result<Status, MembershipError> {
+    pub(super) async fn finish_pending_change(&self) -> Result<Status, MembershipError> {
         let status = self.check_leader()?;
         if !status.changing {
             return Ok(status);
@@ -35,10 +35,10 @@ impl Members {
 
     /// Performs one change, through both phases of joint consensus.
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
-        let give_up = Instant::now() + self.timing().quorum_timeout();
+        let deadline = Instant::now() + self.timing().quorum_timeout();
         loop {
             if quorum_contact::is_lost(&self.consensus, &self.timing()) {
-                if Instant::now() >= give_up {
+                if Instant::now() >= deadline {
                     return Err(MembershipError::NoQuorum);
                 }
                 tokio::time::sleep(RETRY_PAUSE).await;
@@ -53,9 +53,9 @@ impl Members {
                 Err(RaftError::Fatal(_)) => return Err(MembershipError::Stopped),
                 Err(RaftError::APIError(error)) => error,
             };
-            let early = is_early(&error);
-            if !early || Instant::now() >= give_up {
-                return Err(refused(error));
+            let is_retryable = is_transient(&error);
+            if !is_retryable || Instant::now() >= deadline {
+                return Err(to_membership_error(error));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -65,12 +65,12 @@ impl Members {
     async fn wait_for_membership(&self, index: u64) -> Result<(), MembershipError> {
         let mut metrics = self.consensus.metrics();
         loop {
-            let shown = metrics
+            let reported = metrics
                 .borrow_watched()
                 .membership_config
                 .log_id()
                 .map(|id| id.index);
-            if shown >= Some(index) {
+            if reported >= Some(index) {
                 return Ok(());
             }
             if metrics.changed().await.is_err() {
@@ -118,13 +118,13 @@ impl Members {
         mut condition: impl FnMut(&Status) -> bool,
     ) -> Result<Option<Status>, MembershipError> {
         let mut metrics = self.consensus.metrics();
-        let give_up = Instant::now() + limit;
+        let deadline = Instant::now() + limit;
         loop {
             let status = Status::from_metrics(&metrics.borrow_watched());
             if condition(&status) {
                 return Ok(Some(status));
             }
-            match tokio::time::timeout_at(give_up, metrics.changed()).await {
+            match tokio::time::timeout_at(deadline, metrics.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(MembershipError::Stopped),
                 Err(_) => return Ok(None),
@@ -134,7 +134,7 @@ impl Members {
 }
 
 /// Returns whether the step may succeed if it is retried shortly.
-fn is_early(error: &ClientWriteError<TypeConfig>) -> bool {
+fn is_transient(error: &ClientWriteError<TypeConfig>) -> bool {
     match error {
         ClientWriteError::ForwardToLeader(forward) => forward.reason == ForwardReason::LeaseExpired,
         ClientWriteError::ChangeMembershipError(error) => matches!(
@@ -145,7 +145,7 @@ fn is_early(error: &ClientWriteError<TypeConfig>) -> bool {
     }
 }
 
-fn refused(error: ClientWriteError<TypeConfig>) -> MembershipError {
+fn to_membership_error(error: ClientWriteError<TypeConfig>) -> MembershipError {
     match error {
         ClientWriteError::ForwardToLeader(forward)
             if forward.reason == ForwardReason::LeaseExpired =>

@@ -35,9 +35,9 @@ impl Machine for Nothing {
 }
 
 #[derive(Clone, Default)]
-struct Switch(Arc<Mutex<BTreeMap<MemberId, Raft>>>);
+struct MemoryTransport(Arc<Mutex<BTreeMap<MemberId, Raft>>>);
 
-impl Transport for Switch {
+impl Transport for MemoryTransport {
     fn call(
         &self,
         to: &Member,
@@ -47,14 +47,14 @@ impl Transport for Switch {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let target = self.0.lock().unwrap().get(&to.id).cloned();
         async move {
-            let nobody = || TransportError::Unreachable("connection refused".into());
-            Ok(target.ok_or_else(nobody)?.serve(request).await)
+            let refused = || TransportError::Unreachable("connection refused".into());
+            Ok(target.ok_or_else(refused)?.serve(request).await)
         }
         .boxed()
     }
 }
 
-impl Switch {
+impl MemoryTransport {
     async fn start(&self, dir: &Path, id: MemberId) -> Raft {
         let config = Config {
             id,
@@ -96,34 +96,34 @@ async fn until(raft: &Raft, condition: impl FnMut(&Status) -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
     let dir = tempfile::tempdir().unwrap();
-    let switch = Switch::default();
-    let first = switch.start(dir.path(), 1).await;
+    let transport = MemoryTransport::default();
+    let first = transport.start(dir.path(), 1).await;
     first.initialize(member(1)).await.unwrap();
     for id in 2..=4 {
-        switch.start(dir.path(), id).await;
+        transport.start(dir.path(), id).await;
         first.add_member(member(id), WAIT_LIMIT).await.unwrap();
     }
     // Member 4 may still be in the joint configuration of its own addition, which would be mistaken
     // for the removal below.
-    let fourth = switch.0.lock().unwrap()[&4].clone();
+    let fourth = transport.0.lock().unwrap()[&4].clone();
     until(&fourth, |status| {
         !status.changing && status.members.len() == 4
     })
     .await;
     // With 2 and 3 down, the removal of 4 reaches 4 but cannot be committed.
-    switch.kill(2);
-    switch.kill(3);
+    transport.kill(2);
+    transport.kill(3);
     let consensus = first.consensus().clone();
     let removal = ChangeMembers::RemoveVoters(BTreeSet::from([4]));
     let removal = tokio::spawn(async move {
         let _ = consensus.change_membership(removal, false).await;
     });
     until(&fourth, |status| status.changing).await;
-    switch.kill(1);
+    transport.kill(1);
     removal.await.unwrap();
     // Member 4 has the longest log, so it becomes leader and completes its own removal.
-    let second = switch.start(dir.path(), 2).await;
-    let third = switch.start(dir.path(), 3).await;
+    let second = transport.start(dir.path(), 2).await;
+    let third = transport.start(dir.path(), 3).await;
     let rest: Vec<Member> = (1..=3).map(member).collect();
     for raft in [&second, &third] {
         until(raft, |status| !status.changing && status.members == rest).await;

@@ -37,19 +37,19 @@ pub(crate) struct SnapshotFile {
     path: DiskPath,
     /// Set if the file was received from the leader and is still a temporary file (see
     /// `SnapshotStore::adopt`).
-    received: Option<Arc<Received>>,
+    received: Option<Arc<IncomingFile>>,
 }
 
 /// A temporary file for an incoming snapshot. It is deleted on drop, unless it was adopted and
 /// renamed.
 #[derive(Debug)]
-pub(crate) struct Received {
+pub(crate) struct IncomingFile {
     path: DiskPath,
     /// `None` once the file is complete.
     writer: Option<SealedWriter>,
 }
 
-impl Received {
+impl IncomingFile {
     /// Appends the next chunk. Blocks on the disk.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.writer {
@@ -59,7 +59,7 @@ impl Received {
     }
 }
 
-impl Drop for Received {
+impl Drop for IncomingFile {
     fn drop(&mut self) {
         // The file has usually been renamed. Files left by a crash are removed at the next startup.
         let _ = self.path.remove();
@@ -250,7 +250,7 @@ impl SnapshotStore {
         meta: &SnapshotMeta,
         encode: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
-        self.put_in_place(meta, &self.write(meta, encode)?)
+        self.install(meta, &self.write(meta, encode)?)
     }
 
     /// Writes a snapshot to a temporary file.
@@ -298,7 +298,7 @@ impl SnapshotStore {
             return Ok(());
         }
         if received.received.is_some() && received.path.parent().as_path() == self.dir.as_path() {
-            self.put_in_place(meta, &received.path)?;
+            self.install(meta, &received.path)?;
         } else {
             self.save_with(meta, |output| received.copy_state(output).map(drop))?;
         }
@@ -306,18 +306,18 @@ impl SnapshotStore {
     }
 
     /// Creates a file to receive a snapshot in.
-    pub(crate) fn receive(&self) -> io::Result<Received> {
+    pub(crate) fn receive(&self) -> io::Result<IncomingFile> {
         let number = self.receive_counter.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("received-{number}.part"));
         let writer = Some(self.writer(path.open(Open::New)?)?);
-        Ok(Received { path, writer })
+        Ok(IncomingFile { path, writer })
     }
 
     /// Finishes and verifies a received snapshot, and returns it with its metadata. Rejecting a bad
     /// one here costs only a retransmission. Blocks on the disk.
     pub(crate) fn received(
         &self,
-        mut received: Received,
+        mut received: IncomingFile,
     ) -> io::Result<(SnapshotMeta, SnapshotFile)> {
         if let Some(writer) = received.writer.take() {
             writer.finish()?;
@@ -328,7 +328,7 @@ impl SnapshotStore {
         Ok((file.verify()?, file))
     }
 
-    fn put_in_place(&self, meta: &SnapshotMeta, temporary: &DiskPath) -> io::Result<SnapshotFile> {
+    fn install(&self, meta: &SnapshotMeta, temporary: &DiskPath) -> io::Result<SnapshotFile> {
         let path = self.dir.join(file_name(meta));
         let _names = self.names.lock().expect("lock poisoned");
         temporary.rename(&path)?;

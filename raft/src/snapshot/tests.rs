@@ -75,13 +75,13 @@ fn existing_snapshots_are_resealed_on_open() {
     for index in [10, 20] {
         plain.save(&meta(index), b"hunter2").unwrap();
     }
-    let shows = || {
+    let has_plaintext = || {
         let files = fs::read_dir(dir.path()).unwrap();
         let files = files.map(|entry| fs::read(entry.unwrap().path()).unwrap());
         let mut parts = files.map(|file| file.windows(7).any(|part| part == b"hunter2"));
-        parts.any(|shows| shows)
+        parts.any(|has_plaintext| has_plaintext)
     };
-    assert!(shows());
+    assert!(has_plaintext());
     let error = open(dir.path(), 15).err().unwrap();
     assert!(
         matches!(error, StartError::Damaged { .. }),
@@ -100,7 +100,7 @@ fn existing_snapshots_are_resealed_on_open() {
         let (found, file) = store.newest().unwrap();
         assert_eq!((&found, store.paths().unwrap().len()), (&meta(20), 2));
         assert_eq!(file.load().unwrap().1, b"hunter2");
-        assert!(!shows());
+        assert!(!has_plaintext());
     }
 }
 
@@ -118,26 +118,26 @@ fn an_interrupted_write_leaves_nothing_behind() {
 
 #[test]
 fn received_snapshot_is_installed_or_cleaned_up() {
-    let here = tempfile::tempdir().unwrap();
-    let there = tempfile::tempdir().unwrap();
-    let sender = open(there.path(), 0).unwrap();
+    let receiver_dir = tempfile::tempdir().unwrap();
+    let sender_dir = tempfile::tempdir().unwrap();
+    let sender = open(sender_dir.path(), 0).unwrap();
     let sent = sender.save(&meta(20), b"twenty").unwrap();
-    let store = open(here.path(), 0).unwrap();
+    let store = open(receiver_dir.path(), 0).unwrap();
     for adopted in [false, true] {
         let mut received = store.receive().unwrap();
         let bytes = sent.piece(0, usize::MAX).unwrap();
         received.append(&bytes).unwrap();
-        let (described, file) = store.received(received).unwrap();
-        assert_eq!(described, meta(20));
+        let (metadata, file) = store.received(received).unwrap();
+        assert_eq!(metadata, meta(20));
         let mut damaged = store.receive().unwrap();
         damaged.append(&bytes[1..]).unwrap();
         let error = store.received(damaged).err().unwrap();
         assert!(error.to_string().contains("not a snapshot file"), "{error}");
         if adopted {
-            store.adopt(&described, &file).unwrap();
+            store.adopt(&metadata, &file).unwrap();
         }
         drop(file);
-        let files = fs::read_dir(here.path()).unwrap().count();
+        let files = fs::read_dir(receiver_dir.path()).unwrap().count();
         assert_eq!(files, usize::from(adopted));
     }
     assert_eq!(store.newest().unwrap().1.load().unwrap().1, b"twenty");
@@ -146,19 +146,19 @@ fn received_snapshot_is_installed_or_cleaned_up() {
 #[test]
 fn snapshot_disk_format_is_stable() {
     let head = encode_head(&meta(2), 5, crc32c::crc32c(b"state"));
-    let mut described = Vec::new();
-    payload::encode_meta(&meta(2), &mut described);
+    let mut metadata = Vec::new();
+    payload::encode_meta(&meta(2), &mut metadata);
     let fixed = [
         &b"RAFTSNAP"[..],
         &1u32.to_le_bytes(),
-        &(described.len() as u32).to_le_bytes(),
+        &(metadata.len() as u32).to_le_bytes(),
         &[0; 4],
         &5u64.to_le_bytes(),
         &crc32c::crc32c(b"state").to_le_bytes(),
     ]
     .concat();
-    let sum = crc32c::crc32c(&[&fixed[..], &described].concat());
-    assert_eq!(head, [&fixed[..], &sum.to_le_bytes(), &described].concat());
+    let sum = crc32c::crc32c(&[&fixed[..], &metadata].concat());
+    assert_eq!(head, [&fixed[..], &sum.to_le_bytes(), &metadata].concat());
 }
 
 #[test]

@@ -10,10 +10,10 @@ const PEAK_MEMORY: Duration = Duration::from_secs(10);
 
 /// The latest flush times. The log's writer records them, and the consensus thread reads them.
 #[derive(Debug, Default)]
-pub(crate) struct FlushTimes(Mutex<Recorded>);
+pub(crate) struct FlushTimes(Mutex<FlushHistory>);
 
 #[derive(Debug, Default)]
-struct Recorded {
+struct FlushHistory {
     samples: Samples,
     /// The slowest recent flush, and when it ended.
     peak: Option<(Duration, Instant)>,
@@ -46,12 +46,12 @@ impl FlushTimes {
         recorded.samples.median().max(slowest / 2)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Recorded> {
+    fn lock(&self) -> MutexGuard<'_, FlushHistory> {
         self.0.lock().expect("lock poisoned")
     }
 }
 
-impl Recorded {
+impl FlushHistory {
     fn peak(&self, now: Instant) -> Duration {
         match self.peak {
             Some((took, at)) if now.saturating_duration_since(at) < PEAK_MEMORY => took,

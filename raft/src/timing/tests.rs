@@ -11,7 +11,7 @@ const fn ms(millis: u64) -> Duration {
 
 /// Returns the timing of member 0. Its peers are voters numbered from 1, each given as a round trip
 /// and a flush time in milliseconds.
-fn measured(peers: &[(u64, u64)], leader: Option<MemberId>) -> AdaptiveTiming {
+fn timing_with_peers(peers: &[(u64, u64)], leader: Option<MemberId>) -> AdaptiveTiming {
     let member = |id| Member {
         id,
         label: String::new(),
@@ -46,7 +46,7 @@ fn lease_is_three_exchanges_within_bounds_and_the_read_lease_never_changes() {
         ((0, 800), 2_400, 5_100),
         ((300, 60_000), 10_000, 20_300),
     ] {
-        let timing = measured(&[(1, 1), peer], None).current();
+        let timing = timing_with_peers(&[(1, 1), peer], None).current();
         assert_eq!(timing.lease, ms(lease), "{peer:?}");
         assert_eq!(timing.election_max, ms(election_max), "{peer:?}");
         assert_eq!(timing.read_lease(), LAN.read_lease(), "{peer:?}");
@@ -55,23 +55,26 @@ fn lease_is_three_exchanges_within_bounds_and_the_read_lease_never_changes() {
 
 #[test]
 fn one_distant_voter_of_five_lengthens_only_its_own_calls() {
-    let timing = measured(&[(1, 0), (300, 0), (1, 0), (1, 0)], None);
+    let timing = timing_with_peers(&[(1, 0), (300, 0), (1, 0), (1, 0)], None);
     assert_eq!(timing.current(), LAN);
     assert_eq!(timing.for_peer(1), LAN);
     assert_eq!(timing.for_peer(2).lease, ms(900));
-    let two_distant = measured(&[(1, 0), (300, 0), (200, 0), (1, 0)], None);
+    let two_distant = timing_with_peers(&[(1, 0), (300, 0), (200, 0), (1, 0)], None);
     assert_eq!(two_distant.current().lease, ms(600));
 }
 
 #[test]
 fn the_leaders_slow_disk_does_not_delay_a_failover() {
-    assert_eq!(measured(&[(1, 5_000), (1, 1)], Some(1)).current(), LAN);
+    assert_eq!(
+        timing_with_peers(&[(1, 5_000), (1, 1)], Some(1)).current(),
+        LAN
+    );
 }
 
 #[test]
 fn one_slow_probe_counts_only_until_the_next() {
     for next in [result(1, 0), None] {
-        let timing = measured(&[(1, 0), (1, 0)], None);
+        let timing = timing_with_peers(&[(1, 0), (1, 0)], None);
         assert!(timing.record(1, result(2_000, 0)), "it is probed again");
         assert_eq!(timing.current().lease, ms(6_000));
         assert!(!timing.record(1, next));

@@ -37,9 +37,9 @@ fn any_leader(members: &Members) -> Option<(Raft, View)> {
     leaders.next().cloned()
 }
 
-async fn write(key: u64, members: Members, witness: Arc<Observations>) {
+async fn write(key: u64, members: Members, observations: Arc<Observations>) {
     for value in 1.. {
-        if witness.stop.load(SeqCst) {
+        if observations.stop.load(SeqCst) {
             return;
         }
         let Some((raft, _)) = any_leader(&members) else {
@@ -48,19 +48,19 @@ async fn write(key: u64, members: Members, witness: Arc<Observations>) {
         };
         match raft.propose(encode(key, value)).await {
             Ok(_) => {
-                witness.acknowledged[key as usize].store(value, SeqCst);
-                witness.writes.fetch_add(1, SeqCst);
+                observations.acknowledged[key as usize].store(value, SeqCst);
+                observations.writes.fetch_add(1, SeqCst);
             }
             Err(raft::ProposeError::Unknown) => {
-                witness.unknown.fetch_add(1, SeqCst);
+                observations.unknown.fetch_add(1, SeqCst);
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(2)).await,
         }
     }
 }
 
-async fn read(key: u64, nth: usize, members: Members, witness: Arc<Observations>) {
-    while !witness.stop.load(SeqCst) {
+async fn read(key: u64, nth: usize, members: Members, observations: Arc<Observations>) {
+    while !observations.stop.load(SeqCst) {
         let chosen = {
             let members = members.lock().unwrap();
             let leaders = members
@@ -73,17 +73,17 @@ async fn read(key: u64, nth: usize, members: Members, witness: Arc<Observations>
             tokio::time::sleep(Duration::from_millis(5)).await;
             continue;
         };
-        let before = witness.acknowledged[key as usize].load(SeqCst);
+        let before = observations.acknowledged[key as usize].load(SeqCst);
         if raft.read_barrier().await.is_err() {
             tokio::time::sleep(Duration::from_millis(2)).await;
             continue;
         }
-        let shown = view.lock().unwrap().values.get(&key).copied().unwrap_or(0);
+        let observed = view.lock().unwrap().values.get(&key).copied().unwrap_or(0);
         assert!(
-            shown >= before,
-            "key {key} shows {shown} after {before} was acknowledged"
+            observed >= before,
+            "key {key} shows {observed} after {before} was acknowledged"
         );
-        witness.reads.fetch_add(1, SeqCst);
+        observations.reads.fetch_add(1, SeqCst);
         tokio::task::yield_now().await;
     }
 }
@@ -95,10 +95,10 @@ fn publish(cluster: &Cluster, members: &Members) {
 }
 
 /// Waits for client progress, so that frequent faults cannot make the test vacuous.
-async fn await_progress(witness: &Observations) {
-    let enough = witness.writes.load(SeqCst) + 50;
+async fn await_progress(observations: &Observations) {
+    let enough = observations.writes.load(SeqCst) + 50;
     let progress = async {
-        while witness.writes.load(SeqCst) < enough {
+        while observations.writes.load(SeqCst) < enough {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -114,22 +114,26 @@ async fn run_chaos(seed: u64) {
     cluster.form(3).await;
     let members = Members::default();
     publish(&cluster, &members);
-    let witness = Arc::new(Observations::default());
+    let observations = Arc::new(Observations::default());
     let mut clients = Vec::new();
     for key in 0..KEYS {
-        clients.push(tokio::spawn(write(key, members.clone(), witness.clone())));
+        clients.push(tokio::spawn(write(
+            key,
+            members.clone(),
+            observations.clone(),
+        )));
         for nth in 0..2 {
             clients.push(tokio::spawn(read(
                 key,
                 nth,
                 members.clone(),
-                witness.clone(),
+                observations.clone(),
             )));
         }
     }
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..EVENTS {
-        await_progress(&witness).await;
+        await_progress(&observations).await;
         let leader = cluster.leader().await;
         let victim = if random.random_range(0..2) == 0 {
             leader
@@ -159,14 +163,14 @@ async fn run_chaos(seed: u64) {
             }
         }
     }
-    await_progress(&witness).await;
-    witness.stop.store(true, SeqCst);
+    await_progress(&observations).await;
+    observations.stop.store(true, SeqCst);
     for client in clients {
         client.await.unwrap();
     }
-    let values = cluster.settled().await;
+    let values = cluster.converged_values().await;
     for key in 0..KEYS {
-        let acknowledged = witness.acknowledged[key as usize].load(SeqCst);
+        let acknowledged = observations.acknowledged[key as usize].load(SeqCst);
         assert!(
             values.get(&key).copied().unwrap_or(0) >= acknowledged,
             "key {key}"
@@ -174,15 +178,15 @@ async fn run_chaos(seed: u64) {
     }
     println!(
         "seed {seed}: checked {} reads and {} acknowledged writes, {} of unknown outcome, {EVENTS} faults",
-        witness.reads.load(SeqCst),
-        witness.writes.load(SeqCst),
-        witness.unknown.load(SeqCst),
+        observations.reads.load(SeqCst),
+        observations.writes.load(SeqCst),
+        observations.unknown.load(SeqCst),
     );
-    assert!(witness.reads.load(SeqCst) > 100 && witness.writes.load(SeqCst) > 100);
+    assert!(observations.reads.load(SeqCst) > 100 && observations.writes.load(SeqCst) > 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_stay_linearizable_and_writes_stay_kept_while_members_fail() {
+async fn reads_stay_linearizable_and_writes_durable_under_faults() {
     for seed in [1, 2] {
         run_chaos(seed).await;
     }

@@ -31,7 +31,7 @@ async fn single_member_writes_reads_and_survives_restart() {
     drop(raft);
     cluster.kill(1);
     cluster.start(1).await;
-    assert_eq!(cluster.settled().await[&1], 11);
+    assert_eq!(cluster.converged_values().await[&1], 11);
     // It elects itself only once, however slow its disk is.
     assert_eq!(cluster.nodes[&1].raft.status().term, term + 1);
 }
@@ -48,7 +48,7 @@ async fn first_member_must_be_the_local_node() {
 async fn a_directory_that_is_in_use_is_refused() {
     let cluster = Cluster::of(1, RELAXED_TIMING).await;
     let transport = cluster.net.transport(1);
-    let error = Raft::start(cluster.config(1), Fragile, transport).await;
+    let error = Raft::start(cluster.config(1), FailingMachine, transport).await;
     assert!(matches!(error.unwrap_err(), StartError::InUse { .. }));
 }
 
@@ -58,7 +58,7 @@ async fn three_members_agree_and_followers_report_the_leader() {
     for key in 0..50 {
         cluster.set(key, key * 2).await;
     }
-    assert_eq!(cluster.settled().await.len(), 50);
+    assert_eq!(cluster.converged_values().await.len(), 50);
     let leader = cluster.leader().await;
     for id in cluster.followers() {
         cluster.until(id, |status| status.leader.is_some()).await;
@@ -98,7 +98,7 @@ async fn five_members_tolerate_two_failures_but_not_three() {
         cluster.kill(leader);
         cluster.set(1, 2).await;
     }
-    assert_eq!(cluster.settled().await[&1], 2);
+    assert_eq!(cluster.converged_values().await[&1], 2);
     let leader = cluster.leader().await;
     let other = *cluster.nodes.keys().find(|id| **id != leader).unwrap();
     cluster.kill(other);
@@ -113,7 +113,7 @@ async fn five_members_tolerate_two_failures_but_not_three() {
     assert!(was_refused(&raft.propose(encode(1, 4)).await.unwrap_err()));
     cluster.start(other).await;
     cluster.set(2, 2).await;
-    assert_eq!(cluster.settled().await[&2], 2);
+    assert_eq!(cluster.converged_values().await[&2], 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -149,11 +149,11 @@ async fn an_isolated_leader_refuses_reads_and_writes_while_a_new_one_takes_them(
         .until(old, |status| status.role == Role::Follower)
         .await;
     raft.wait_applied(applied.index, WAIT_LIMIT).await.unwrap();
-    assert_eq!(cluster.settled().await[&1], 2);
+    assert_eq!(cluster.converged_values().await[&1], 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_waits_for_no_leader_that_was_replaced() {
+async fn follower_read_fails_fast_when_the_leader_changes() {
     let cluster = Cluster::of(3, RELAXED_TIMING).await;
     for _ in 0..5 {
         let old = cluster.leader().await;
@@ -187,20 +187,20 @@ async fn an_isolated_follower_does_not_disturb_the_term() {
     }
     assert_eq!(cluster.nodes[&follower].raft.status().term, term);
     cluster.net.heal();
-    assert_eq!(cluster.settled().await[&1], 39);
+    assert_eq!(cluster.converged_values().await[&1], 39);
     let status = cluster.nodes[&leader].raft.status();
     assert_eq!((status.term, status.role), (term, Role::Leader));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn losses_and_delays_slow_a_cluster_down_and_change_nothing_else() {
+async fn cluster_converges_despite_loss_and_delay() {
     let cluster = Cluster::of(3, RELAXED_TIMING).await;
     cluster.net.degrade(Duration::from_millis(20), 10);
     for key in 0..30 {
         cluster.set(key, key).await;
     }
     cluster.net.degrade(Duration::ZERO, 0);
-    assert_eq!(cluster.settled().await.len(), 30);
+    assert_eq!(cluster.converged_values().await.len(), 30);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -226,7 +226,7 @@ async fn concurrent_proposals_share_flushes() {
     println!("{proposals} proposals took {flushes} flushes");
     assert!(flushes * 2 < proposals, "{flushes} flushes");
     assert!(after.records - before.records >= proposals);
-    let values = cluster.settled().await;
+    let values = cluster.converged_values().await;
     assert!(values.values().all(|value| *value == 30) && values.len() == 64);
 }
 
@@ -243,8 +243,8 @@ async fn oversized_or_malformed_frames_are_rejected_harmlessly() {
         })
     );
     for bytes in [&b""[..], b"\x01", b"\x02\x01\x02", &[1; 5000]] {
-        let answer = raft.serve(Bytes::copy_from_slice(bytes)).await;
-        assert!(!answer.is_empty());
+        let response = raft.serve(Bytes::copy_from_slice(bytes)).await;
+        assert!(!response.is_empty());
     }
     cluster.set(1, 1).await;
 }
@@ -266,13 +266,13 @@ async fn a_leader_that_leaves_hands_over_first() {
     cluster.kill(old);
     cluster.set(1, 2).await;
     cluster.start(old).await;
-    assert_eq!(cluster.settled().await[&1], 2);
+    assert_eq!(cluster.converged_values().await[&1], 2);
 }
 
 /// A state machine whose `apply` panics or fails on certain entries.
-struct Fragile;
+struct FailingMachine;
 
-impl raft::Machine for Fragile {
+impl raft::Machine for FailingMachine {
     fn apply(&mut self, _: u64, _: u64, data: &[u8]) -> std::io::Result<Bytes> {
         assert_ne!(data, b"13", "this one I cannot do");
         match data {
@@ -291,21 +291,23 @@ impl raft::Machine for Fragile {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_machine_panic_stops_the_member_with_an_error() {
-    stops_at(b"13").await;
+    failure_after_proposing(b"13").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_entry_stops_the_member_with_the_reason() {
-    let why = stops_at(b"15").await;
-    assert!(why.contains("from a later version"), "{why}");
+    let reason = failure_after_proposing(b"15").await;
+    assert!(reason.contains("from a later version"), "{reason}");
 }
 
 /// Proposes `data`, which stops a single member, and returns the failure that it reports.
-async fn stops_at(data: &'static [u8]) -> String {
+async fn failure_after_proposing(data: &'static [u8]) -> String {
     let cluster = Cluster::new(RELAXED_TIMING);
     let config = cluster.config(1);
     let transport = cluster.net.transport(1);
-    let raft = Raft::start(config, Fragile, transport).await.unwrap();
+    let raft = Raft::start(config, FailingMachine, transport)
+        .await
+        .unwrap();
     raft.initialize(member(1)).await.unwrap();
     raft.propose(Bytes::from_static(b"12")).await.unwrap();
     let error = raft.propose(Bytes::from_static(data)).await.unwrap_err();
@@ -313,9 +315,9 @@ async fn stops_at(data: &'static [u8]) -> String {
     let mut status = raft.watch();
     let failed = status.wait_for(|status| status.failed.is_some());
     let failed = tokio::time::timeout(WAIT_LIMIT, failed).await.unwrap();
-    let why = failed.unwrap().failed.clone().unwrap();
+    let reason = failed.unwrap().failed.clone().unwrap();
     let error = raft.propose(Bytes::from_static(b"14")).await.unwrap_err();
     assert_eq!(error, ProposeError::Stopped);
     raft.shutdown().await;
-    why
+    reason
 }

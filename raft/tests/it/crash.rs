@@ -65,7 +65,7 @@ async fn acknowledged_writes_survive_restart_of_all_members() {
         for id in 1..=3 {
             cluster.start(id).await;
         }
-        let values = cluster.settled().await;
+        let values = cluster.converged_values().await;
         for (key, value) in &acknowledged {
             assert!(values[key] >= *value, "key {key}, round {round}");
             checked += 1;
@@ -152,7 +152,7 @@ async fn write_for_ever(dir: PathBuf) {
             cluster.start(id).await;
         }
     }
-    let values = cluster.settled().await;
+    let values = cluster.converged_values().await;
     for (key, value) in &values {
         println!("found {key} {value}");
     }

@@ -21,7 +21,7 @@ async fn member_joins_as_a_learner_and_votes_when_promoted() {
     );
     let alone = leader.remove_member(1).await;
     assert_eq!(alone, Err(MembershipError::LastVoter));
-    assert_eq!(cluster.settled().await[&1], 1);
+    assert_eq!(cluster.converged_values().await[&1], 1);
     cluster
         .until(2, |status| status.role == Role::Learner)
         .await;
@@ -162,7 +162,7 @@ async fn concurrent_changes_are_serialized() {
     let status = cluster.nodes[&leaders[0]].raft.status();
     assert_eq!((status.members.len(), status.changing), (5, false));
     cluster.set(1, 1).await;
-    assert_eq!(cluster.settled().await[&1], 1);
+    assert_eq!(cluster.converged_values().await[&1], 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -182,7 +182,7 @@ async fn leadership_moves_to_the_member_that_was_named() {
             .await;
         cluster.set(target, target).await;
     }
-    assert_eq!(cluster.settled().await.len(), 3);
+    assert_eq!(cluster.converged_values().await.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -220,7 +220,7 @@ async fn leadership_transfer_loses_no_concurrent_writes() {
     for writer in writers {
         acknowledged.push(writer.await.unwrap());
     }
-    let values = cluster.settled().await;
+    let values = cluster.converged_values().await;
     for (key, value) in acknowledged {
         assert!(values.get(&key).copied().unwrap_or(0) >= value, "key {key}");
     }
@@ -243,5 +243,5 @@ async fn a_member_is_found_again_at_its_new_address() {
         .await;
     let status = cluster.nodes[&leader].raft.status();
     assert_eq!(status.member(moved), Some(&at));
-    assert_eq!(cluster.settled().await[&1], 1);
+    assert_eq!(cluster.converged_values().await[&1], 1);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT};
 
-fn small(mut cluster: Cluster) -> Cluster {
+fn with_frequent_snapshots(mut cluster: Cluster) -> Cluster {
     cluster.snapshot_every = 50;
     cluster.keep_behind = 10;
     cluster
@@ -18,7 +18,7 @@ async fn fill(cluster: &Cluster, keys: std::ops::Range<u64>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_joins_late_gets_a_snapshot() {
-    let mut cluster = small(Cluster::new(RELAXED_TIMING));
+    let mut cluster = with_frequent_snapshots(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     fill(&cluster, 0..300).await;
     // If the leader compacted again during the transfer, the new member would need a second snapshot.
@@ -27,17 +27,17 @@ async fn a_member_that_joins_late_gets_a_snapshot() {
     let purged = Some(last - cluster.keep_behind);
     cluster.until(1, |status| status.purged >= purged).await;
     cluster.join(2).await;
-    assert_eq!(cluster.settled().await.len(), 300);
+    assert_eq!(cluster.converged_values().await.len(), 300);
     let restores = cluster.nodes[&2].view.lock().unwrap().restores;
     assert_eq!(restores, 1, "the log alone could not have done it");
     cluster.join(3).await;
     fill(&cluster, 300..320).await;
-    assert_eq!(cluster.settled().await.len(), 320);
+    assert_eq!(cluster.converged_values().await.len(), 320);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_for_long_catches_up_by_a_snapshot() {
-    let mut cluster = small(Cluster::new(RELAXED_TIMING));
+    let mut cluster = with_frequent_snapshots(Cluster::new(RELAXED_TIMING));
     cluster.form(3).await;
     fill(&cluster, 0..20).await;
     let away = cluster.followers()[0];
@@ -48,7 +48,7 @@ async fn a_member_that_was_away_for_long_catches_up_by_a_snapshot() {
         .until(leader, |status| status.purged > Some(200))
         .await;
     cluster.start(away).await;
-    assert_eq!(cluster.settled().await.len(), 400);
+    assert_eq!(cluster.converged_values().await.len(), 400);
     let status = cluster
         .until(away, |status| status.snapshot.is_some())
         .await;
@@ -57,7 +57,7 @@ async fn a_member_that_was_away_for_long_catches_up_by_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_starts_from_its_snapshot_and_the_log_behind_it() {
-    let mut cluster = small(Cluster::new(RELAXED_TIMING));
+    let mut cluster = with_frequent_snapshots(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     for round in 1..4 {
         fill(&cluster, 0..130 * round).await;
@@ -100,12 +100,12 @@ async fn a_snapshot_that_is_slow_to_encode_stops_no_write() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_arrives_over_a_network_that_loses_and_delays() {
-    let mut cluster = small(Cluster::new(RELAXED_TIMING));
+    let mut cluster = with_frequent_snapshots(Cluster::new(RELAXED_TIMING));
     cluster.form(1).await;
     fill(&cluster, 0..300).await;
     cluster.until(1, |status| status.purged > Some(150)).await;
     cluster.net.degrade(Duration::from_millis(5), 4);
     cluster.join(2).await;
     cluster.net.degrade(Duration::ZERO, 0);
-    assert_eq!(cluster.settled().await.len(), 300);
+    assert_eq!(cluster.converged_values().await.len(), 300);
 }

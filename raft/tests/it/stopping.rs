@@ -13,12 +13,12 @@ const CLIENTS: u64 = 12;
 async fn request_until_stopped(raft: Raft, nth: u64) {
     let began = Instant::now();
     while began.elapsed() < WAIT_LIMIT {
-        let answered = match nth % 3 {
+        let result = match nth % 3 {
             0 => raft.propose(encode(nth, 1)).await.is_ok(),
             1 => raft.read_barrier().await.is_ok(),
             _ => raft.read_barrier_confirmed().await.is_ok(),
         };
-        if !answered {
+        if !result {
             return;
         }
     }
@@ -35,11 +35,10 @@ async fn requests_to_a_stopping_member_get_a_response() {
         let clients: Vec<_> = clients.collect();
         raft.propose(encode(0, 0)).await.unwrap();
         cluster.kill(1);
-        for (nth, asker) in clients.into_iter().enumerate() {
-            let answered = tokio::time::timeout(WAIT_LIMIT, asker).await;
-            let answered =
-                answered.unwrap_or_else(|_| panic!("reader {nth} waits in round {round}"));
-            answered.unwrap();
+        for (nth, client) in clients.into_iter().enumerate() {
+            let result = tokio::time::timeout(WAIT_LIMIT, client).await;
+            let result = result.unwrap_or_else(|_| panic!("reader {nth} waits in round {round}"));
+            result.unwrap();
         }
     }
 }

@@ -8,8 +8,8 @@ use std::path::Path;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
+use super::history::{DIR, FAULTS, History, ID, Step, dir};
 use super::member::{Member, RecoveredState};
-use super::story::{DIR, FAULTS, History, ID, Step, dir};
 use crate::disk::{Damage, Fate, SimDisk, Unsynced, Volume};
 use crate::error::StartError;
 use crate::seal::Sealing;
@@ -46,30 +46,35 @@ impl Tally {
 }
 
 /// Starts a member on `disk` and checks that it has everything that it acknowledged.
-async fn start(story: &History, disk: &SimDisk, moment: u64, cause: &dyn Debug) -> RecoveredState {
+async fn start(
+    history: &History,
+    disk: &SimDisk,
+    operations: u64,
+    cause: &dyn Debug,
+) -> RecoveredState {
     let found = async {
-        let opened = Member::open(&dir(disk), ID, story.sealing.as_ref()).await;
+        let opened = Member::open(&dir(disk), ID, history.sealing.as_ref()).await;
         let mut member = opened.map_err(|error| format!("it does not start: {error}"))?;
         let found = member
             .read_state()
             .await
             .map_err(|error| error.to_string())?;
         member.stop().await;
-        story.verify(&found, moment).map(|()| found)
+        history.verify(&found, operations).map(|()| found)
     };
     let found = found.await;
-    found.unwrap_or_else(|why| panic!("after {moment} operations, {cause:?}: {why}"))
+    found.unwrap_or_else(|reason| panic!("after {operations} operations, {cause:?}: {reason}"))
 }
 
 /// Cuts the power after each disk operation of a history, with various outcomes.
-pub(super) async fn cut_power_everywhere(story: History, mut random: StdRng) -> Tally {
-    assert_eq!(story.failure, None);
+pub(super) async fn cut_power_everywhere(history: History, mut random: StdRng) -> Tally {
+    assert_eq!(history.failure, None);
     let mut tally = Tally::default();
     let mut seen = HashSet::new();
-    for (moment, volume) in (1..).zip(&story.disk_states) {
+    for (operations, volume) in (1..).zip(&history.disk_states) {
         for fates in fates(volume, &mut random) {
             let left = volume.cut(&fates);
-            if !seen.insert(key(&story, &left, moment)) {
+            if !seen.insert(key(&history, &left, operations)) {
                 continue;
             }
             tally.count("power cut");
@@ -87,15 +92,15 @@ pub(super) async fn cut_power_everywhere(story: History, mut random: StdRng) -> 
             if is_cut_again {
                 disk.record();
             }
-            start(&story, &disk, moment, &fates).await;
+            start(&history, &disk, operations, &fates).await;
             for volume in disk.take_history() {
                 tally.count("power cut while starting");
                 let again = volume.draw(|below| random.random_range(0..below));
                 let disk = SimDisk::holding(volume.cut(&again));
-                start(&story, &disk, moment, &(&fates, &again)).await;
+                start(&history, &disk, operations, &(&fates, &again)).await;
             }
         }
-        end_process(&story, volume, moment).await;
+        end_process(&history, volume, operations).await;
         tally.count("end of the process");
     }
     tally
@@ -103,18 +108,21 @@ pub(super) async fn cut_power_everywhere(story: History, mut random: StdRng) -> 
 
 /// After a process crash, the next process reads the unsynced data. It may report that data to
 /// other members, so the data must survive a later power cut.
-async fn end_process(story: &History, volume: &Volume, moment: u64) {
+async fn end_process(history: &History, volume: &Volume, operations: u64) {
     let disk = SimDisk::holding(volume.clone());
-    let told = start(story, &disk, moment, &"the process ended").await;
+    let before_cut = start(history, &disk, operations, &"the process ended").await;
     let disk = SimDisk::holding(disk.volume().cut(&[]));
     let kept = start(
-        story,
+        history,
         &disk,
-        moment,
+        operations,
         &"the process ended, and then the power",
     )
     .await;
-    assert_eq!((&kept.log, &kept.snapshot), (&told.log, &told.snapshot));
+    assert_eq!(
+        (&kept.log, &kept.snapshot),
+        (&before_cut.log, &before_cut.snapshot)
+    );
 }
 
 fn fates(volume: &Volume, random: &mut StdRng) -> Vec<Vec<Fate>> {
@@ -123,31 +131,35 @@ fn fates(volume: &Volume, random: &mut StdRng) -> Vec<Vec<Fate>> {
         let bits = (0..unsynced.len()).map(|at| kept.rotate_right(at as u32) & 1);
         bits.map(|bit| [Fate::Lost, Fate::Kept][bit]).collect()
     };
-    let mut fates: Vec<_> = if unsynced.len() <= MAX_EXHAUSTIVE_UNSYNCED {
+    let mut outcomes: Vec<_> = if unsynced.len() <= MAX_EXHAUSTIVE_UNSYNCED {
         (0..1 << unsynced.len()).map(subset).collect()
     } else {
-        let drawn =
+        let generated =
             (2..1 << MAX_EXHAUSTIVE_UNSYNCED).map(|_| subset(random.random_range(0..usize::MAX)));
         [subset(0), subset(usize::MAX)]
             .into_iter()
-            .chain(drawn)
+            .chain(generated)
             .collect()
     };
     if let Some(Unsynced::Sector { bytes }) = unsynced.last() {
         let mut torn = subset(usize::MAX);
         torn.pop();
         torn.push(Fate::Torn(random.random_range(0..*bytes)));
-        fates.push(torn);
+        outcomes.push(torn);
     }
-    fates
+    outcomes
 }
 
 /// Returns a key that deduplicates disks with the same content and the same acknowledged state.
-fn key(story: &History, volume: &Volume, moment: u64) -> (u64, usize, usize) {
+fn key(history: &History, volume: &Volume, operations: u64) -> (u64, usize, usize) {
     let mut hasher = DefaultHasher::new();
     volume.hash(&mut hasher);
-    let owed = story.log.acknowledged(moment);
-    (hasher.finish(), owed, story.snapshot.acknowledged(moment))
+    let acknowledged = history.log.acknowledged(operations);
+    (
+        hasher.finish(),
+        acknowledged,
+        history.snapshot.acknowledged(operations),
+    )
 }
 
 /// Runs `steps` with each kind of I/O error injected, then restarts the member and checks it.
@@ -160,31 +172,31 @@ pub(super) async fn inject_io_errors(
     for fault in FAULTS {
         let disk = SimDisk::default();
         disk.fail(random.random_range(0..150), fault);
-        let story = History::execute(&disk, sealing.clone(), &steps).await;
+        let history = History::execute(&disk, sealing.clone(), &steps).await;
         if disk.fired(fault) == 0 {
             continue;
         }
         tally.count(format!("{fault:?}"));
-        let moment = disk.operations();
+        let operations = disk.operations();
         let left = disk.end_process();
         for _ in 0..3 {
-            let fates = left.volume().draw(|below| random.random_range(0..below));
-            let disk = SimDisk::holding(left.volume().cut(&fates));
-            start(&story, &disk, moment, &(fault, fates)).await;
+            let outcomes = left.volume().draw(|below| random.random_range(0..below));
+            let disk = SimDisk::holding(left.volume().cut(&outcomes));
+            start(&history, &disk, operations, &(fault, outcomes)).await;
         }
-        start(&story, &left, moment, &fault).await;
+        start(&history, &left, operations, &fault).await;
     }
     tally
 }
 
 /// Corrupts durable data, and checks that this is either detected or harmless.
-pub(super) async fn inject_corruption(story: History, mut random: StdRng) -> Tally {
+pub(super) async fn inject_corruption(history: History, mut random: StdRng) -> Tally {
     let mut tally = Tally::default();
-    let end = story.disk_states.len() as u64;
-    let settled = story.disk_states.last().expect("it has done something");
+    let end = history.disk_states.len() as u64;
+    let settled = history.disk_states.last().expect("it has done something");
     let settled = settled.cut(&vec![Fate::Kept; settled.unsynced().len()]);
-    let truth = start(
-        &story,
+    let expected = start(
+        &history,
         &SimDisk::holding(settled.clone()),
         end,
         &"at the end",
@@ -203,7 +215,7 @@ pub(super) async fn inject_corruption(story: History, mut random: StdRng) -> Tal
             continue;
         }
         let disk = SimDisk::holding(damaged);
-        let opened = Member::open(&dir(&disk), ID, story.sealing.as_ref()).await;
+        let opened = Member::open(&dir(&disk), ID, history.sealing.as_ref()).await;
         let cause = format!("{damage:?} of {}", path.display());
         let mut member = match opened {
             Ok(member) => member,
@@ -217,16 +229,16 @@ pub(super) async fn inject_corruption(story: History, mut random: StdRng) -> Tal
         member.stop().await;
         tally.count("harmless damage");
         assert!(
-            story.snapshot.all().any(|known| *known == found.snapshot),
+            history.snapshot.all().any(|known| *known == found.snapshot),
             "{cause}"
         );
         let could_be_a_power_cut = newest == Some(path) && kind(damage) != "flip";
         if could_be_a_power_cut {
             // A missing tail of the newest segment cannot be detected.
-            let written = |entry| story.written.contains(entry);
+            let written = |entry| history.written.contains(entry);
             assert!(found.log.entries.iter().all(written), "{cause}");
         } else {
-            assert_eq!(found.log, truth.log, "{cause}");
+            assert_eq!(found.log, expected.log, "{cause}");
         }
     }
     tally

@@ -5,19 +5,19 @@
 //! them.
 
 mod check;
+mod durability;
+mod history;
 mod member;
-mod promises;
-mod rescue;
-mod story;
+mod recovery;
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
 use self::check::Tally;
-use self::story::{History, Step};
+use self::history::{History, Step};
 use crate::disk::SimDisk;
 use crate::seal::{Former, Seal, Sealing};
-use crate::sim::rounds::env_number;
+use crate::sim::runner::env_number;
 use crate::sim::steps;
 
 /// The steps of one history, and the seed for its random choices.
@@ -91,12 +91,12 @@ fn scripts() -> Vec<HistoryScript> {
         steps.insert(0, Step::Vote);
         steps
     });
-    let drawn = (0..count).map(|number| {
+    let generated = (0..count).map(|number| {
         let mut random = StdRng::seed_from_u64(seed.wrapping_add(number));
-        story::draw(&mut random)
+        history::random_steps(&mut random)
     });
     (seed..)
-        .zip(written.chain(drawn))
+        .zip(written.chain(generated))
         .map(|(seed, steps)| HistoryScript { seed, steps })
         .collect()
 }
@@ -118,8 +118,8 @@ where
 #[test]
 fn power_cut_loses_no_acknowledged_write() {
     let tally = for_each_history(|script| async move {
-        let story = script.execute().await;
-        check::cut_power_everywhere(story, script.random()).await
+        let history = script.execute().await;
+        check::cut_power_everywhere(history, script.random()).await
     });
     tally.expect(&[
         "power cut",
@@ -145,8 +145,8 @@ fn disk_error_never_acknowledges_a_lost_write() {
 #[test]
 fn corruption_is_reported_with_its_location_or_harmless() {
     let tally = for_each_history(|script| async move {
-        let story = script.execute().await;
-        check::inject_corruption(story, script.random()).await
+        let history = script.execute().await;
+        check::inject_corruption(history, script.random()).await
     });
     tally.expect(&[
         "flip refused",

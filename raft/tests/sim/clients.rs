@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout};
 
 use super::cluster::Cluster;
 use super::network::RunningMember;
+use super::observer::Event;
 use super::registers::{Change, hash_of_entry};
 use super::steps::{self, draw, pause};
-use super::witness::Event;
 use crate::{MemberId, ProposeError};
 
 /// Number of registers that clients use, numbered from 0.
@@ -40,7 +40,7 @@ pub(super) struct Client {
 /// The outcome of a request. A refused request has no effect, so it is left out of the history.
 enum ClientResult {
     Done(Action),
-    Nothing(Action),
+    Indeterminate(Action),
     Refused,
 }
 
@@ -60,18 +60,20 @@ impl Client {
     pub(super) async fn work(mut self, until: Instant) {
         while Instant::now() < until {
             pause(1..=80).await;
-            let Some(up) = self.choose() else { continue };
+            let Some(running) = self.choose() else {
+                continue;
+            };
             let register = draw(|random| random.random_range(0..REGISTERS));
-            let began = steps::moment();
+            let began = steps::logical_time();
             let seen = self.seen.get(&register).copied();
             let outcome = match (draw(|random| random.random_range(0..5)), seen) {
-                (0 | 1, _) => self.read(register, up).await,
-                (2, Some(from)) => self.change(register, Some(from), up).await,
-                _ => self.change(register, None, up).await,
+                (0 | 1, _) => self.read(register, running).await,
+                (2, Some(from)) => self.change(register, Some(from), running).await,
+                _ => self.change(register, None, running).await,
             };
             let (act, ended) = match outcome {
-                ClientResult::Done(act) => (act, Some(steps::moment())),
-                ClientResult::Nothing(act) => (act, None),
+                ClientResult::Done(act) => (act, Some(steps::logical_time())),
+                ClientResult::Indeterminate(act) => (act, None),
                 ClientResult::Refused => continue,
             };
             let operation = Operation {
@@ -93,12 +95,12 @@ impl Client {
         {
             return Some(leader);
         }
-        let mut up = network.up();
-        if up.is_empty() {
+        let mut running = network.up();
+        if running.is_empty() {
             return None;
         }
-        let chosen = draw(|random| random.random_range(0..up.len()));
-        Some(up.swap_remove(chosen).1)
+        let chosen = draw(|random| random.random_range(0..running.len()));
+        Some(running.swap_remove(chosen).1)
     }
 
     /// Writes a unique value to a register.
@@ -106,21 +108,22 @@ impl Client {
         &mut self,
         register: u64,
         from: Option<u64>,
-        up: RunningMember,
+        running: RunningMember,
     ) -> ClientResult {
         self.values_generated += 1;
         let to = self.number * 1_000_000 + self.values_generated;
         let data = Change { register, from, to }.encode();
-        let raft = up.raft;
+        let raft = running.raft;
         let proposal = data.clone();
-        let proposed = steps::within(up.process, async move { raft.propose(proposal).await });
+        let proposed =
+            steps::run_in_process(running.process, async move { raft.propose(proposal).await });
         let act = |done| match from {
             Some(from) => Action::Replace { from, to, done },
             None => Action::Write(to),
         };
         match timeout(WAIT_LIMIT, proposed).await {
             Ok(Some(Ok(applied))) => {
-                self.cluster.witness.record(&Event::Acknowledged {
+                self.cluster.observer.record(&Event::Acknowledged {
                     index: applied.index,
                     entry: hash_of_entry(applied.term, &data),
                 });
@@ -132,7 +135,7 @@ impl Client {
             }
             Ok(Some(Err(ProposeError::Unknown)) | None) | Err(_) => {
                 self.leader = None;
-                ClientResult::Nothing(act(false))
+                ClientResult::Indeterminate(act(false))
             }
             Ok(Some(Err(error))) => {
                 self.leader = match error {
@@ -144,20 +147,20 @@ impl Client {
         }
     }
 
-    async fn read(&mut self, register: u64, up: RunningMember) -> ClientResult {
-        let way = if self.cluster.clocks_run_while_paused {
+    async fn read(&mut self, register: u64, running: RunningMember) -> ClientResult {
+        let read_mode = if self.cluster.clocks_run_while_paused {
             draw(|random| random.random_range(0..3))
         } else {
             // Only the confirmed read does not depend on clocks.
             0
         };
-        let read = steps::within(up.process, async move {
-            let barrier = match way {
-                0 => up.raft.read_barrier_confirmed().await,
-                1 => up.raft.read_barrier().await,
-                _ => up.raft.read_barrier_anywhere().await,
+        let read = steps::run_in_process(running.process, async move {
+            let barrier = match read_mode {
+                0 => running.raft.read_barrier_confirmed().await,
+                1 => running.raft.read_barrier().await,
+                _ => running.raft.read_barrier_anywhere().await,
             };
-            barrier.map(|_| up.view.lock().unwrap().get(&register).copied())
+            barrier.map(|_| running.view.lock().unwrap().get(&register).copied())
         });
         if let Ok(Some(Ok(value))) = timeout(WAIT_LIMIT, read).await {
             if let Some(value) = value {

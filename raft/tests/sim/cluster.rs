@@ -12,9 +12,9 @@ use tokio::time::sleep;
 
 use super::faults::Fault;
 use super::network::{Network, RunningMember};
+use super::observer::{Event, Observer};
 use super::registers::Registers;
 use super::steps::{self, CONSENSUS, Process, WORLD};
-use super::witness::{Event, Observer};
 use crate::disk::{DiskPath, SimDisk, Volume};
 use crate::{Config, Member, MemberId, Raft, StartError, Timing};
 
@@ -24,22 +24,22 @@ pub(super) const TIMING: Timing = Timing {
     election_max: Duration::from_millis(450),
 };
 
-/// Maximum downtime of a host. `JOINING` is the time that a new member has to catch up.
+/// Maximum downtime of a host. `JOIN_TIMEOUT` is the time that a new member has to catch up.
 const DOWN_MS: u64 = 600;
-pub(super) const JOINING: Duration = Duration::from_secs(2);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A process that is scheduled to crash is killed after this long, even if it does no disk I/O.
 const CRASH_DEADLINE: Duration = Duration::from_millis(200);
 
 pub(super) struct Cluster {
     pub(super) network: Arc<Network>,
-    pub(super) witness: Arc<Observer>,
+    pub(super) observer: Arc<Observer>,
     /// Whether clocks keep running while a host is paused. Leases are valid only if they do.
     pub(super) clocks_run_while_paused: bool,
     /// `None` for a host that was removed.
     machines: Mutex<BTreeMap<MemberId, Option<Machine>>>,
     /// The content that each disk is rolled back to when its process exits.
-    older: Mutex<BTreeMap<MemberId, Volume>>,
+    rollback: Mutex<BTreeMap<MemberId, Volume>>,
     /// Adjusts the configuration of each process that starts.
     adjust: Mutex<fn(&mut Config<DiskPath>)>,
 }
@@ -51,13 +51,13 @@ pub(super) struct Machine {
 }
 
 impl Cluster {
-    pub(super) fn new(witness: Arc<Observer>, clocks_run_while_paused: bool) -> Arc<Self> {
+    pub(super) fn new(observer: Arc<Observer>, clocks_run_while_paused: bool) -> Arc<Self> {
         Arc::new(Self {
-            network: Network::new(witness.clone()),
-            witness,
+            network: Network::new(observer.clone()),
+            observer,
             clocks_run_while_paused,
             machines: Mutex::default(),
-            older: Mutex::default(),
+            rollback: Mutex::default(),
             adjust: Mutex::new(|_| {}),
         })
     }
@@ -69,7 +69,7 @@ impl Cluster {
 
     /// Forms a cluster of `size` voters, numbered from 1.
     pub(super) async fn form(self: &Arc<Self>, size: u64) -> Result<(), String> {
-        self.form_within(size, JOINING).await
+        self.form_within(size, JOIN_TIMEOUT).await
     }
 
     /// Like `form`, and gives each new member `joining` to catch up.
@@ -81,17 +81,18 @@ impl Cluster {
         self.add(1).await;
         let first = self.network.find(1).ok_or("member 1 does not exist")?;
         let raft = first.raft.clone();
-        let begun = steps::within(
-            first.process,
-            async move { raft.initialize(member(1)).await },
-        );
+        let begun =
+            steps::run_in_process(
+                first.process,
+                async move { raft.initialize(member(1)).await },
+            );
         let begun = begun.await.ok_or("member 1 has ended")?;
         begun.map_err(|error| format!("no cluster was formed: {error}"))?;
         for id in 2..=size {
             self.add(id).await;
             let raft = first.raft.clone();
             let join = async move { raft.add_member(member(id), joining).await };
-            let joined = steps::within(first.process, join).await;
+            let joined = steps::run_in_process(first.process, join).await;
             let joined = joined.ok_or("member 1 has ended")?;
             joined.map_err(|error| format!("member {id} could not join: {error}"))?;
         }
@@ -136,9 +137,9 @@ impl Cluster {
         });
     }
 
-    /// Crashes a process and rolls its disk back to `older`.
-    pub(super) fn roll_back_disk(&self, id: MemberId, older: Volume) {
-        self.older.lock().unwrap().insert(id, older);
+    /// Crashes a process and rolls its disk back to `rollback`.
+    pub(super) fn roll_back_disk(&self, id: MemberId, rollback: Volume) {
+        self.rollback.lock().unwrap().insert(id, rollback);
         self.crash(id, 0);
     }
 
@@ -151,8 +152,8 @@ impl Cluster {
             // The sender is dropped when the process exits.
             let _ = self.start(id, incarnation, &disk, running.take()).await;
             self.network.disconnect(id);
-            let older = self.older.lock().unwrap().remove(&id);
-            disk = older.map_or_else(|| self.find_disk(&disk), SimDisk::holding);
+            let rollback = self.rollback.lock().unwrap().remove(&id);
+            disk = rollback.map_or_else(|| self.disk_after_crash(&disk), SimDisk::holding);
             incarnation += 1;
             steps::pause(0..=DOWN_MS).await;
             if self.machine(id).is_none() {
@@ -169,7 +170,7 @@ impl Cluster {
         disk: &SimDisk,
         running: Option<oneshot::Sender<()>>,
     ) -> oneshot::Receiver<()> {
-        self.witness.record(&Event::Started {
+        self.observer.record(&Event::Started {
             member: id,
             incarnation,
         });
@@ -184,11 +185,11 @@ impl Cluster {
         let cluster = self.clone();
         steps::spawn_in(process, CONSENSUS, async move {
             let _alive = alive;
-            if let Err(why) = cluster.live(id, incarnation, &machine, running).await
+            if let Err(reason) = cluster.run_member(id, incarnation, &machine, running).await
                 && failures(&machine.disk) == 0
                 && !machine.disk.has_ended()
             {
-                steps::fail(format!("member {id} has stopped: {why}"));
+                steps::fail(format!("member {id} has stopped: {reason}"));
             }
             steps::kill(process);
         });
@@ -196,27 +197,27 @@ impl Cluster {
     }
 
     /// Returns the disk as the next process finds it: with all writes, or after a power cut.
-    fn find_disk(&self, disk: &SimDisk) -> SimDisk {
+    fn disk_after_crash(&self, disk: &SimDisk) -> SimDisk {
         for _ in 0..failures(disk) {
-            self.witness.record(&Event::Failed(Fault::DiskFailed));
+            self.observer.record(&Event::Failed(Fault::DiskFailed));
         }
         if steps::draw(|random| random.random()) {
-            self.witness.record(&Event::Failed(Fault::Crashed));
+            self.observer.record(&Event::Failed(Fault::Crashed));
             return disk.end_process();
         }
-        self.witness.record(&Event::Failed(Fault::PowerCut));
+        self.observer.record(&Event::Failed(Fault::PowerCut));
         disk.cut_power(|bound| steps::draw(|random| random.random_range(0..bound)))
     }
 
     /// Runs a member until it stops.
-    async fn live(
+    async fn run_member(
         &self,
         id: MemberId,
         incarnation: u64,
         machine: &Machine,
         running: Option<oneshot::Sender<()>>,
     ) -> Result<(), String> {
-        let registers = Registers::new(id, self.witness.clone());
+        let registers = Registers::new(id, self.observer.clone());
         let view = registers.view();
         let transport = self.network.transport(id, incarnation);
         let mut config = config(id, &machine.disk);
@@ -225,7 +226,7 @@ impl Cluster {
         let raft = started.map_err(format_start_error)?;
         let vote = raft.consensus().with_raft_state(|state| *state.vote_ref());
         let leader = vote.await.map_err(|error| error.to_string())?.leader_id;
-        self.witness.record(&Event::RecoveredVote {
+        self.observer.record(&Event::RecoveredVote {
             member: id,
             vote: (leader.term, leader.node_id),
         });
@@ -241,10 +242,10 @@ impl Cluster {
         }
         let mut status = raft.watch();
         loop {
-            self.look(id, &raft);
+            self.report_membership(id, &raft);
             let failed = status.borrow_and_update().failed.clone();
-            if let Some(why) = failed {
-                return Err(why);
+            if let Some(reason) = failed {
+                return Err(reason);
             }
             if status.changed().await.is_err() {
                 return Ok(());
@@ -253,12 +254,12 @@ impl Cluster {
     }
 
     /// Reports a member's committed membership to the invariant checker.
-    fn look(&self, id: MemberId, raft: &Raft) {
+    fn report_membership(&self, id: MemberId, raft: &Raft) {
         let metrics = raft.consensus().metrics();
         let metrics = metrics.borrow_watched();
         let configured = &metrics.committed_membership_config;
         if let Some(at) = configured.log_id() {
-            self.witness.record(&Event::Configured {
+            self.observer.record(&Event::Configured {
                 member: id,
                 index: at.index,
                 voters: configured.membership().get_joint_config(),

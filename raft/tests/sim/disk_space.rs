@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, member};
+use super::directed_tests::{find, wait_for_restart, write, write_to};
+use super::observer::Observer;
 use super::registers::CLEAR;
-use super::scenes::{find, wait_for_restart, write, write_to};
 use super::steps;
-use super::witness::Observer;
 use crate::disk::{DiskPath, Fault, Open};
 use crate::{Config, MemberId};
 
@@ -32,11 +32,11 @@ fn never(config: &mut Config<DiskPath>) {
     config.segment_bytes = 64 * SEGMENT;
 }
 
-/// Runs `scene` on a cluster of `size` that member 1 leads.
+/// Runs `scenario` on a cluster of `size` that member 1 leads.
 fn simulate<F>(
     size: u64,
     configure: fn(&mut Config<DiskPath>),
-    scene: impl FnOnce(Arc<Cluster>) -> F + 'static,
+    scenario: impl FnOnce(Arc<Cluster>) -> F + 'static,
 ) where
     F: Future<Output = Result<(), String>> + 'static,
 {
@@ -44,7 +44,7 @@ fn simulate<F>(
         let cluster = Cluster::new(Arc::new(Observer::new(None)), true);
         cluster.configure(configure);
         cluster.form(size).await?;
-        let outcome = scene(cluster.clone()).await;
+        let outcome = scenario(cluster.clone()).await;
         // Break the reference cycle between the members and the network.
         cluster.network.close();
         outcome
@@ -187,7 +187,10 @@ fn new_member_gets_time_for_the_snapshot_beyond_its_deadline() {
         // The snapshot cannot be stored for longer than the deadline, while heartbeats go on.
         steps::hold(learner.process, Some(steps::FILES), true);
         let add = async move { raft.add_learner(member(2)).await };
-        assert_eq!(steps::within(leader.process, add).await, Some(Ok(())));
+        assert_eq!(
+            steps::run_in_process(leader.process, add).await,
+            Some(Ok(()))
+        );
         sleep(Duration::from_secs(1)).await;
         steps::spawn(async move {
             sleep(Duration::from_millis(65)).await;
@@ -195,7 +198,10 @@ fn new_member_gets_time_for_the_snapshot_beyond_its_deadline() {
         });
         let raft = leader.raft.clone();
         let promote = async move { raft.promote(2, Duration::from_millis(60)).await };
-        assert_eq!(steps::within(leader.process, promote).await, Some(Ok(())));
+        assert_eq!(
+            steps::run_in_process(leader.process, promote).await,
+            Some(Ok(()))
+        );
         Ok(())
     });
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use rand::RngExt as _;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, JOINING, member};
+use super::cluster::{Cluster, JOIN_TIMEOUT, member};
 use super::network::{NetworkConditions, RunningMember};
+use super::observer::Event;
 use super::steps::{self, CONSENSUS, FILES, LOG, WORLD, draw, pause};
-use super::witness::Event;
 use crate::MemberId;
 use crate::disk;
 
@@ -63,7 +63,7 @@ impl Fault {
 }
 
 /// Injects faults until `until`. Faults that are still active end by themselves soon afterwards.
-pub(super) async fn torment(cluster: &Arc<Cluster>, until: Instant) {
+pub(super) async fn inject_faults(cluster: &Arc<Cluster>, until: Instant) {
     while Instant::now() < until {
         pause(50..=450).await;
         let Some((id, up)) = choose(cluster) else {
@@ -100,7 +100,7 @@ fn choose(cluster: &Cluster) -> Option<(MemberId, RunningMember)> {
 }
 
 fn count(cluster: &Cluster, fault: Fault) {
-    cluster.witness.record(&Event::Failed(fault));
+    cluster.observer.record(&Event::Failed(fault));
 }
 
 fn ids(cluster: &Cluster) -> Vec<MemberId> {
@@ -121,19 +121,25 @@ fn cut_both_ways(cluster: Arc<Cluster>) {
 
 /// Blocks either the incoming or the outgoing messages of one member.
 fn cut_one_way(cluster: Arc<Cluster>, id: MemberId) {
-    let hears: bool = draw(|random| random.random());
+    let blocks_outgoing: bool = draw(|random| random.random());
     let others = ids(&cluster).into_iter().filter(|other| *other != id);
-    let ways = others.map(|other| if hears { (id, other) } else { (other, id) });
-    let ways = ways.collect();
-    cut(cluster, ways, Fault::CutOneWay);
+    let links = others.map(|other| {
+        if blocks_outgoing {
+            (id, other)
+        } else {
+            (other, id)
+        }
+    });
+    let links = links.collect();
+    cut(cluster, links, Fault::CutOneWay);
 }
 
-fn cut(cluster: Arc<Cluster>, ways: Vec<(MemberId, MemberId)>, fault: Fault) {
-    if ways.is_empty() {
+fn cut(cluster: Arc<Cluster>, links: Vec<(MemberId, MemberId)>, fault: Fault) {
+    if links.is_empty() {
         return;
     }
     count(&cluster, fault);
-    cluster.network.cut(ways);
+    cluster.network.cut(links);
     steps::spawn_in(WORLD, CONSENSUS, async move {
         pause(50..=1_200).await;
         cluster.network.heal();
@@ -243,8 +249,8 @@ async fn change_members(cluster: Arc<Cluster>, up: RunningMember) {
     if status.members.len() <= 3 {
         let id = cluster.next_id();
         cluster.add(id).await;
-        let add = async move { raft.add_member(member(id), JOINING).await };
-        if let Some(Ok(())) = steps::within(up.process, add).await {
+        let add = async move { raft.add_member(member(id), JOIN_TIMEOUT).await };
+        if let Some(Ok(())) = steps::run_in_process(up.process, add).await {
             count(&cluster, Fault::MemberAdded);
         }
         return;
@@ -252,7 +258,7 @@ async fn change_members(cluster: Arc<Cluster>, up: RunningMember) {
     let chosen = draw(|random| random.random_range(0..status.members.len()));
     let id = status.members[chosen].id;
     let remove = async move { raft.remove_member(id).await };
-    if let Some(Ok(())) = steps::within(up.process, remove).await {
+    if let Some(Ok(())) = steps::run_in_process(up.process, remove).await {
         count(&cluster, Fault::MemberRemoved);
         cluster.remove(id);
     }

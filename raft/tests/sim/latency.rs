@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
+use super::directed_tests::{find, wait_for_restart, write};
 use super::network::RunningMember;
-use super::scenes::{find, wait_for_restart, write};
+use super::observer::Observer;
 use super::steps::{self, pause};
-use super::witness::Observer;
 use crate::{MemberId, ProposeError, Timing};
 
 /// Round trips and flush times in milliseconds, each with the longest failover that is accepted.
@@ -24,10 +24,10 @@ const CONDITIONS: [(u64, u64, u64); 6] = [
 
 const SEEDS: u64 = 10;
 const IDLE: Duration = Duration::from_secs(25);
-const JOINING: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs `scene` with each seed, on hosts that have the timing for a LAN.
-fn simulate<F>(what: &str, scene: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
+/// Runs `scenario` with each seed, on hosts that have the timing for a LAN.
+fn simulate<F>(what: &str, scenario: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
 {
@@ -35,7 +35,7 @@ where
         let result = steps::run(seed, async move {
             let cluster = Cluster::new(Arc::new(Observer::new(None)), true);
             cluster.configure(|config| config.timing = Timing::lan());
-            let outcome = scene(cluster.clone()).await;
+            let outcome = scenario(cluster.clone()).await;
             // Break the reference cycle between the members and the network.
             cluster.network.close();
             outcome
@@ -51,13 +51,13 @@ fn set_latency(cluster: &Cluster, round_trip_ms: u64, flush_ms: u64) {
 }
 
 /// Checks that member 1 stays the leader of its first term through writes, reads and idle time.
-async fn keeps_its_leader(cluster: &Cluster) -> Result<(), String> {
+async fn check_leader_is_stable(cluster: &Cluster) -> Result<(), String> {
     let leader = find(cluster, 1)?;
     for _ in 0..10 {
         write(&leader).await?;
         let follower = find(cluster, 2)?;
         let read = async move { follower.raft.read_barrier_anywhere().await };
-        let read = steps::within(follower.process, read).await;
+        let read = steps::run_in_process(follower.process, read).await;
         if !matches!(read, Some(Ok(_))) {
             return Err(format!("the read failed: {read:?}"));
         }
@@ -95,8 +95,8 @@ fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
         simulate(&what, move |cluster| async move {
             set_latency(&cluster, round_trip, flush);
-            cluster.form_within(3, JOINING).await?;
-            keeps_its_leader(&cluster).await?;
+            cluster.form_within(3, JOIN_TIMEOUT).await?;
+            check_leader_is_stable(&cluster).await?;
             cluster.network.cut([(1, 2), (2, 1), (1, 3), (3, 1)]);
             let took = time_to_write(&cluster, &[2, 3]).await?;
             println!("round trip {round_trip} ms, flush {flush} ms: failover in {took:?}");
@@ -117,9 +117,9 @@ fn leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
             cluster.form(3).await?;
             pause(5_000..=10_000).await;
             set_latency(&cluster, round_trip, flush);
-            keeps_its_leader(&cluster).await?;
+            check_leader_is_stable(&cluster).await?;
             set_latency(&cluster, 0, 0);
-            keeps_its_leader(&cluster).await?;
+            check_leader_is_stable(&cluster).await?;
             for (id, up) in cluster.network.up() {
                 assert_eq!(up.raft.timing(), Timing::lan(), "member {id}");
             }
@@ -160,8 +160,8 @@ fn distant_followers_of_the_last_release_keep_an_upgraded_leader() {
         cluster.network.set_outdated(2);
         cluster.network.set_outdated(3);
         set_latency(&cluster, 300, 0);
-        cluster.form_within(3, JOINING).await?;
-        keeps_its_leader(&cluster).await?;
+        cluster.form_within(3, JOIN_TIMEOUT).await?;
+        check_leader_is_stable(&cluster).await?;
         assert!(find(&cluster, 1)?.raft.timing().lease >= Duration::from_millis(900));
         assert_eq!(find(&cluster, 2)?.raft.timing(), Timing::lan());
         Ok(())
@@ -181,7 +181,7 @@ fn leader_with_longer_timing_serves_no_read_after_its_successor_has_written() {
         time_to_write(&cluster, &[2, 3]).await?;
         let old = find(&cluster, 1)?;
         let read = async move { old.raft.read_barrier().await };
-        match steps::within(old.process, read).await {
+        match steps::run_in_process(old.process, read).await {
             Some(Err(_)) => Ok(()),
             read => Err(format!("it has read: {read:?}")),
         }
@@ -200,7 +200,7 @@ fn leader_that_receives_nothing_refuses_writes_and_lets_another_be_elected() {
         let before = old.raft.status().last_log;
         let raft = old.raft.clone();
         let write = async move { raft.propose(bytes::Bytes::new()).await };
-        let refused = steps::within(old.process, write).await;
+        let refused = steps::run_in_process(old.process, write).await;
         assert_eq!(refused, Some(Err(ProposeError::NoQuorum)));
         assert_eq!(old.raft.status().last_log, before);
         Ok(())
@@ -226,6 +226,6 @@ fn slow_applying_and_slow_snapshots_cause_no_election() {
             sleep(Duration::from_secs(5)).await;
             hold(false);
         }
-        keeps_its_leader(&cluster).await
+        check_leader_is_stable(&cluster).await
     });
 }

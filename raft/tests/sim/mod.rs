@@ -9,44 +9,44 @@
 //!   must recover;
 //! - `cluster` has the hosts, which crash and restart with what their disks kept; `registers` is
 //!   the replicated state machine;
-//! - `witness` receives all events and checks them against the `invariants`;
-//! - `rounds` runs many histories and prints a summary;
-//! - `scenes` are scripted histories for cases that rarely occur by chance; `latency` and `disk_space`
+//! - `observer` receives all events and checks them against the `invariants`;
+//! - `runner` runs many histories and prints a summary;
+//! - `directed_tests` are scripted histories for cases that rarely occur by chance; `latency` and `disk_space`
 //!   are those for adaptive timing and for compaction.
 
 mod clients;
 mod cluster;
+mod directed_tests;
 mod disk_space;
 mod faults;
 mod invariants;
 mod latency;
 mod network;
+mod observer;
 mod registers;
-pub(crate) mod rounds;
+pub(crate) mod runner;
 pub(crate) mod runtime;
 mod scenario;
-mod scenes;
 pub(crate) mod steps;
-mod witness;
 
-use self::witness::TraceLines;
+use self::observer::TraceLines;
 
 #[test]
 fn invariants_hold_under_faults_and_cluster_recovers() {
-    rounds::simulate(1_000);
+    runner::simulate(1_000);
 }
 
 #[test]
 fn simulation_is_deterministic_per_seed() {
     for seed in [1, 2, 3, 5, 8] {
-        let told = || {
+        let run_traced = || {
             let lines = TraceLines::default();
             let report = scenario::simulate(seed, Some(lines.clone())).unwrap();
             let lines = lines.lock().unwrap().clone();
             (lines, report)
         };
-        let (one, first) = told();
-        let (other, second) = told();
+        let (one, first) = run_traced();
+        let (other, second) = run_traced();
         for (number, (one, other)) in one.iter().zip(&other).enumerate() {
             assert_eq!(one, other, "seed {seed}, line {number}");
         }

@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::faults::Fault;
+use super::observer::{Event, Observer};
 use super::registers::View;
 use super::steps::{self, CONSENSUS, Process, WORLD};
-use super::witness::{Event, Observer};
 use crate::codec::{self, Request, RequestBody, Response};
 use crate::{CallKind, Member, MemberId, Raft, Transport, TransportError};
 
@@ -49,7 +49,7 @@ pub(super) struct RunningMember {
 
 pub(super) struct Network {
     state: Mutex<State>,
-    witness: Arc<Observer>,
+    observer: Arc<Observer>,
 }
 
 struct State {
@@ -67,7 +67,7 @@ struct State {
 }
 
 /// One member's transport.
-struct Wire {
+struct SimTransport {
     from: MemberId,
     incarnation: u64,
     network: Arc<Network>,
@@ -76,7 +76,7 @@ struct Wire {
 type Outcome = Result<Bytes, TransportError>;
 
 impl Network {
-    pub(super) fn new(witness: Arc<Observer>) -> Arc<Self> {
+    pub(super) fn new(observer: Arc<Observer>) -> Arc<Self> {
         let state = State {
             conditions: NetworkConditions::HEALTHY,
             latency: Duration::ZERO,
@@ -88,7 +88,7 @@ impl Network {
         };
         Arc::new(Self {
             state: Mutex::new(state),
-            witness,
+            observer,
         })
     }
 
@@ -99,7 +99,7 @@ impl Network {
         incarnation: u64,
     ) -> Arc<dyn Transport> {
         let network = self.clone();
-        Arc::new(Wire {
+        Arc::new(SimTransport {
             from,
             incarnation,
             network,
@@ -131,8 +131,8 @@ impl Network {
     }
 
     /// Blocks the given links.
-    pub(super) fn cut(&self, ways: impl IntoIterator<Item = (MemberId, MemberId)>) {
-        self.state().cut.extend(ways);
+    pub(super) fn cut(&self, links: impl IntoIterator<Item = (MemberId, MemberId)>) {
+        self.state().cut.extend(links);
     }
 
     pub(super) fn heal(&self) {
@@ -179,7 +179,7 @@ impl Network {
             }
             let delay_ms = steps::draw(|random| random.random_range(1..=conditions.slowest_ms));
             if delay_ms > NORMAL_DELAY_MS {
-                self.witness.record(&Event::Failed(Fault::Delayed));
+                self.observer.record(&Event::Failed(Fault::Delayed));
             }
             let number = {
                 let mut state = self.state();
@@ -200,7 +200,7 @@ impl Network {
     fn injects_fault(&self, percent: u32, fault: Fault) -> bool {
         let injects_fault = percent > 0 && steps::draw(|random| random.random_ratio(percent, 100));
         if injects_fault {
-            self.witness.record(&Event::Failed(fault));
+            self.observer.record(&Event::Failed(fault));
         }
         injects_fault
     }
@@ -218,7 +218,7 @@ impl Network {
             is_reordered
         };
         if is_reordered {
-            self.witness.record(&Event::Failed(Fault::Reordered));
+            self.observer.record(&Event::Failed(Fault::Reordered));
         }
         true
     }
@@ -229,11 +229,11 @@ impl Network {
         (from, to): (MemberId, MemberId),
         kind: CallKind,
         request: Bytes,
-        answered: Answered,
+        responder: Responder,
     ) {
         let Some(up) = self.find(to) else {
             self.transmit(to, from, move || {
-                answered.respond(Err(TransportError::Unreachable(
+                responder.respond(Err(TransportError::Unreachable(
                     "connection refused".into(),
                 )));
             });
@@ -247,16 +247,16 @@ impl Network {
         };
         let network = self.clone();
         steps::spawn_in(up.process, CONSENSUS, async move {
-            let answer = up.raft.serve(request.clone()).await;
+            let response = up.raft.serve(request.clone()).await;
             if kind == CallKind::Vote {
-                network.note_vote(to, &request, &answer);
+                network.record_vote(to, &request, &response);
             }
-            network.transmit(to, from, move || answered.respond(Ok(answer.clone())));
+            network.transmit(to, from, move || responder.respond(Ok(response.clone())));
         });
     }
 
     /// Reports the vote with which the sender of an append request claims leadership.
-    fn note_leader(&self, member: MemberId, incarnation: u64, request: &[u8]) {
+    fn record_leader(&self, member: MemberId, incarnation: u64, request: &[u8]) {
         if let Ok(Request {
             ask: RequestBody::Append(append),
             ..
@@ -264,7 +264,7 @@ impl Network {
         {
             let leader = append.vote.leader_id;
             let vote = (leader.term, leader.node_id);
-            self.witness.record(&Event::Leads {
+            self.observer.record(&Event::Leads {
                 member,
                 incarnation,
                 vote,
@@ -273,7 +273,7 @@ impl Network {
     }
 
     /// Reports a vote if the response grants one.
-    fn note_vote(&self, member: MemberId, request: &[u8], answer: &[u8]) {
+    fn record_vote(&self, member: MemberId, request: &[u8], response: &[u8]) {
         let Ok(Request {
             ask: RequestBody::Vote(request),
             ..
@@ -281,22 +281,22 @@ impl Network {
         else {
             return;
         };
-        if let Ok(Response::Vote(answer)) = codec::decode(answer)
-            && answer.vote_granted
-            && answer.vote == request.vote
+        if let Ok(Response::Vote(response)) = codec::decode(response)
+            && response.vote_granted
+            && response.vote == request.vote
         {
-            let leader = answer.vote.leader_id;
+            let leader = response.vote.leader_id;
             let vote = (leader.term, leader.node_id);
-            self.witness.record(&Event::Voted { member, vote });
+            self.observer.record(&Event::Voted { member, vote });
         }
     }
 }
 
 /// The destination of a call's response. Only the first response is used.
 #[derive(Clone)]
-struct Answered(Arc<Mutex<Option<oneshot::Sender<Outcome>>>>);
+struct Responder(Arc<Mutex<Option<oneshot::Sender<Outcome>>>>);
 
-impl Answered {
+impl Responder {
     fn respond(&self, outcome: Outcome) {
         let caller = self.0.lock().expect("lock poisoned").take();
         if let Some(caller) = caller {
@@ -306,7 +306,7 @@ impl Answered {
     }
 }
 
-impl Transport for Wire {
+impl Transport for SimTransport {
     fn call(
         &self,
         to: &Member,
@@ -323,28 +323,28 @@ impl Transport for Wire {
                 return Err(TransportError::Unreachable("it sends no probes".into()));
             }
             if kind == CallKind::Heartbeat {
-                network.note_leader(from, incarnation, &request);
+                network.record_leader(from, incarnation, &request);
             }
-            network.witness.record(&Event::Sent {
+            network.observer.record(&Event::Sent {
                 from,
                 to,
                 kind,
                 bytes: request.len(),
             });
-            let (caller, answer) = oneshot::channel();
-            let answered = Answered(Arc::new(Mutex::new(Some(caller))));
+            let (caller, response) = oneshot::channel();
+            let responder = Responder(Arc::new(Mutex::new(Some(caller))));
             let carrier = network.clone();
             network.transmit(from, to, move || {
-                carrier.serve((from, to), kind, request.clone(), answered.clone());
+                carrier.serve((from, to), kind, request.clone(), responder.clone());
             });
-            let answer = async {
-                match answer.await {
+            let response = async {
+                match response.await {
                     Ok(outcome) => outcome,
                     // The caller is not notified of a lost message.
                     Err(_) => pending().await,
                 }
             };
-            timeout(deadline, answer)
+            timeout(deadline, response)
                 .await
                 .unwrap_or(Err(TransportError::TimedOut))
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use super::witness::{Event, Observer};
+use super::observer::{Event, Observer};
 use crate::{Machine, MemberId};
 
 /// A member's published register values.
@@ -57,16 +57,16 @@ pub(super) struct Registers {
     member: MemberId,
     values: BTreeMap<u64, u64>,
     view: View,
-    witness: Arc<Observer>,
+    observer: Arc<Observer>,
 }
 
 impl Registers {
-    pub(super) fn new(member: MemberId, witness: Arc<Observer>) -> Self {
+    pub(super) fn new(member: MemberId, observer: Arc<Observer>) -> Self {
         Self {
             member,
             values: BTreeMap::new(),
             view: View::default(),
-            witness,
+            observer,
         }
     }
 
@@ -79,25 +79,25 @@ impl Machine for Registers {
     /// Replies with 1 if the register changed, else with 0.
     fn apply(&mut self, index: u64, term: u64, data: &[u8]) -> io::Result<Bytes> {
         let change = Change::decode(data)?;
-        let held = self.values.get(&change.register).copied();
-        let is_done = change.from.is_none() || change.from == held;
+        let current = self.values.get(&change.register).copied();
+        let is_applied = change.from.is_none() || change.from == current;
         if change.register == CLEAR {
             self.values.clear();
-        } else if is_done {
+        } else if is_applied {
             self.values.insert(change.register, change.to);
         }
-        self.witness.record(&Event::Applied {
+        self.observer.record(&Event::Applied {
             member: self.member,
             index,
             entry: hash_of_entry(term, data),
             state: hash(&self.values),
         });
-        Ok(Bytes::from(vec![u8::from(is_done)]))
+        Ok(Bytes::from(vec![u8::from(is_applied)]))
     }
 
     fn published(&mut self, last_index: u64) {
         self.view.lock().unwrap().clone_from(&self.values);
-        self.witness.record(&Event::Published {
+        self.observer.record(&Event::Published {
             member: self.member,
             index: last_index,
             state: hash(&self.values),

@@ -13,9 +13,9 @@ use super::clients::{Client, REGISTERS, RegisterHistories};
 use super::cluster::Cluster;
 use super::faults::{self, Fault};
 use super::network::NetworkConditions;
+use super::observer::{Event, Observer, TraceLines};
 use super::registers::Change;
 use super::steps::{self, WORLD, draw, pause};
-use super::witness::{Event, Observer, TraceLines};
 
 /// Duration of the fault injection phase.
 const FAULT_PHASE: Duration = Duration::from_secs(4);
@@ -43,8 +43,8 @@ pub(super) fn simulate(seed: u64, lines: Option<TraceLines>) -> Result<Report, S
 
 async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     let began = Instant::now();
-    let witness = Arc::new(Observer::new(lines));
-    let cluster = Cluster::new(witness.clone(), draw(|random| random.random_ratio(3, 4)));
+    let observer = Arc::new(Observer::new(lines));
+    let cluster = Cluster::new(observer.clone(), draw(|random| random.random_ratio(3, 4)));
     let size = if draw(|random| random.random_ratio(1, 4)) {
         5
     } else {
@@ -64,10 +64,10 @@ async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     let until = Instant::now() + FAULT_PHASE;
     let clients = (1..=CLIENTS).map(|number| {
         let client = Client::new(number, cluster.clone(), histories.clone());
-        steps::within(WORLD, client.work(until))
+        steps::run_in_process(WORLD, client.work(until))
     });
     let clients: Vec<_> = clients.collect();
-    faults::torment(&cluster, until).await;
+    faults::inject_faults(&cluster, until).await;
     cluster.network.heal();
     cluster.network.set_conditions(NetworkConditions::HEALTHY);
     heal(&cluster).await?;
@@ -76,7 +76,7 @@ async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     }
     let histories = mem::take(&mut *histories.lock().unwrap());
     for (register, history) in &histories {
-        witness.record(&Event::RegisterHistory {
+        observer.record(&Event::RegisterHistory {
             register: *register,
             history,
         });
@@ -86,19 +86,19 @@ async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
     Ok(Report {
         took: began.elapsed(),
         operations: histories.values().map(|history| history.len() as u64).sum(),
-        faults: witness.faults(),
+        faults: observer.faults(),
         trace: steps::trace(),
     })
 }
 
 /// Waits until the cluster has recovered.
 async fn heal(cluster: &Cluster) -> Result<(), String> {
-    let give_up = Instant::now() + RECOVERY_DEADLINE;
+    let deadline = Instant::now() + RECOVERY_DEADLINE;
     loop {
-        let Err(why) = settle(cluster).await else {
+        let Err(why) = check_recovered(cluster).await else {
             return Ok(());
         };
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             let up = cluster.network.up();
             let statuses: Vec<_> = up.iter().map(|(_, up)| up.raft.status()).collect();
             return Err(format!(
@@ -111,18 +111,22 @@ async fn heal(cluster: &Cluster) -> Result<(), String> {
 
 /// Checks that a leader accepts writes, no membership change is pending, and all members have
 /// caught up. The invariants check continuously that their states agree.
-async fn settle(cluster: &Cluster) -> Result<(), String> {
+async fn check_recovered(cluster: &Cluster) -> Result<(), String> {
     let up = cluster.network.up();
-    let leads = up.into_iter().find(|(_, up)| up.raft.status().is_leader());
-    let (id, leader) = leads.ok_or("there is no leader")?;
+    let current_leader = up.into_iter().find(|(_, up)| up.raft.status().is_leader());
+    let (id, leader) = current_leader.ok_or("there is no leader")?;
     let change = Change {
         register: REGISTERS,
         from: None,
-        to: steps::moment(),
+        to: steps::logical_time(),
     };
     let raft = leader.raft.clone();
     let write = async move { raft.propose(change.encode()).await };
-    let written = timeout(Duration::from_secs(2), steps::within(leader.process, write)).await;
+    let written = timeout(
+        Duration::from_secs(2),
+        steps::run_in_process(leader.process, write),
+    )
+    .await;
     let Ok(Some(Ok(applied))) = written else {
         return Err(format!("leader {id} accepts no write: {written:?}"));
     };

@@ -57,7 +57,7 @@ pub fn conceal_rejection(
 ) -> Rejected {
     let viewer = Viewer { roles, state };
     let name = |name: &mut String| {
-        if !viewer.sees(name) {
+        if !viewer.can_see(name) {
             HIDDEN.clone_into(name);
         }
     };
@@ -73,7 +73,7 @@ pub fn conceal_rejection(
         // The user is named after its kind, or by ID if it is a task.
         Rejected::InUse { by, .. } => match by.rsplit_once(' ') {
             Some(("task", _)) | None => *by = conceal(by, roles, state),
-            Some((_, user)) if viewer.sees(user) => {}
+            Some((_, user)) if viewer.can_see(user) => {}
             Some(_) => "an object of another namespace".clone_into(by),
         },
         Rejected::Invalid { problem, .. }
@@ -101,7 +101,7 @@ impl Viewer<'_> {
     }
 
     /// Returns whether an object with this name would be visible.
-    fn sees(self, name: &str) -> bool {
+    fn can_see(self, name: &str) -> bool {
         let mut own = self
             .roles
             .0
@@ -124,7 +124,7 @@ impl Viewer<'_> {
         let is_name = state.namespace_of(word) != DEFAULT
             || self.is_task_name(word)
             || (!kind.is_empty() && self.exists(word));
-        is_name && !self.sees(word)
+        is_name && !self.can_see(word)
     }
 
     /// Returns the service with this ID, or the service of the task with this ID.

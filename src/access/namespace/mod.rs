@@ -78,7 +78,7 @@ impl Policy<'_> {
             .namespaces
             .is_some_and(|it| it.role_in(namespace).is_none())
         {
-            Err(Denied::unless_admin(format!(
+            Err(Denied::admin_required(format!(
                 "it affects a {kind} of another namespace"
             )))
         } else {

@@ -32,10 +32,10 @@ impl<'a> References<'a> {
 
     pub(crate) fn service(self, spec: &ServiceSpec) -> Result<(), Denied> {
         let mut reasons = Reasons::default();
-        reasons.note("Labels", self.stack(&spec.labels));
+        reasons.record("Labels", self.stack(&spec.labels));
         for container in spec.containers() {
-            reasons.note("ContainerSpec.Labels", self.stack(&container.spec.labels));
-            reasons.note("CapabilityAdd", raw_sockets(&container.spec.capability_add));
+            reasons.record("ContainerSpec.Labels", self.stack(&container.spec.labels));
+            reasons.record("CapabilityAdd", raw_sockets(&container.spec.capability_add));
         }
         for file in spec.files() {
             let stored = match file.id {
@@ -44,37 +44,37 @@ impl<'a> References<'a> {
             };
             let is_inside = self.contains(&file.name) && stored.is_none_or(|it| self.contains(it));
             let verdict = self.verdict(is_inside, file.kind.word(), &file.name);
-            reasons.note("ContainerSpec", verdict);
+            reasons.record("ContainerSpec", verdict);
         }
         // A ConfigMap or a Kubernetes Secret is always looked up in the service's own namespace.
         for value in spec.value_refs().filter(|it| !it.kubernetes) {
-            reasons.note("Swarmr", self.named(value.kind.word(), &value.name));
+            reasons.record("Swarmr", self.named(value.kind.word(), &value.name));
         }
         for mount in spec.named_volumes() {
-            reasons.note("Mounts", self.volume(mount, spec));
+            reasons.record("Mounts", self.volume(mount, spec));
         }
         for attachment in spec.networks().iter().filter(|it| it.target != "none") {
-            reasons.note("Networks", self.network(&attachment.target));
-            reasons.note("Networks", self.aliases(attachment));
+            reasons.record("Networks", self.network(&attachment.target));
+            reasons.record("Networks", self.aliases(attachment));
         }
         for dependency in spec.swarmr.iter().flat_map(|it| &it.depends_on) {
-            reasons.note("DependsOn", self.named("service", &dependency.service));
+            reasons.record("DependsOn", self.named("service", &dependency.service));
         }
         for route in spec.routes() {
             for name in route.secrets() {
-                reasons.note("Routes", self.named("secret", name));
+                reasons.record("Routes", self.named("secret", name));
             }
         }
-        reasons.note("Priority", self.priority(spec.priority()));
+        reasons.record("Priority", self.priority(spec.priority()));
         reasons.into_result()
     }
 
     pub(crate) fn selector_service(self, spec: &SelectorServiceSpec) -> Result<(), Denied> {
         let mut reasons = Reasons::default();
-        reasons.note("Labels", self.stack(&spec.labels));
-        reasons.note("Network", self.network(&spec.network));
+        reasons.record("Labels", self.stack(&spec.labels));
+        reasons.record("Network", self.network(&spec.network));
         for name in spec.routes.iter().flat_map(HttpRoute::secrets) {
-            reasons.note("Routes", self.named("secret", name));
+            reasons.record("Routes", self.named("secret", name));
         }
         reasons.into_result()
     }
@@ -82,7 +82,7 @@ impl<'a> References<'a> {
     /// Checks the labels of an object that refers to nothing else.
     pub(crate) fn labels(self, labels: &Labels) -> Result<(), Denied> {
         let verdict = self.stack(labels);
-        verdict.map_err(|reason| Denied::unless_admin(reason).about("Labels"))
+        verdict.map_err(|reason| Denied::admin_required(reason).about("Labels"))
     }
 
     fn contains(self, name: &str) -> bool {

@@ -93,8 +93,8 @@ pub fn own_description(
     {
         let others = state.nodes().filter(|it| it.id != node);
         let ends = others.filter_map(|it| it.description.tunnel.as_ref());
-        let taken: BTreeSet<&TunnelKey> = ends.flat_map(|end| &end.keys).collect();
-        end.keys.retain(|key| !taken.contains(key));
+        let accepted: BTreeSet<&TunnelKey> = ends.flat_map(|end| &end.keys).collect();
+        end.keys.retain(|key| !accepted.contains(key));
     }
     Some(reported)
 }
@@ -229,9 +229,9 @@ mod tests {
             report(2, 4, "of nobody"),
             report(2, 2, &long),
         ];
-        let taken = own_reports(&state(), node(2), reported);
-        let [report] = taken.as_slice() else {
-            panic!("{taken:?}");
+        let accepted = own_reports(&state(), node(2), reported);
+        let [report] = accepted.as_slice() else {
+            panic!("{accepted:?}");
         };
         assert_eq!(report.task, task(2));
         assert_eq!(report.err, long[..REPORT_TEXT_BYTES_MAX]);
@@ -267,8 +267,8 @@ mod tests {
             reason: long.clone(),
             containers: ["invented", "main", "main"].map(container).into(),
         }));
-        let taken = own_reports(&state(), node(2), vec![reported]);
-        let detail = taken[0].container.clone().unwrap().detail.unwrap();
+        let accepted = own_reports(&state(), node(2), vec![reported]);
+        let detail = accepted[0].container.clone().unwrap().detail.unwrap();
         let [main] = detail.containers.as_slice() else {
             panic!("{detail:?}");
         };
@@ -280,16 +280,16 @@ mod tests {
     #[test]
     fn node_cannot_claim_another_nodes_tunnel_key() {
         let mut state = state();
-        let taken = |state: &State, number, reported: &[u64]| {
+        let accepted = |state: &State, number, reported: &[u64]| {
             let description = own_description(state, node(number), description_with_keys(reported));
             description.unwrap().tunnel
         };
-        assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 2]));
-        assert_eq!(taken(&state, 3, &[3]), keys(&[3]), "it keeps its own");
+        assert_eq!(accepted(&state, 2, &[7, 3, 2]), keys(&[7, 2]));
+        assert_eq!(accepted(&state, 3, &[3]), keys(&[3]), "it keeps its own");
         let force = true;
         let id = node(3);
         apply(&mut state, Op::RemoveNode { id, force });
-        assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 3, 2]));
+        assert_eq!(accepted(&state, 2, &[7, 3, 2]), keys(&[7, 3, 2]));
     }
 
     #[test]

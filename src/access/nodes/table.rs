@@ -181,8 +181,8 @@ pub fn least(protocol: &str) -> Rank {
 }
 
 impl From<&ControlRequest> for Request {
-    fn from(ask: &ControlRequest) -> Self {
-        match ask {
+    fn from(request: &ControlRequest) -> Self {
+        match request {
             ControlRequest::Ping => Self::Ping,
             ControlRequest::Propose(_) => Self::Propose,
             ControlRequest::ProposeFor { .. } => Self::ProposeFor,
@@ -233,8 +233,8 @@ impl From<&ToManager> for Request {
 }
 
 impl From<&image::ImageRequest> for Request {
-    fn from(ask: &image::ImageRequest) -> Self {
-        match ask {
+    fn from(request: &image::ImageRequest) -> Self {
+        match request {
             image::ImageRequest::Find { .. } => Self::FindImage,
             image::ImageRequest::Describe { .. } => Self::DescribeImage,
             image::ImageRequest::Offer { .. } => Self::OfferLayer,

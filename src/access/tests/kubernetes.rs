@@ -142,12 +142,12 @@ impl Cluster {
         self.write(&deployment, vec![create(WEB, spec)])
     }
 
-    fn team_may(&self, op: &Op) -> Result<(), Denied> {
+    fn authorize_team(&self, op: &Op) -> Result<(), Denied> {
         namespaced_proposal(&team(), op, &self.0)
     }
 
-    fn team_writes(&self, object: &Value) -> Result<(), Denied> {
-        self.team_may(&self.write(object, Vec::new()))
+    fn authorize_team_write(&self, object: &Value) -> Result<(), Denied> {
+        self.authorize_team(&self.write(object, Vec::new()))
     }
 
     /// `request` is `VERB RESOURCE[.GROUP][/SUBRESOURCE] [NAMESPACE [NAME]]`, or `VERB /PATH`.
@@ -175,10 +175,10 @@ impl Cluster {
 }
 
 #[test]
-fn people_have_the_rights_of_their_role() {
+fn users_have_the_rights_of_their_role() {
     let cluster = Cluster::with_kubernetes();
     let everywhere = |role| person(role, NamespaceRoles::default());
-    let people = [
+    let users = [
         ('v', everywhere(ClientRole::Viewer)),
         ('n', person(ClientRole::Operator, team())),
         ('o', everywhere(ClientRole::Operator)),
@@ -212,7 +212,7 @@ fn people_have_the_rights_of_their_role() {
         ("create tokenreviews.authentication.k8s.io", "a"),
         ("impersonate serviceaccounts team", "a"),
     ] {
-        let may = people.iter().filter(|it| cluster.allows(&it.1, request));
+        let may = users.iter().filter(|it| cluster.allows(&it.1, request));
         assert_eq!(String::from_iter(may.map(|it| it.0)), allowed, "{request}");
     }
 }
@@ -276,7 +276,7 @@ fn an_operator_grants_only_what_it_holds() {
         role("team", "a", ["delete", "", "nodes"]),
         binding("team", ("ClusterRole", "admin")),
     ] {
-        assert_eq!(cluster.team_writes(&held), Ok(()), "{held}");
+        assert_eq!(cluster.authorize_team_write(&held), Ok(()), "{held}");
     }
     let rbac = "rbac.authorization.k8s.io";
     let mut foreign = binding("team", ("ClusterRole", "view"));
@@ -304,18 +304,18 @@ fn an_operator_grants_only_what_it_holds() {
         (everyone, "in the whole cluster"),
         (huge, "too large"),
     ] {
-        assert_denied(cluster.team_writes(&object), reason);
+        assert_denied(cluster.authorize_team_write(&object), reason);
     }
     let quota = object("ResourceQuota", "team", "a", json!({}));
     for reserved in [quota, binding("", ("ClusterRole", "view"))] {
         let op = cluster.write(&reserved, Vec::new());
         assert_denied(cluster.authorize(&op), "only admins write");
     }
-    let outside = cluster.team_writes(&object("ConfigMap", "lab", "a", json!({})));
+    let outside = cluster.authorize_team_write(&object("ConfigMap", "lab", "a", json!({})));
     assert_eq!(outside.unwrap_err().needs, ClientRole::Operator);
     cluster.store(&role("team", "a", ["*", "*", "*"]));
     let weaker = role("team", "a", ["get", "", "pods"]);
-    assert_denied(cluster.team_writes(&weaker), "reserved for admins");
+    assert_denied(cluster.authorize_team_write(&weaker), "reserved for admins");
 }
 
 #[test]
@@ -350,7 +350,7 @@ fn a_namespaces_operator_runs_ordinary_workloads() {
     let mut cluster = Cluster::with_kubernetes();
     cluster.store(&binding("team", ("ClusterRole", "edit")));
     let claim = |source| json!({"Mounts": [{"Source": source, "Target": "/d"}]});
-    let deploy = |spec| cluster.team_may(&cluster.deploy(spec));
+    let deploy = |spec| cluster.authorize_team(&cluster.deploy(spec));
     let own = claim("team_pvc-data-web-{{.Task.Ordinal}}");
     assert_eq!(deploy(workload("team", own, false)), Ok(()));
     assert_denied(
@@ -369,7 +369,9 @@ fn a_namespaces_operator_runs_ordinary_workloads() {
             version: None,
             spec: serde_json::from_value(spec).unwrap(),
         };
-        cluster.team_may(&cluster.write(&object("Service", "team", "web", json!({})), vec![effect]))
+        cluster.authorize_team(
+            &cluster.write(&object("Service", "team", "web", json!({})), vec![effect]),
+        )
     };
     let route = |host| json!({"Routes": [{"Host": host, "Port": 80}]});
     assert_eq!(expose(route("a.test")), Ok(()));
@@ -377,10 +379,10 @@ fn a_namespaces_operator_runs_ordinary_workloads() {
     assert_denied(expose(json!({"ApiServer": true})), "Kubernetes API");
     let ingress = |rule| object("Ingress", "team", "a", json!({"spec": {"rules": [rule]}}));
     assert_eq!(
-        cluster.team_writes(&ingress(json!({"host": "a.test"}))),
+        cluster.authorize_team_write(&ingress(json!({"host": "a.test"}))),
         Ok(())
     );
-    assert!(cluster.team_writes(&ingress(json!({}))).is_err());
+    assert!(cluster.authorize_team_write(&ingress(json!({}))).is_err());
 }
 
 #[test]
@@ -389,7 +391,10 @@ fn a_workload_with_a_stronger_account_is_reserved_with_all_that_it_uses() {
     cluster.store(&binding("", ("ClusterRole", "view")));
     let claim = json!({"Mounts": [{"Source": "team_pvc-data", "Target": "/d"}]});
     let deploy = cluster.deploy(workload("team", claim, false));
-    assert_denied(cluster.team_may(&deploy), "service account team/robot");
+    assert_denied(
+        cluster.authorize_team(&deploy),
+        "service account team/robot",
+    );
     assert_eq!(cluster.authorize(&deploy), Ok(()));
     assert_eq!(
         account_proposal(ROBOT, Some(&team()), &deploy, &cluster.0),
@@ -409,10 +414,10 @@ fn a_workload_with_a_stronger_account_is_reserved_with_all_that_it_uses() {
         ("PersistentVolumeClaim", "data"),
     ] {
         let used = object(kind, "team", name, json!({}));
-        assert_denied(cluster.team_writes(&used), "team_web");
+        assert_denied(cluster.authorize_team_write(&used), "team_web");
     }
     let unused = object("Secret", "team", "settings", json!({}));
-    assert_eq!(cluster.team_writes(&unused), Ok(()));
+    assert_eq!(cluster.authorize_team_write(&unused), Ok(()));
     let roles = team();
     let service = cluster.0.service(WEB).unwrap();
     let policy = cluster.policy().limited_to(Some(&roles));

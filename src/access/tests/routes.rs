@@ -60,7 +60,7 @@ fn create_webhook() -> Op {
 
 #[test]
 fn the_hosts_of_a_reserved_service_are_reserved() {
-    for (present, wanted, is_shared) in [
+    for (existing, requested, is_shared) in [
         ("a.shop.test=80,weight=1", "a.shop.test=80,weight=1", true),
         ("a.shop.test=80", "A.shop.test/login=80", true),
         ("*.shop.test=80", "a.shop.test=80", true),
@@ -69,14 +69,14 @@ fn the_hosts_of_a_reserved_service_are_reserved() {
         ("*.shop.test=80", "shop.test=80", false),
         ("a.shop.test=80", "*.test=80", false),
     ] {
-        let op = create_other(plain(), wanted);
-        let ordinary = Cluster::with(&[routed(plain(), present)]);
-        assert_eq!(ordinary.authorize(&op), Ok(()), "{wanted}");
-        let reserved = Cluster::with(&[routed(privileged(), present)]);
+        let op = create_other(plain(), requested);
+        let ordinary = Cluster::with(&[routed(plain(), existing)]);
+        assert_eq!(ordinary.authorize(&op), Ok(()), "{requested}");
+        let reserved = Cluster::with(&[routed(privileged(), existing)]);
         if is_shared {
             assert_denied(reserved.authorize(&op), "service web is reserved")
         } else {
-            assert_eq!(reserved.authorize(&op), Ok(()), "{wanted}")
+            assert_eq!(reserved.authorize(&op), Ok(()), "{requested}")
         }
     }
 }
@@ -155,7 +155,7 @@ fn an_operation_fails_if_its_host_or_secret_has_a_new_user() {
 }
 
 #[test]
-fn users_are_for_admins_and_sessions_and_certificates_for_no_client() {
+fn user_ops_require_admin_and_internal_ops_are_denied() {
     let cluster = Cluster::new();
     let name = || "alice".to_owned();
     let allowed = |op: &Op| {

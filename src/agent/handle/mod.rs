@@ -241,7 +241,7 @@ impl Agent {
         self.outputs.troubles.clone()
     }
 
-    /// Checks this node's networks for drift, and repairs it if `mend` is set. A repair takes at
+    /// Checks this node's networks for drift, and repairs it if `repair` is set. A repair takes at
     /// most 10 s, plus the engine's response time.
     pub async fn examine(&self, repair: bool) -> DriftReport {
         self.drift_checker.examine(repair).await
@@ -329,8 +329,8 @@ impl Agent {
     }
 
     /// Returns the past resource usage of the node, a task, or a service's local tasks.
-    pub fn load_history(&self, want: HistoryQuery) -> LoadHistory {
-        self.meter.history(want)
+    pub fn load_history(&self, query: HistoryQuery) -> LoadHistory {
+        self.meter.history(query)
     }
 
     /// Subscribes to the addresses of services that are scaled to zero and for which client
@@ -369,22 +369,25 @@ impl Agent {
 
     /// Returns this node's description. The engine's fields are empty until it first responds.
     pub fn describe(&self) -> NodeDescription {
-        self.outputs.machine.borrow().clone()
+        self.outputs.node_description.borrow().clone()
     }
 
     /// Subscribes to this node's description.
     pub fn descriptions(&self) -> watch::Receiver<NodeDescription> {
-        self.outputs.machine.subscribe()
+        self.outputs.node_description.subscribe()
     }
 
     /// Updates the host's name and network in this node's description.
     pub fn set_host(&self, hostname: String, host_network: HostNetwork) {
-        self.outputs.machine.send_if_modified(|machine| {
-            let changed = machine.hostname != hostname || machine.host_network != host_network;
-            machine.hostname = hostname;
-            machine.host_network = host_network;
-            changed
-        });
+        self.outputs
+            .node_description
+            .send_if_modified(|node_description| {
+                let changed = node_description.hostname != hostname
+                    || node_description.host_network != host_network;
+                node_description.hostname = hostname;
+                node_description.host_network = host_network;
+                changed
+            });
     }
 
     /// Returns the tracker of this node's standalone containers.
@@ -394,23 +397,25 @@ impl Agent {
 
     /// Updates the certificate status in this node's description.
     pub fn certified(&self, certificate: NodeCertificate) {
-        self.outputs.machine.send_if_modified(|machine| {
-            let is_changed = machine.certificate.as_ref() != Some(&certificate);
-            machine.certificate = Some(certificate);
-            is_changed
-        });
+        self.outputs
+            .node_description
+            .send_if_modified(|node_description| {
+                let is_changed = node_description.certificate.as_ref() != Some(&certificate);
+                node_description.certificate = Some(certificate);
+                is_changed
+            });
     }
 
     /// Applies `change` to the host problems that this node's description reports.
     pub fn found(&self, change: impl FnOnce(&mut Condition)) {
-        monitor::update(&self.outputs.machine, change);
+        monitor::update(&self.outputs.node_description, change);
     }
 
     /// Records the outcome of a background loop's attempt in this node's description. A failure
     /// that lasts raises an alert.
     pub fn record_attempt(&self, activity: &str, error: Option<&str>) {
-        let machine = &self.outputs.machine;
-        machine.send_if_modified(|it| it.condition.record_attempt(activity, error));
+        let node_description = &self.outputs.node_description;
+        node_description.send_if_modified(|it| it.condition.record_attempt(activity, error));
     }
 
     /// Stops the background tasks and waits until the state is persisted. Containers and network
@@ -429,6 +434,6 @@ struct Outputs {
     held_requests: watch::Receiver<BTreeSet<ServiceId>>,
     requests_in_flight: watch::Receiver<BTreeSet<TaskId>>,
     engine: watch::Receiver<EngineState>,
-    machine: watch::Sender<NodeDescription>,
+    node_description: watch::Sender<NodeDescription>,
     troubles: watch::Receiver<Vec<String>>,
 }

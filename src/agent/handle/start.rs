@@ -43,7 +43,7 @@ use crate::task::status_table::TaskStatusTable;
 use crate::usage::Meter;
 use crate::volumes::Volumes;
 use crate::worker::Shared;
-use crate::worker::limit::Limit;
+use crate::worker::limit::ConcurrencyLimit;
 use crate::worker::memory::Memory;
 use crate::worker::sockets::TaskSockets;
 use crate::worker::storage::TaskStorage;
@@ -129,13 +129,13 @@ impl Agent {
         runtime: Arc<dyn Runtime>,
         driver: Arc<dyn NetworkDriver>,
     ) -> Result<Self, StoreError> {
-        let (store, kept) = Store::open(config.state_dir.join("agent"), config.vault.clone())?;
-        let known = kept.assignment.filter(|assignment| {
+        let (store, persisted) = Store::open(config.state_dir.join("agent"), config.vault.clone())?;
+        let known = persisted.assignment.filter(|assignment| {
             assignment.node == config.node && assignment.cluster == config.cluster
         });
         // Task records without an assignment belong to an earlier cluster membership.
         let records = match known {
-            Some(_) => kept.records,
+            Some(_) => persisted.records,
             None => BTreeMap::new(),
         };
         let fence = Fence::new(driver.clone(), known.as_ref(), &records);
@@ -144,10 +144,10 @@ impl Agent {
         let assignment = watch::Sender::new(known.clone());
         let statuses = TaskStatusTable::new(config.node, records);
         let work = Group::new();
-        let storing = Group::new();
+        let store_group = Group::new();
         let gossip = watch::Sender::new(Arc::default());
         let paths = watch::Sender::new(Arc::default());
-        let heard = (gossip.subscribe(), paths.subscribe());
+        let peer_updates = (gossip.subscribe(), paths.subscribe());
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
         let logs = Arc::new(RetainedLogs::new(
             runtime.clone(),
@@ -166,13 +166,13 @@ impl Agent {
         if let Some(known) = &known {
             volumes.assign_copies(known.volume_retention, &known.volumes);
         }
-        let parts = Parts::new(
+        let parts = Components::new(
             &config,
             runtime,
             driver,
             &assignment,
             &statuses,
-            heard,
+            peer_updates,
             Resources {
                 store: store.clone(),
                 keys,
@@ -183,13 +183,13 @@ impl Agent {
         );
         let outputs = parts.outputs();
         let drift_checker = parts.drift_checker(&assignment);
-        storing.tasks.spawn_critical(store::keep(
+        store_group.tasks.spawn_critical(store::persist_loop(
             store,
             known,
             assignment.subscribe(),
             statuses.clone(),
-            outputs.machine.clone(),
-            storing.stop.clone(),
+            outputs.node_description.clone(),
+            store_group.stop.clone(),
         ));
         let images = parts.supervisor.shared.images.clone();
         let collector = parts.supervisor.shared.collector.clone();
@@ -206,14 +206,20 @@ impl Agent {
         work.tasks
             .spawn_critical(meter.clone().run(work.stop.clone()));
         work.tasks
-            .spawn_critical(volumes.clone().report(outputs.machine.clone()));
-        work.tasks
-            .spawn_critical(volumes.clone().expire_deleted(outputs.machine.subscribe()));
+            .spawn_critical(volumes.clone().report(outputs.node_description.clone()));
+        work.tasks.spawn_critical(
+            volumes
+                .clone()
+                .expire_deleted(outputs.node_description.subscribe()),
+        );
         volumes.fetch_images_with(parts.supervisor.shared.image_fetcher());
         work.tasks
             .spawn_critical(volumes.clone().receive_transfers());
         work.tasks.spawn_critical(volumes.clone().recover());
-        work.spawn_until_stopped(monitor::routes::run(meter.clone(), outputs.machine.clone()));
+        work.spawn_until_stopped(monitor::routes::run(
+            meter.clone(),
+            outputs.node_description.clone(),
+        ));
         parts.spawn_monitors(&config, &work);
         parts.spawn(&work);
         work.tasks
@@ -237,7 +243,7 @@ impl Agent {
             meter,
             sockets: config.sockets,
             work,
-            store: storing,
+            store: store_group,
         })
     }
 }
@@ -252,7 +258,7 @@ struct Resources {
 }
 
 /// The agent's components, before they are spawned.
-struct Parts {
+struct Components {
     supervisor: Supervisor,
     reconciler: NetworkReconciler,
     routes: proxy::Tracker,
@@ -263,7 +269,7 @@ struct Parts {
     evictions: watch::Sender<BTreeMap<TaskId, String>>,
 }
 
-impl Parts {
+impl Components {
     fn new(
         config: &AgentConfig,
         runtime: Arc<dyn Runtime>,
@@ -299,7 +305,7 @@ impl Parts {
                 since: Timestamp::default(),
                 reason: String::new(),
             }),
-            machine: watch::Sender::new(NodeDescription {
+            node_description: watch::Sender::new(NodeDescription {
                 hostname: config.hostname.clone(),
                 tunnel: Some(keys.end(config.underlay.tunnel_port)),
                 start: config.start,
@@ -316,7 +322,7 @@ impl Parts {
             port: config.underlay.tunnel_port,
             assignment: assignment.subscribe(),
             keys: watch::Sender::new(keys),
-            machine: watcher.machine.clone(),
+            node_description: watcher.node_description.clone(),
         };
         let images = config.images.clone().map(|sharing| {
             Arc::new(Images::new(
@@ -342,28 +348,31 @@ impl Parts {
                 collector,
                 logs,
                 evictions: evictions.subscribe(),
-                keyring: Arc::default(),
+                credential_cache: Arc::default(),
                 cluster: config.cluster,
                 runtime: runtime.clone(),
                 statuses: statuses.clone(),
                 clock: config.clock.clone(),
-                limit: Arc::new(Limit::new(config.concurrent_starts.max(1))),
-                probes: Arc::new(Limit::new(CONCURRENT_PROBES)),
+                limit: Arc::new(ConcurrencyLimit::new(config.concurrent_starts.max(1))),
+                probes: Arc::new(ConcurrencyLimit::new(CONCURRENT_PROBES)),
                 assignment: assignment.subscribe(),
                 progress: progress.subscribe(),
                 drained: routes.drained.subscribe(),
-                machine: watcher.machine.subscribe(),
+                node_description: watcher.node_description.subscribe(),
                 signals: signals.clone(),
                 engine: watcher.state.subscribe(),
                 memory: Arc::new(Memory::new(config.memory_dir.clone())),
                 storage: config.storage.clone(),
                 sockets: config.sockets.clone(),
-                listen_within: config.deadlines.listen,
+                listen_timeout: config.deadlines.listen,
                 fence,
                 volumes,
             },
             assignment: assignment.subscribe(),
-            kept: assignment.borrow().as_ref().map(|kept| kept.stamp),
+            kept: assignment
+                .borrow()
+                .as_ref()
+                .map(|persisted| persisted.stamp),
             engine: watcher.state.subscribe(),
             updates,
         };
@@ -373,18 +382,18 @@ impl Parts {
             assignment: assignment.subscribe(),
             progress: progress.subscribe(),
             gossip: gossip.clone(),
-            machine: watcher.machine.subscribe(),
+            node_description: watcher.node_description.subscribe(),
         });
         let (scan, scans) = watch::channel(Arc::default());
         let standalone = Arc::new(Tracker::new(
             runtime.clone(),
             assignment.subscribe(),
             progress.subscribe(),
-            watcher.machine.subscribe(),
+            watcher.node_description.subscribe(),
             scan,
         ));
         let reconciler = NetworkReconciler {
-            machine: watcher.machine.subscribe(),
+            node_description: watcher.node_description.subscribe(),
             standalone: scans,
             cluster: config.cluster,
             underlay: config.underlay.clone(),
@@ -420,7 +429,7 @@ impl Parts {
             requests_in_flight: self.routes.in_flight.subscribe(),
             held_requests: self.routes.waiting.subscribe(),
             engine: self.watcher.state.subscribe(),
-            machine: self.watcher.machine.clone(),
+            node_description: self.watcher.node_description.clone(),
             troubles: self.reconciler.troubles.subscribe(),
         }
     }
@@ -442,14 +451,14 @@ impl Parts {
             runtime: shared.runtime.clone(),
             engine: shared.engine.clone(),
             statuses: shared.statuses.clone(),
-            description: self.watcher.machine.clone(),
+            description: self.watcher.node_description.clone(),
         };
         group.spawn_until_stopped(engine.run());
         let resources = ResourceMonitor {
             runtime: shared.runtime.clone(),
             engine: shared.engine.clone(),
             state_dir: config.state_dir.clone(),
-            description: self.watcher.machine.clone(),
+            description: self.watcher.node_description.clone(),
         };
         group.spawn_until_stopped(resources.run());
         let evictor = Evictor {
@@ -457,7 +466,7 @@ impl Parts {
             storage: shared.storage.clone(),
             statuses: shared.statuses.clone(),
             assignment: shared.assignment.clone(),
-            description: shared.machine.clone(),
+            description: shared.node_description.clone(),
             evictions: self.evictions.clone(),
         };
         group.spawn_until_stopped(evictor.run());
@@ -475,7 +484,7 @@ impl Parts {
         let health = HealthCheck {
             prober: self.prober,
             proxy: self.routes.status.subscribe(),
-            machine: self.watcher.machine.clone(),
+            node_description: self.watcher.node_description.clone(),
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
         // Its tables cover the tasks of the whole cluster.

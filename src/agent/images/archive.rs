@@ -192,7 +192,7 @@ mod tests {
     fn files(files: &[(&str, ArchiveEntry)]) -> Files {
         let files = files.iter();
         files
-            .map(|(path, filed)| ((*path).to_owned(), filed.clone()))
+            .map(|(path, entry)| ((*path).to_owned(), entry.clone()))
             .collect()
     }
 
@@ -212,7 +212,7 @@ mod tests {
         let new_list = listed(
             br#"[{"Config":"blobs/sha256/c","RepoTags":null,"Layers":["blobs/sha256/01","blobs/sha256/01"],"LayerSources":{}}]"#,
         );
-        let want = ImageContents {
+        let expected = ImageContents {
             config: config(&[1, 1]),
             layers: vec![layer(1), layer(1)],
             manifests: Vec::new(),
@@ -220,7 +220,7 @@ mod tests {
         for (files, list) in [(old, old_list), (new, new_list)] {
             assert_eq!(
                 contents(&files, &list.unwrap(), config(&[1, 1])),
-                Ok(want.clone())
+                Ok(expected.clone())
             );
         }
     }
@@ -232,13 +232,13 @@ mod tests {
             repo_tags: None,
             layers: layers.iter().map(|path| (*path).to_owned()).collect(),
         };
-        let there = files(&[
+        let entries = files(&[
             ("a", ArchiveEntry::File(layer(1))),
             ("circle", ArchiveEntry::Link("circle".to_owned())),
             ("out", ArchiveEntry::Link("../../etc/passwd".to_owned())),
         ]);
         let refused =
-            |layers: &[&str], config: Bytes| contents(&there, &list(layers), config).unwrap_err();
+            |layers: &[&str], config: Bytes| contents(&entries, &list(layers), config).unwrap_err();
         for path in ["circle", "out", "../a", "b"] {
             let missing = ArchiveError::Missing(path.to_owned());
             assert_eq!(refused(&[path], config(&[1])), missing);

@@ -18,7 +18,7 @@ use super::Images;
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Poll interval per other node. In large clusters it replaces `POLL_PERIOD`, which limits the
 /// average request rate for each image.
-const PER_NODE: Duration = Duration::from_millis(100);
+const POLL_PERIOD_PER_NODE: Duration = Duration::from_millis(100);
 
 /// The known copies of an image, each as its node and its image ID. `None` is the local node.
 type Copies = BTreeSet<(Option<NodeId>, Digest)>;
@@ -45,12 +45,14 @@ impl Images {
         if references.is_empty() {
             return pending().await;
         }
-        let each = references.iter().map(|it| Box::pin(self.new_copy(it)));
+        let each = references
+            .iter()
+            .map(|it| Box::pin(self.wait_for_new_copy(it)));
         let waits: Vec<_> = each.collect();
         select_all(waits).await;
     }
 
-    async fn new_copy(&self, reference: &str) {
+    async fn wait_for_new_copy(&self, reference: &str) {
         let poll = self.polls.of(reference).await;
         let mut known: Option<Copies> = None;
         loop {
@@ -73,7 +75,8 @@ impl Images {
     async fn copies(&self, reference: &str, poll: &Poll) -> Option<Copies> {
         let mut latest = poll.lock().await;
         let others = self.peers.others();
-        let period = PER_NODE.saturating_mul(u32::try_from(others.len()).unwrap_or(u32::MAX));
+        let period =
+            POLL_PERIOD_PER_NODE.saturating_mul(u32::try_from(others.len()).unwrap_or(u32::MAX));
         if let Some((at, copies)) = &*latest
             && at.elapsed() < period.max(POLL_PERIOD)
         {
@@ -84,8 +87,8 @@ impl Images {
         let id = image::digest(reference).map(|id| id.to_string());
         let mut copies = Copies::new();
         for reference in id.into_iter().chain([reference.to_owned()]) {
-            let here = self.engine.find(&reference).await.ok()?;
-            copies.extend(here.map(|view| (None, view.id)));
+            let local_view = self.engine.find(&reference).await.ok()?;
+            copies.extend(local_view.map(|view| (None, view.id)));
             let request = ImageRequest::Find { reference };
             for (node, response) in self.peers.query_all(others.clone(), &request).await {
                 if let ImageResponse::Found(found) = response {

@@ -5,23 +5,23 @@ use std::collections::BTreeSet;
 use swarmr_protocol::image::LayerOffer;
 use swarmr_spec::NodeId;
 
-/// Selects the node to download the rest of a layer from. This node already has the first `there`
+/// Selects the node to download the rest of a layer from. This node already has the first `local_bytes`
 /// bytes.
 ///
 /// The source must be idle and have more of the layer than this node, so that nodes never wait for
 /// each other in a cycle. The node that has served the layer to the fewest others is preferred, so
-/// that the original holder sends it only once. Nodes in `spent` recently had nothing more to send,
+/// that the original holder sends it only once. Nodes in `tried` recently had nothing more to send,
 /// and come last.
 pub(super) fn choose_source(
     offers: &[(NodeId, LayerOffer)],
     local_bytes: u64,
-    spent: &BTreeSet<NodeId>,
+    tried: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
     let candidates = offers
         .iter()
         .filter(|(_, offer)| !offer.is_busy && (offer.is_whole || offer.bytes > local_bytes));
     candidates
-        .min_by_key(|(node, offer)| (spent.contains(node), offer.served, !offer.is_whole, *node))
+        .min_by_key(|(node, offer)| (tried.contains(node), offer.served, !offer.is_whole, *node))
         .map(|(node, _)| *node)
 }
 
@@ -40,9 +40,9 @@ mod tests {
             };
             (NodeId::from_bits(node.into()), offer)
         };
-        let source = |offers: &[_], local_bytes, spent: &[u8]| {
-            let spent = spent.iter().map(|node| NodeId::from_bits((*node).into()));
-            choose_source(offers, local_bytes, &spent.collect()).map(|node| node.bits())
+        let source = |offers: &[_], local_bytes, tried: &[u8]| {
+            let tried = tried.iter().map(|node| NodeId::from_bits((*node).into()));
+            choose_source(offers, local_bytes, &tried.collect()).map(|node| node.bits())
         };
         let first = offer(1, 9, true, false, 0);
         assert_eq!(source(&[first], 0, &[]), Some(1));
@@ -54,10 +54,13 @@ mod tests {
             None,
             "it has no more than we have"
         );
-        let had = offer(1, 9, true, false, 1);
-        assert_eq!(source(&[had, offer(2, 9, true, false, 0)], 0, &[]), Some(2));
+        let already_served = offer(1, 9, true, false, 1);
         assert_eq!(
-            source(&[had, behind], 0, &[2]),
+            source(&[already_served, offer(2, 9, true, false, 0)], 0, &[]),
+            Some(2)
+        );
+        assert_eq!(
+            source(&[already_served, behind], 0, &[2]),
             Some(1),
             "a source with no more layers is not chosen"
         );

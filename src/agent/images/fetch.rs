@@ -27,16 +27,16 @@ use super::{Images, manifest};
 
 /// Deadline for a node to export an image from its engine and split the archive.
 const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);
-const PIECE_DEADLINE: Duration = Duration::from_secs(20);
+const CHUNK_DEADLINE: Duration = Duration::from_secs(20);
 /// Number of chunk requests in flight per layer.
-const PIECES_AHEAD: usize = 4;
+const CHUNKS_IN_FLIGHT: usize = 4;
 /// Number of layers downloaded concurrently.
 const CONCURRENT_LAYERS: usize = 3;
 /// Maximum number of nodes with the image that are queried for a layer. The same number of other
 /// nodes, chosen at random, is queried too.
 const QUERIED_MAX: usize = 32;
 /// Average delay before retrying while all sources of a layer are busy.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The download fails if a layer makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// Number of concurrent image inspections on the engine.
@@ -77,16 +77,19 @@ impl Images {
         if let Some(view) = self.find_native(&possible_ids(&contents)).await? {
             return Ok(view);
         }
-        let here = self.local_layer_count(&contents).await;
-        let view = match self.fetch_above(image, &contents, here, holders).await {
+        let local_layers = self.local_layer_count(&contents).await;
+        let view = match self
+            .fetch_above(image, &contents, local_layers, holders)
+            .await
+        {
             // The layers that the engine had may have been removed in the meantime, so retry with
             // all layers.
-            Err(FetchError::Engine(_)) if here > 0 => {
+            Err(FetchError::Engine(_)) if local_layers > 0 => {
                 self.fetch_above(image, &contents, 0, holders).await?
             }
             result => result?,
         };
-        self.remember(image, platform.clone(), Arc::new(contents));
+        self.cache_contents(image, platform.clone(), Arc::new(contents));
         Ok(view)
     }
 
@@ -102,16 +105,16 @@ impl Images {
         Ok(None)
     }
 
-    /// Fetches all layers except the lowest `here`, which the engine already has, and loads the
+    /// Fetches all layers except the lowest `local_layers`, which the engine already has, and loads the
     /// image into the engine.
     async fn fetch_above(
         &self,
         image: Digest,
         contents: &ImageContents,
-        here: usize,
+        local_layers: usize,
         holders: &[ImageHolder],
     ) -> Result<ImageView, FetchError> {
-        let missing: BTreeMap<Digest, ImageLayer> = contents.layers[here..]
+        let missing: BTreeMap<Digest, ImageLayer> = contents.layers[local_layers..]
             .iter()
             .map(|layer| (layer.digest, *layer))
             .collect();
@@ -136,7 +139,7 @@ impl Images {
         platform: &ImagePlatform,
         holders: &[ImageHolder],
     ) -> Result<ImageContents, FetchError> {
-        let mut refusals = Vec::new();
+        let mut errors = Vec::new();
         let query = ImageRequest::Describe {
             image,
             with_layers: false,
@@ -161,9 +164,9 @@ impl Images {
                 Err(error) => format!("{error:#}"),
                 Ok(_) => "its image metadata does not match the image ID".to_owned(),
             };
-            refusals.push(format!("node {}: {why}", holder.hostname));
+            errors.push(format!("node {}: {why}", holder.hostname));
         }
-        Err(FetchError::NotDescribed(refusals))
+        Err(FetchError::NotDescribed(errors))
     }
 
     /// Returns how many of the image's lowest layers the engine already has from images with the
@@ -246,27 +249,27 @@ impl Download<'_> {
     /// it.
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
         let descriptor = self.layer.descriptor;
-        let mut draft = HashingWriter::new(self.layer.file.clone());
+        let mut writer = HashingWriter::new(self.layer.file.clone());
         let mut progress_at = Instant::now();
-        let mut spent = BTreeSet::new();
-        while draft.bytes_received() < descriptor.bytes {
-            let before = draft.bytes_received();
-            let Some(source) = self.source(before, &spent).await else {
+        let mut tried = BTreeSet::new();
+        while writer.bytes_received() < descriptor.bytes {
+            let before = writer.bytes_received();
+            let Some(source) = self.source(before, &tried).await else {
                 if progress_at.elapsed() > STALL_MAX {
                     return Err(FetchError::Stalled(descriptor.digest));
                 }
-                spent.clear();
-                sleep(PAUSE.mul_f64(0.5 + rand::random::<f64>())).await;
+                tried.clear();
+                sleep(RETRY_DELAY.mul_f64(0.5 + rand::random::<f64>())).await;
                 continue;
             };
-            self.read(source, &mut draft).await?;
-            spent.insert(source);
-            if draft.bytes_received() > before {
+            self.read(source, &mut writer).await?;
+            tried.insert(source);
+            if writer.bytes_received() > before {
                 progress_at = Instant::now();
-                *self.sources.entry(source).or_default() += draft.bytes_received() - before;
+                *self.sources.entry(source).or_default() += writer.bytes_received() - before;
             }
         }
-        let (received, _) = draft.finish().await?;
+        let (received, _) = writer.finish().await?;
         if received.digest != descriptor.digest {
             return Ok(Err(self.sources.into_keys().collect()));
         }
@@ -276,8 +279,8 @@ impl Download<'_> {
         Ok(Ok(()))
     }
 
-    /// Finds an idle node that has more of the layer than `there` bytes.
-    async fn source(&self, local_bytes: u64, spent: &BTreeSet<NodeId>) -> Option<NodeId> {
+    /// Finds an idle node that has more of the layer than `local_bytes` bytes.
+    async fn source(&self, local_bytes: u64, tried: &BTreeSet<NodeId>) -> Option<NodeId> {
         let query = ImageRequest::Offer {
             layer: self.layer.descriptor.digest,
         };
@@ -300,7 +303,7 @@ impl Download<'_> {
         if offers.is_empty() {
             self.request_export().await;
         }
-        choose_source(&offers, local_bytes, spent)
+        choose_source(&offers, local_bytes, tried)
     }
 
     /// Requests that a holder export the image again, because no node has the layer cached.
@@ -325,25 +328,25 @@ impl Download<'_> {
     }
 
     /// Reads chunks from one node until it stops sending.
-    async fn read(&self, source: NodeId, draft: &mut HashingWriter) -> io::Result<()> {
+    async fn read(&self, source: NodeId, writer: &mut HashingWriter) -> io::Result<()> {
         let descriptor = self.layer.descriptor;
         let peers = &self.images.peers;
         let step = usize::try_from(PIECE_BYTES).map_err(io::Error::other)?;
-        let offsets = (draft.bytes_received()..descriptor.bytes).step_by(step);
+        let offsets = (writer.bytes_received()..descriptor.bytes).step_by(step);
         let mut pieces = stream::iter(offsets)
             .map(|offset| async move {
                 let layer = descriptor.digest;
                 let query = ImageRequest::Piece { layer, offset };
-                (offset, peers.query(source, &query, PIECE_DEADLINE).await)
+                (offset, peers.query(source, &query, CHUNK_DEADLINE).await)
             })
-            .buffered(PIECES_AHEAD);
+            .buffered(CHUNKS_IN_FLIGHT);
         while let Some((offset, response)) = pieces.next().await {
             let want = PIECE_BYTES.min(descriptor.bytes - offset);
             match response {
                 Ok(ImageResponse::Piece(piece)) if piece.len() as u64 == want => {
-                    draft.push(&piece).await?;
-                    draft.flush().await?;
-                    self.layer.set_available(draft.bytes_received());
+                    writer.push(&piece).await?;
+                    writer.flush().await?;
+                    self.layer.set_available(writer.bytes_received());
                 }
                 _ => break,
             }

@@ -18,7 +18,7 @@ pub(crate) struct ImageFetcher {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) images: Option<Arc<Images>>,
     pub(crate) collector: Option<Arc<ImageCollector>>,
-    pub(crate) keyring: Arc<CredentialCache>,
+    pub(crate) credential_cache: Arc<CredentialCache>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
 }
 
@@ -44,7 +44,7 @@ impl ImageFetcher {
         match &assigned.helper {
             Some(name) => Some(Login::Helper {
                 name: name.clone(),
-                keyring: self.keyring.clone(),
+                credential_cache: self.credential_cache.clone(),
             }),
             None => assigned.auth.clone().map(Login::Known),
         }

@@ -20,7 +20,7 @@ pub(super) struct HashingWriter {
     digest: Sha256,
     /// Number of bytes written to the file.
     bytes: u64,
-    waiting: BytesMut,
+    buffer: BytesMut,
 }
 
 impl HashingWriter {
@@ -29,19 +29,19 @@ impl HashingWriter {
             file,
             digest: Sha256::new(),
             bytes: 0,
-            waiting: BytesMut::new(),
+            buffer: BytesMut::new(),
         }
     }
 
     /// Returns the number of bytes received, including buffered ones.
     pub(super) fn bytes_received(&self) -> u64 {
-        self.bytes + self.waiting.len() as u64
+        self.bytes + self.buffer.len() as u64
     }
 
     /// Appends data, and writes the buffer once it is full.
     pub(super) async fn push(&mut self, more: &[u8]) -> io::Result<()> {
-        self.waiting.extend_from_slice(more);
-        if self.waiting.len() < BATCH_BYTES {
+        self.buffer.extend_from_slice(more);
+        if self.buffer.len() < BATCH_BYTES {
             Ok(())
         } else {
             self.flush().await
@@ -52,7 +52,7 @@ impl HashingWriter {
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         let file = self.file.clone();
         let at = self.bytes;
-        let batch: Bytes = mem::take(&mut self.waiting).freeze();
+        let batch: Bytes = mem::take(&mut self.buffer).freeze();
         let mut digest = mem::take(&mut self.digest);
         self.bytes += batch.len() as u64;
         self.digest = spawn_blocking(move || {

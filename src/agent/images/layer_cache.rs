@@ -141,8 +141,10 @@ impl Layer {
     /// Waits up to `limit` for the first `end` bytes. Returns whether they are available.
     pub(super) async fn wait(&self, end: u64, limit: Duration) -> bool {
         let mut available = self.available.subscribe();
-        let coming = available.wait_for(|available| *available >= end);
-        timeout(limit, coming).await.is_ok_and(|came| came.is_ok())
+        let pending = available.wait_for(|available| *available >= end);
+        timeout(limit, pending)
+            .await
+            .is_ok_and(|result| result.is_ok())
     }
 
     pub(super) fn is_whole(&self) -> bool {
@@ -154,7 +156,7 @@ impl Layer {
         LayerOffer {
             bytes: self.available(),
             is_whole: self.is_whole(),
-            is_busy: lease.is_held_against(to, Instant::now()),
+            is_busy: lease.is_held_by_other(to, Instant::now()),
             served: lease.served(),
         }
     }
@@ -209,15 +211,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cache = LayerCache::new(dir.path().join("images"));
         let one = layer(1, 3);
-        let coming = layer(2, 3);
+        let pending = layer(2, 3);
         let huge = layer(3, BYTES_MAX);
         cache.add(one, Arc::new(cache.create_temp_file(3).unwrap()));
-        let begun = cache.begin(coming).unwrap();
+        let downloading = cache.begin(pending).unwrap();
         cache.evict_layers(Instant::now() + IDLE_MAX / 2);
         assert!(cache.get_complete(one.digest).is_some());
-        assert!(cache.get_complete(coming.digest).is_none() && cache.get(coming.digest).is_some());
-        begun.set_available(3);
-        assert!(cache.get_complete(coming.digest).is_some());
+        assert!(
+            cache.get_complete(pending.digest).is_none() && cache.get(pending.digest).is_some()
+        );
+        downloading.set_available(3);
+        assert!(cache.get_complete(pending.digest).is_some());
         cache.add(huge, Arc::new(cache.create_temp_file(0).unwrap()));
         assert!(
             cache.get(one.digest).is_none(),
@@ -233,9 +237,9 @@ mod tests {
     #[test]
     fn layer_cache_checks_free_disk_space() {
         let dir = tempfile::tempdir().unwrap();
-        let refused = check_free_space(dir.path(), u64::MAX)
+        let error = check_free_space(dir.path(), u64::MAX)
             .unwrap_err()
             .to_string();
-        assert!(refused.contains("free up disk space"), "{refused}");
+        assert!(error.contains("free up disk space"), "{error}");
     }
 }

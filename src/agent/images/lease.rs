@@ -21,7 +21,7 @@ impl Lease {
     /// Acquires or renews the lease for one chunk, unless another node holds it. The last chunk
     /// releases it.
     pub(super) fn take(&mut self, to: NodeId, now: Instant, is_last: bool) -> bool {
-        if self.is_held_against(to, now) {
+        if self.is_held_by_other(to, now) {
             return false;
         }
         self.holder = (!is_last).then_some((to, now));
@@ -29,7 +29,7 @@ impl Lease {
         true
     }
 
-    pub(super) fn is_held_against(&self, to: NodeId, now: Instant) -> bool {
+    pub(super) fn is_held_by_other(&self, to: NodeId, now: Instant) -> bool {
         self.holder.is_some_and(|(node, at)| {
             node != to && now.saturating_duration_since(at) < LEASE_TIMEOUT
         })

@@ -97,7 +97,7 @@ impl Images {
         reference: &str,
         others: Vec<NodeId>,
     ) -> Vec<ImageHolder> {
-        let Some((here, managers)) = self.peers.membership() else {
+        let Some((local_node, managers)) = self.peers.membership() else {
             return Vec::new();
         };
         // Nodes of older releases cannot look up an image ID in the form `NAME@ID`, so query the
@@ -112,7 +112,7 @@ impl Images {
             .map(|request| self.peers.query_all(others.clone(), request));
         let (own, responses) = tokio::join!(self.handle_find(reference), join_all(rounds));
         let mut found = BTreeMap::new();
-        found.extend(own.ok().flatten().map(|own| (here, own)));
+        found.extend(own.ok().flatten().map(|own| (local_node, own)));
         for (node, response) in responses.into_iter().flatten() {
             if let ImageResponse::Found(response) = response {
                 found.entry(node).or_insert(*response);
@@ -120,14 +120,19 @@ impl Images {
         }
         let mut holders: Vec<ImageHolder> = found
             .into_iter()
-            .map(|(node, found)| holder(node, found, here, &managers))
+            .map(|(node, found)| holder(node, found, local_node, &managers))
             .collect();
         holders.sort_by_key(|it| (!it.is_trusted, it.copied_from().is_some(), it.node));
         holders
     }
 }
 
-fn holder(node: NodeId, found: Found, here: NodeId, managers: &BTreeSet<NodeId>) -> ImageHolder {
+fn holder(
+    node: NodeId,
+    found: Found,
+    local_node: NodeId,
+    managers: &BTreeSet<NodeId>,
+) -> ImageHolder {
     let mut holder = ImageHolder {
         node,
         hostname: found.hostname,
@@ -135,7 +140,7 @@ fn holder(node: NodeId, found: Found, here: NodeId, managers: &BTreeSet<NodeId>)
         details: found.details,
         is_trusted: false,
     };
-    let is_reliable = node == here || managers.contains(&node);
+    let is_reliable = node == local_node || managers.contains(&node);
     // An image that a manager copied from a worker is trusted no more than that worker.
     holder.is_trusted = is_reliable && managers.contains(&holder.copied_from().unwrap_or(node));
     holder

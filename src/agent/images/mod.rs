@@ -63,7 +63,7 @@ pub(crate) use obtain::{DesiredImage, ObtainedImage};
 /// Interval between evictions from the layer cache.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of images whose metadata is cached, at a few kilobytes each.
-const KNOWN_MAX: usize = 64;
+const CONTENTS_CACHE_MAX: usize = 64;
 
 /// The engine and the connection pool that image transfers use.
 #[derive(Debug, Clone)]
@@ -149,9 +149,9 @@ impl Images {
         self.known.lock()
     }
 
-    fn remember(&self, image: Digest, platform: ImagePlatform, contents: Arc<ImageContents>) {
+    fn cache_contents(&self, image: Digest, platform: ImagePlatform, contents: Arc<ImageContents>) {
         let mut known = self.known();
-        if known.len() >= KNOWN_MAX {
+        if known.len() >= CONTENTS_CACHE_MAX {
             known.pop_first();
         }
         known.insert((image, platform), contents);

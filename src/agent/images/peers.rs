@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 /// Maximum size of a response, which holds a chunk of a layer or an image's metadata.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of concurrent requests.
-const AT_ONCE: usize = 64;
+const CONCURRENT_QUERIES: usize = 64;
 /// Deadline for a request that is served from memory or by one engine inspection.
 const QUERY_DEADLINE: Duration = Duration::from_secs(2);
 const MANAGER_DEADLINE: Duration = Duration::from_secs(5);
@@ -114,7 +114,7 @@ impl Peers {
             let response = self.query(node, query, QUERY_DEADLINE).await;
             response.ok().map(|response| (node, response))
         });
-        let responses = responses.buffer_unordered(AT_ONCE);
+        let responses = responses.buffer_unordered(CONCURRENT_QUERIES);
         responses.filter_map(std::future::ready).collect().await
     }
 

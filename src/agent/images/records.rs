@@ -132,7 +132,7 @@ impl Records {
 
     /// Records that a task uses an image, if the cluster has brought it here. `is_new` means that it
     /// has just done so.
-    pub(super) async fn note_use(
+    pub(super) async fn record_use(
         &self,
         view: &ImageView,
         reference: &str,
@@ -149,7 +149,7 @@ impl Records {
             let is_changed = !record.references.iter().any(|it| it == reference);
             if is_changed {
                 record.references.push(reference.to_owned());
-                latest(&mut record.references);
+                dedup_and_truncate(&mut record.references);
             }
             record.used_at = now;
             record.bytes = view.bytes;
@@ -208,12 +208,12 @@ impl Records {
 }
 
 fn normalize(provenance: &mut Provenance) {
-    latest(&mut provenance.aliases);
-    latest(&mut provenance.repositories);
+    dedup_and_truncate(&mut provenance.aliases);
+    dedup_and_truncate(&mut provenance.repositories);
 }
 
 /// Removes duplicates, and keeps the latest `NAMES_MAX` entries.
-fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
+fn dedup_and_truncate<T: Ord + Clone>(list: &mut Vec<T>) {
     let mut seen = BTreeSet::new();
     list.retain(|entry| seen.insert(entry.clone()));
     list.drain(..list.len().saturating_sub(NAMES_MAX));

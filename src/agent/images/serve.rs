@@ -17,7 +17,7 @@ use super::hashing_writer::read_at;
 const CALLS_CONCURRENT: usize = 16;
 const CALL_BYTES_MAX: usize = 64 << 10;
 /// How long a request waits for a chunk that this node is still downloading.
-const PIECE_WAIT: Duration = Duration::from_secs(2);
+const CHUNK_WAIT: Duration = Duration::from_secs(2);
 /// Idle timeout of a connection. Image requests are rare.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
@@ -25,24 +25,24 @@ impl Images {
     /// Serves a node's requests until the connection closes or becomes idle.
     pub(crate) async fn serve(self: Arc<Self>, connection: Connection) {
         let in_flight = watch::Sender::new(0_u64);
-        let answered = in_flight.clone();
+        let request_counter = in_flight.clone();
         let serving = serve_calls(
             connection.clone(),
             CALLS_CONCURRENT,
             CALL_BYTES_MAX,
             move |peer, request| {
                 let images = self.clone();
-                let in_flight = answered.clone();
+                let in_flight = request_counter.clone();
                 async move {
                     in_flight.send_modify(|count| *count += 1);
                     let node = peer.node_id().and_then(|node| node.parse().ok());
-                    let answer = match (node, codec::decode(&request)) {
+                    let response = match (node, codec::decode(&request)) {
                         (Some(node), Ok(ask)) => images.answer(node, ask).await,
                         (_, Err(error)) => ImageResponse::Refused(error.to_string()),
                         (None, _) => ImageResponse::Refused("the peer is not a node".to_owned()),
                     };
                     in_flight.send_modify(|count| *count -= 1);
-                    Bytes::from(codec::encode(&answer).unwrap_or_default())
+                    Bytes::from(codec::encode(&response).unwrap_or_default())
                 }
             },
         );
@@ -52,8 +52,8 @@ impl Images {
         }
     }
 
-    async fn answer(&self, from: NodeId, ask: ImageRequest) -> ImageResponse {
-        match ask {
+    async fn answer(&self, from: NodeId, request: ImageRequest) -> ImageResponse {
+        match request {
             ImageRequest::Find { reference } => match self.handle_find(&reference).await {
                 Ok(Some(found)) => ImageResponse::Found(Box::new(found)),
                 Ok(None) => ImageResponse::Nothing,
@@ -91,7 +91,7 @@ impl Images {
         }
         match self.export(image, &platform).await {
             Ok(contents) => {
-                self.remember(image, platform, Arc::new(contents.clone()));
+                self.cache_contents(image, platform, Arc::new(contents.clone()));
                 ImageResponse::Described(Box::new(contents))
             }
             Err(error) => {
@@ -113,7 +113,7 @@ impl Images {
             .descriptor
             .bytes
             .min(offset.saturating_add(PIECE_BYTES));
-        if !layer.lease(to, end) || !layer.wait(end, PIECE_WAIT).await {
+        if !layer.lease(to, end) || !layer.wait(end, CHUNK_WAIT).await {
             return ImageResponse::Later;
         }
         match read_at(&layer.file, offset, end - offset).await {

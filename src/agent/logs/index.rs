@@ -83,8 +83,8 @@ impl Index {
     /// largest revision of the largest service, so that neither a noisy service nor a crash loop
     /// displaces the logs of the others.
     pub(super) fn shrink(&mut self, budget: u64) -> Vec<PartId> {
-        let least = BLOCK_BYTES.max(budget / PARTS_MAX);
-        let cost = |entry: &Entry| entry.part.bytes.max(least);
+        let min_cost = BLOCK_BYTES.max(budget / PARTS_MAX);
+        let cost = |entry: &Entry| entry.part.bytes.max(min_cost);
         let mut total: u64 = self.0.values().map(cost).sum();
         let mut removed = Vec::new();
         while total > budget {

@@ -41,10 +41,10 @@ const RETENTION: Nanos = Nanos::from_secs(7 * 24 * 3600);
 /// A part is closed at this size. It must fit into one response to a manager.
 const PART_BYTES: usize = 1 << 20;
 /// Deadline for copying one log, so that a huge one does not keep its container forever.
-const COPY_WITHIN: Duration = Duration::from_secs(120);
+const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 const CONCURRENT_COPIES: usize = 8;
 /// Interval at which the limits are applied without new logs, because other files fill the disk too.
-const TRIM_EVERY: Duration = Duration::from_secs(30);
+const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct RetainedLogs {
@@ -104,7 +104,7 @@ impl RetainedLogs {
         let view = self.runtime.inspect(container).await?;
         if let Some(owner) = view.as_ref().and_then(owner_of) {
             let _permit = self.copies.acquire().await;
-            match timeout(COPY_WITHIN, self.copy(owner)).await {
+            match timeout(COPY_TIMEOUT, self.copy(owner)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(CopyError::Engine(error))) if error.is_passing() => return Err(error),
                 // Many log drivers cannot be read.
@@ -151,7 +151,11 @@ impl RetainedLogs {
 
     /// Deletes what has expired or no longer fits, until cancelled.
     pub(crate) async fn trim_periodically(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(sleep(TRIM_EVERY)).await.is_some() {
+        while stop
+            .run_until_cancelled(sleep(TRIM_INTERVAL))
+            .await
+            .is_some()
+        {
             let trimmed = self.blocking(|store| store.trim(&mut store.index()));
             if let Err(error) = trimmed.await {
                 tracing::warn!(%error, "cannot delete retained logs");

@@ -71,7 +71,7 @@ fn a_crash_loop_does_not_displace_the_revision_before_it() {
 }
 
 #[test]
-fn the_budget_leaves_a_low_disk_alone() {
+fn log_budget_shrinks_on_a_low_disk() {
     let of = |total_mib: u64, free_mib: u64, used_mib: u64| {
         budget(
             Amount::of_bytes(total_mib * MIB, free_mib * MIB),

@@ -15,12 +15,12 @@ use tokio::time::{Instant, timeout};
 use crate::node::engine::EngineState;
 use crate::task::status_table::TaskStatusTable;
 
-const PING_EVERY: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(3);
 /// The deadline of a ping. An engine that has missed one has been unavailable for [`REPORT_AFTER`].
-const PING_WITHIN: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// An outage is reported once the engine's last answer is this old.
 const REPORT_AFTER: Duration = Duration::from_secs(8);
-const CHECK_DURING_OUTAGE: Duration = Duration::from_secs(1);
+const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node's description has a size limit.
 const REASON_BYTES_MAX: usize = 512;
 
@@ -35,22 +35,22 @@ impl EngineMonitor {
     pub(crate) async fn run(mut self) {
         let mut last_response_at = Instant::now();
         loop {
-            let pause = match self.failure().await {
+            let delay = match self.failure().await {
                 None => {
                     last_response_at = Instant::now();
                     super::update(&self.description, |it| it.engine_outage = None);
-                    PING_EVERY
+                    PING_INTERVAL
                 }
                 Some(reason) => {
                     let running_tasks = self.running_tasks().await;
                     if last_response_at.elapsed() >= REPORT_AFTER {
                         self.report(reason, running_tasks);
                     }
-                    CHECK_DURING_OUTAGE
+                    OUTAGE_CHECK_INTERVAL
                 }
             };
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(delay) => {}
                 Ok(()) = self.engine.changed() => {}
             }
         }
@@ -59,17 +59,17 @@ impl EngineMonitor {
     /// Returns why the engine is unavailable, or `None` if it answers.
     async fn failure(&mut self) -> Option<String> {
         let state = self.engine.borrow_and_update().clone();
-        let no_answer = || "it does not answer".to_owned();
+        let no_response = || "it does not answer".to_owned();
         if !state.up {
             return Some(
                 Some(state.reason)
                     .filter(|it| !it.is_empty())
-                    .unwrap_or_else(no_answer),
+                    .unwrap_or_else(no_response),
             );
         }
-        match timeout(PING_WITHIN, self.runtime.ping()).await {
+        match timeout(PING_TIMEOUT, self.runtime.ping()).await {
             Ok(result) => result.err().map(|error| error.to_string()),
-            Err(_) => Some(no_answer()),
+            Err(_) => Some(no_response()),
         }
     }
 

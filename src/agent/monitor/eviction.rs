@@ -20,11 +20,11 @@ use crate::task::pod::record::PodRecord;
 use crate::task::status_table::TaskStatusTable;
 use crate::worker::storage::TaskStorage;
 
-const CHECK_EVERY: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause is at least this many times as long as the measurements, which walk directories.
 const IDLE_FACTOR: u32 = 10;
 /// The time in which an evicted task stops and its files are deleted.
-const FREED_WITHIN: Duration = Duration::from_secs(15);
+const EVICTION_SETTLE_TIME: Duration = Duration::from_secs(15);
 
 pub(crate) struct Evictor {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -69,17 +69,17 @@ fn mib(bytes: u64) -> String {
 
 impl Evictor {
     pub(crate) async fn run(self) {
-        let mut pause = CHECK_EVERY;
+        let mut delay = CHECK_INTERVAL;
         loop {
-            sleep(pause).await;
+            sleep(delay).await;
             let started_at = Instant::now();
             let reasons = self.check().await;
-            pause = CHECK_EVERY
+            delay = CHECK_INTERVAL
                 .max(started_at.elapsed() * IDLE_FACTOR)
-                .min(FREED_WITHIN * 4);
+                .min(EVICTION_SETTLE_TIME * 4);
             if !reasons.is_empty() {
                 // The next task must not be evicted for the space that these are about to free.
-                pause = pause.max(FREED_WITHIN);
+                delay = delay.max(EVICTION_SETTLE_TIME);
             }
             let errors = reasons.into_iter().map(|(task, reason)| {
                 tracing::warn!(%task, %reason, "evicting a task");

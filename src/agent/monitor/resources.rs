@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::node::disk::Disk;
 use crate::node::engine::EngineState;
 
-const CHECK_EVERY: Duration = Duration::from_secs(4);
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Memory is short if less than 5 % is available, but the threshold stays within these bounds.
 const MEMORY_THRESHOLD_MIN: u64 = 100 << 20;
 const MEMORY_THRESHOLD_MAX: u64 = 1 << 30;
@@ -62,7 +62,7 @@ impl ResourceMonitor {
 
     async fn measure(&self, directories: &watch::Sender<Vec<PathBuf>>) {
         loop {
-            sleep(CHECK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             let directories = directories.borrow().clone();
             let before = self.description.borrow().condition.low_disks.clone();
             let measured = spawn_blocking(move || {

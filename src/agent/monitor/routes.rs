@@ -107,10 +107,10 @@ mod tests {
     use super::*;
 
     /// Returns the reported share after each pair of total requests and total errors.
-    fn shares(totals: &[(u64, u64)]) -> Vec<u8> {
+    fn error_percentages(totals: &[(u64, u64)]) -> Vec<u8> {
         let mut window = ErrorWindow::default();
         let mut reported = Vec::new();
-        let shares = totals.iter().map(|&(requests, errors)| {
+        let error_percentages = totals.iter().map(|&(requests, errors)| {
             window.add(vec![RouteLoad {
                 host: "a.test".to_owned(),
                 path: "/".to_owned(),
@@ -126,22 +126,28 @@ mod tests {
             reported = window.failing(&reported);
             reported.first().map_or(0, |it| it.percent)
         });
-        shares.collect()
+        error_percentages.collect()
     }
 
     #[test]
     fn a_route_fails_while_a_tenth_of_its_recent_requests_do() {
         assert_eq!(
-            shares(&[(0, 0), (2, 2), (10, 10), (11, 10), (50, 10)]),
+            error_percentages(&[(0, 0), (2, 2), (10, 10), (11, 10), (50, 10)]),
             [0, 0, 100, 100, 20]
         );
-        assert_eq!(shares(&[(0, 0), (1000, 99)]), [0, 0]);
+        assert_eq!(error_percentages(&[(0, 0), (1000, 99)]), [0, 0]);
         let burst = [[(0, 0)].as_slice(), &[(5, 5); 7]].concat();
-        assert_eq!(shares(&burst), [0, 100, 100, 100, 100, 100, 100, 0]);
+        assert_eq!(
+            error_percentages(&burst),
+            [0, 100, 100, 100, 100, 100, 100, 0]
+        );
     }
 
     #[test]
     fn old_errors_and_restarted_counters_are_no_failure() {
-        assert_eq!(shares(&[(900, 900), (910, 900), (5, 0), (9, 0)]), [0; 4]);
+        assert_eq!(
+            error_percentages(&[(900, 900), (910, 900), (5, 0), (9, 0)]),
+            [0; 4]
+        );
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn services(assignment: &Assignment) -> Services<'_> {
     services.collect()
 }
 
-/// Returns the backends for connections that originate on node `here`. Each of the serving
+/// Returns the backends for connections that originate on node `local_node`. Each of the serving
 /// `addresses` is repeated in proportion to its weight.
 pub(crate) fn select_backends(
     addresses: Vec<Ipv4Addr>,
@@ -52,14 +52,15 @@ pub(crate) fn select_backends(
         usize::from(weight.max(1))
     };
     // Use the fewest entries that keep the proportions.
-    let common = chosen.iter().map(weight).fold(0, common_divisor).max(1);
-    let times = |address: Ipv4Addr| std::iter::repeat_n(address, weight(&address) / common);
-    chosen.iter().copied().flat_map(times).collect()
+    let common = chosen.iter().map(weight).fold(0, gcd).max(1);
+    let repeat_by_weight =
+        |address: Ipv4Addr| std::iter::repeat_n(address, weight(&address) / common);
+    chosen.iter().copied().flat_map(repeat_by_weight).collect()
 }
 
-fn common_divisor(one: usize, other: usize) -> usize {
+fn gcd(one: usize, other: usize) -> usize {
     match other {
         0 => one,
-        _ => common_divisor(other, one % other),
+        _ => gcd(other, one % other),
     }
 }

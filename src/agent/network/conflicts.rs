@@ -49,7 +49,7 @@ pub(crate) fn refused_networks(
 }
 
 /// The assignment without the `refused` overlays.
-pub(crate) fn without<'a>(
+pub(crate) fn without_refused<'a>(
     mut assignment: Cow<'a, Assignment>,
     refused: &BTreeSet<NetworkId>,
 ) -> Cow<'a, Assignment> {
@@ -84,7 +84,7 @@ mod tests {
         let refused = refused_networks(&assignment, &node, |_| false);
         let reason = "subnet 10.0.1.0/24 of network app contains the node's gateway 10.0.1.254";
         assert_eq!(refused.values().collect::<Vec<_>>(), [reason]);
-        let rest = without(Cow::Borrowed(&assignment), &refused.into_keys().collect());
+        let rest = without_refused(Cow::Borrowed(&assignment), &refused.into_keys().collect());
         assert_eq!(rest.networks, assignment.networks[1..]);
         assert!(refused_networks(&assignment, &node, |_| true).is_empty());
     }

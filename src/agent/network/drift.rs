@@ -17,7 +17,7 @@ use swarmr_state::assignment::{Assignment, DesiredPhase};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::conflicts::without;
+use super::conflicts::without_refused;
 use super::engine_networks;
 use super::health::PROBED_NODES;
 use super::health::probes::Prober;
@@ -28,7 +28,7 @@ use crate::task::pod::owns_network;
 /// How long repairs may take before the remaining drift is reported.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 /// Deadline for all probes of peers and published ports together.
-const PROBE_WITHIN: Duration = Duration::from_secs(30);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks during a repair.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -87,7 +87,7 @@ impl DriftChecker {
     async fn probe(&self) -> Vec<Drift> {
         let peers = self.prober.probe_peers(self.prober.peer_targets());
         let probes = async { tokio::join!(peers, self.prober.probe_ports()) };
-        let (peers, ports) = timeout(PROBE_WITHIN, probes).await.unwrap_or_else(|_| {
+        let (peers, ports) = timeout(PROBE_TIMEOUT, probes).await.unwrap_or_else(|_| {
             let fault = "the probes timed out: many peers or ports are not responding";
             (Vec::new(), vec![fault.to_owned()])
         });
@@ -130,8 +130,8 @@ impl DriftChecker {
         loop {
             tokio::time::sleep(RECHECK_INTERVAL).await;
             let check = self.check().await;
-            let is_sure = check.problems.is_empty();
-            if is_sure && !is_repairable(&check.drift) || Instant::now() >= end {
+            let is_conclusive = check.problems.is_empty();
+            if is_conclusive && !is_repairable(&check.drift) || Instant::now() >= end {
                 return check;
             }
         }
@@ -154,7 +154,7 @@ impl DriftChecker {
         let refused = self.prober.progress.borrow().refused.clone();
         if let Some(assignment) = assignment
             .as_deref()
-            .map(|it| without(Cow::Borrowed(it), &refused))
+            .map(|it| without_refused(Cow::Borrowed(it), &refused))
             && let Err(error) = self.check_engine(&assignment, &mut check.drift).await
         {
             check.problems.push(error.to_string());
@@ -170,7 +170,7 @@ impl DriftChecker {
         // Read first, because a removal may end while the engine's list is on its way.
         let tracked = self.prober.progress.borrow().tracked.clone();
         let networks = self.runtime.list_networks(self.cluster).await?;
-        found.extend(of_networks(assignment, &tracked, &networks));
+        found.extend(network_drift(assignment, &tracked, &networks));
         let mut views = Vec::new();
         for container in self.runtime.list(self.cluster).await? {
             let (Some(task), true) = (container.task, container.running) else {
@@ -182,7 +182,7 @@ impl DriftChecker {
                 views.push((task, view));
             }
         }
-        found.extend(of_containers(assignment, &views));
+        found.extend(container_drift(assignment, &views));
         Ok(())
     }
 }
@@ -192,8 +192,10 @@ impl DriftChecker {
 /// Containers are attached when they are created, and reattaching one would disrupt its clients.
 /// Only the operator can change the host's firewall.
 fn is_repairable(found: &[Drift]) -> bool {
-    let left_alone = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
-    found.iter().any(|drift| !left_alone.contains(&drift.part))
+    let unrepairable = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
+    found
+        .iter()
+        .any(|drift| !unrepairable.contains(&drift.part))
 }
 
 fn drift(drift: datapath::Drift) -> Drift {
@@ -212,7 +214,7 @@ fn mended(mended: datapath::Repair) -> Repair {
 
 /// Finds engine networks that are missing or left over. A `tracked` network is not left over: it is
 /// idle, or its removal has not failed yet.
-fn of_networks(
+fn network_drift(
     assignment: &Assignment,
     tracked: &BTreeSet<NetworkId>,
     found: &[EngineNetwork],
@@ -245,7 +247,7 @@ fn of_networks(
 }
 
 /// Finds running containers whose addresses differ from those assigned to their tasks.
-fn of_containers(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> Vec<Drift> {
+fn container_drift(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> Vec<Drift> {
     let mut drift = Vec::new();
     for (task, view) in found {
         let assigned = assignment.tasks.iter().find(|it| it.id == *task);
@@ -260,15 +262,15 @@ fn of_containers(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> 
                 continue;
             };
             let name = engine_name(&network.name, network.id, network.internal);
-            let has = view.addresses.get(&name);
-            if has == Some(&attachment.address) {
+            let actual = view.addresses.get(&name);
+            if actual == Some(&attachment.address) {
                 continue;
             }
-            let has = has.map_or_else(|| "no address".to_owned(), ToString::to_string);
+            let actual = actual.map_or_else(|| "no address".to_owned(), ToString::to_string);
             drift.push(Drift {
                 part: Part::Container.to_string(),
                 what: format!(
-                    "replace task {task}: its container {} has {has} on {} instead of {}",
+                    "replace task {task}: its container {} has {actual} on {} instead of {}",
                     view.name, network.name, attachment.address
                 ),
             });
@@ -298,13 +300,13 @@ mod tests {
         let all = assignment.networks.iter();
         let mut existing: Vec<_> = all.map(|it| network(Some(it.id), "x")).collect();
         existing.push(network(None, "not ours"));
-        assert_eq!(of_networks(&assignment, &BTreeSet::new(), &existing), []);
+        assert_eq!(network_drift(&assignment, &BTreeSet::new(), &existing), []);
         existing[0] = network(Some(NetworkId::from_bits(77)), "old");
-        let found = of_networks(&assignment, &BTreeSet::new(), &existing);
+        let found = network_drift(&assignment, &BTreeSet::new(), &existing);
         let what: Vec<&str> = found.iter().map(|it| it.what.as_str()).collect();
         let name = &assignment.networks[0].name;
-        let make = format!("create the engine's network for {name}");
-        assert_eq!(what, [&make, "remove the engine's network old"]);
+        let expected_create = format!("create the engine's network for {name}");
+        assert_eq!(what, [&expected_create, "remove the engine's network old"]);
         assert!(is_repairable(&found));
     }
 
@@ -328,13 +330,13 @@ mod tests {
         };
         let others = task.attachments.len() - 1;
         let running = Phase::Running(Health::Unchecked);
-        let found = |view| of_containers(&assignment, &[(task.id, view)]);
+        let found = |view| container_drift(&assignment, &[(task.id, view)]);
         assert_eq!(
             found(view(attachment.address, running.clone())).len(),
             others
         );
-        let strange = Ipv4Addr::new(192, 0, 2, 1);
-        let findings = found(view(strange, running));
+        let foreign_address = Ipv4Addr::new(192, 0, 2, 1);
+        let findings = found(view(foreign_address, running));
         assert_eq!(findings.len(), others + 1);
         assert!(
             findings[0].what.contains("has 192.0.2.1 on"),
@@ -342,6 +344,6 @@ mod tests {
         );
         assert!(!is_repairable(&findings));
         // A container that was created but not started has no address yet.
-        assert_eq!(found(view(strange, Phase::Created)), []);
+        assert_eq!(found(view(foreign_address, Phase::Created)), []);
     }
 }

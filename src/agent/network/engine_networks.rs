@@ -30,7 +30,7 @@ pub(crate) struct EngineNetworks {
     /// Networks that are no longer needed, until the first attempt to remove them has ended.
     unassigned: BTreeSet<NetworkId>,
     removing: BTreeSet<NetworkId>,
-    jobs: JoinSet<Done>,
+    engine_calls: JoinSet<EngineCallResult>,
     /// The earliest time to check for networks that are no longer needed.
     cleanup_at: Option<Instant>,
     listing: bool,
@@ -53,7 +53,7 @@ impl DesiredNetwork {
 }
 
 struct TrackedNetwork {
-    want: DesiredNetwork,
+    desired_network: DesiredNetwork,
     state: NetworkState,
     backoff: Backoff,
 }
@@ -71,7 +71,7 @@ enum NetworkState {
     },
 }
 
-enum Done {
+enum EngineCallResult {
     Ensured(DesiredNetwork, Result<(), RuntimeError>),
     Listed(Result<Vec<EngineNetwork>, RuntimeError>),
     Removed(NetworkId, Result<(), RuntimeError>),
@@ -86,7 +86,7 @@ impl EngineNetworks {
             known: BTreeMap::new(),
             unassigned: BTreeSet::new(),
             removing: BTreeSet::new(),
-            jobs: JoinSet::new(),
+            engine_calls: JoinSet::new(),
             cleanup_at: Some(Instant::now()),
             listing: false,
         }
@@ -102,22 +102,23 @@ impl EngineNetworks {
     pub(crate) fn follow(&mut self, assignment: &Assignment) {
         let now = Instant::now();
         let overlays = assignment.networks.iter();
-        let overlays = overlays.map(|network| DesiredNetwork::Overlay(self.want(network)));
+        let overlays =
+            overlays.map(|network| DesiredNetwork::Overlay(self.desired_network(network)));
         let local = assignment.local_networks.iter().cloned();
         let desired: Vec<_> = overlays.chain(local.map(DesiredNetwork::Local)).collect();
-        for want in desired {
-            let id = want.id();
-            if !self.removing.contains(&id) && self.is_due(&want, now) {
+        for desired_network in desired {
+            let id = desired_network.id();
+            if !self.removing.contains(&id) && self.is_due(&desired_network, now) {
                 let backoff = self
                     .known
                     .remove(&id)
                     .map_or_else(|| Backoff::new(RETRY.0, RETRY.1), |known| known.backoff);
-                self.ensure(&want);
+                self.ensure(&desired_network);
                 let state = NetworkState::InProgress { was_present: false };
                 self.known.insert(
                     id,
                     TrackedNetwork {
-                        want,
+                        desired_network,
                         state,
                         backoff,
                     },
@@ -135,12 +136,13 @@ impl EngineNetworks {
             self.cleanup_at = None;
             let runtime = self.runtime.clone();
             let cluster = self.cluster;
-            self.jobs
-                .spawn(async move { Done::Listed(runtime.list_networks(cluster).await) });
+            self.engine_calls.spawn(async move {
+                EngineCallResult::Listed(runtime.list_networks(cluster).await)
+            });
         }
     }
 
-    fn want(&self, network: &AssignedNetwork) -> DesiredEngineNetwork {
+    fn desired_network(&self, network: &AssignedNetwork) -> DesiredEngineNetwork {
         DesiredEngineNetwork {
             name: engine_name(&network.name, network.id, network.internal),
             bridge: bridge_name(network.id),
@@ -154,25 +156,25 @@ impl EngineNetworks {
         }
     }
 
-    fn is_due(&self, want: &DesiredNetwork, now: Instant) -> bool {
-        match self.known.get(&want.id()) {
+    fn is_due(&self, desired_network: &DesiredNetwork, now: Instant) -> bool {
+        match self.known.get(&desired_network.id()) {
             None => true,
-            Some(tracked) if tracked.want != *want => true,
+            Some(tracked) if tracked.desired_network != *desired_network => true,
             Some(tracked) => {
                 matches!(&tracked.state, NetworkState::Failed { until, .. } if *until <= now)
             }
         }
     }
 
-    fn ensure(&mut self, want: &DesiredNetwork) {
+    fn ensure(&mut self, desired_network: &DesiredNetwork) {
         let runtime = self.runtime.clone();
-        let want = want.clone();
-        self.jobs.spawn(async move {
-            let result = match &want {
+        let desired_network = desired_network.clone();
+        self.engine_calls.spawn(async move {
+            let result = match &desired_network {
                 DesiredNetwork::Overlay(overlay) => runtime.ensure_network(overlay).await,
                 DesiredNetwork::Local(network) => runtime.ensure_local_network(network).await,
             };
-            Done::Ensured(want, result)
+            EngineCallResult::Ensured(desired_network, result)
         });
     }
 
@@ -184,11 +186,11 @@ impl EngineNetworks {
             let was_present = matches!(tracked.state, NetworkState::Present);
             if !matches!(tracked.state, NetworkState::InProgress { .. }) {
                 tracked.state = NetworkState::InProgress { was_present };
-                requested.push(tracked.want.clone());
+                requested.push(tracked.desired_network.clone());
             }
         }
-        for want in &requested {
-            self.ensure(want);
+        for desired_network in &requested {
+            self.ensure(desired_network);
         }
     }
 
@@ -237,7 +239,7 @@ impl EngineNetworks {
     }
 
     /// Returns the time of the next retry.
-    pub(crate) fn next_try(&self) -> Option<Instant> {
+    pub(crate) fn next_retry(&self) -> Option<Instant> {
         let engine_networks = self
             .known
             .iter()
@@ -253,33 +255,35 @@ impl EngineNetworks {
     /// Waits for an engine call to complete, and records the results of all that have. The caller
     /// recomputes all network tables afterwards, which is too expensive to do per call. Cancel safe.
     pub(crate) async fn progress(&mut self, assignment: Option<&Assignment>) {
-        let mut next = self.jobs.join_next().await;
+        let mut next = self.engine_calls.join_next().await;
         if next.is_none() {
             return std::future::pending().await;
         }
         while let Some(ended) = next {
             match ended {
-                Ok(done) => self.note(assignment, done),
+                Ok(done) => self.record_result(assignment, done),
                 Err(error) => tracing::error!(%error, "an engine call panicked or was cancelled"),
             }
-            next = self.jobs.try_join_next();
+            next = self.engine_calls.try_join_next();
         }
     }
 
-    fn note(&mut self, assignment: Option<&Assignment>, done: Done) {
+    fn record_result(&mut self, assignment: Option<&Assignment>, done: EngineCallResult) {
         match done {
-            Done::Ensured(want, result) => self.note_ensured(&want, result),
-            Done::Listed(result) => {
+            EngineCallResult::Ensured(desired_network, result) => {
+                self.record_ensured(&desired_network, result)
+            }
+            EngineCallResult::Listed(result) => {
                 self.listing = false;
                 match result {
-                    Ok(found) => self.remove_unwanted(assignment, found),
+                    Ok(found) => self.remove_unassigned(assignment, found),
                     Err(error) => {
                         self.cleanup_at = Some(Instant::now() + RETRY.1);
                         tracing::debug!(%error, "cannot list the engine's networks");
                     }
                 }
             }
-            Done::Removed(network, result) => {
+            EngineCallResult::Removed(network, result) => {
                 self.removing.remove(&network);
                 self.unassigned.remove(&network);
                 if let Err(error) = result {
@@ -292,9 +296,9 @@ impl EngineNetworks {
         }
     }
 
-    fn note_ensured(&mut self, requested: &DesiredNetwork, result: Result<(), RuntimeError>) {
+    fn record_ensured(&mut self, requested: &DesiredNetwork, result: Result<(), RuntimeError>) {
         let known = self.known.get_mut(&requested.id());
-        let Some(tracked) = known.filter(|tracked| tracked.want == *requested) else {
+        let Some(tracked) = known.filter(|tracked| tracked.desired_network == *requested) else {
             // The network was unassigned or changed during the call.
             return;
         };
@@ -316,19 +320,19 @@ impl EngineNetworks {
         };
     }
 
-    fn remove_unwanted(&mut self, assignment: Option<&Assignment>, found: Vec<EngineNetwork>) {
-        let wanted = assignment.map(ids).unwrap_or_default();
+    fn remove_unassigned(&mut self, assignment: Option<&Assignment>, found: Vec<EngineNetwork>) {
+        let assigned = assignment.map(ids).unwrap_or_default();
         self.unassigned
             .retain(|id| found.iter().any(|it| it.network == Some(*id)));
         for engine_network in found {
             if let Some(network) = engine_network.network
-                && !wanted.contains(&network)
+                && !assigned.contains(&network)
                 && self.removing.insert(network)
             {
                 let runtime = self.runtime.clone();
-                self.jobs.spawn(async move {
+                self.engine_calls.spawn(async move {
                     let result = runtime.remove_network(&engine_network.name).await;
-                    Done::Removed(network, result)
+                    EngineCallResult::Removed(network, result)
                 });
             }
         }

@@ -40,8 +40,12 @@ pub struct Exclusions {
 }
 
 impl Exclusions {
-    /// Combines gossip with `here`, the dead tasks of this node.
-    pub fn new(here: BTreeSet<TaskId>, gossip: &GossipHealth, assignment: &Assignment) -> Self {
+    /// Combines gossip with `local_dead`, the dead tasks of this node.
+    pub fn new(
+        local_dead: BTreeSet<TaskId>,
+        gossip: &GossipHealth,
+        assignment: &Assignment,
+    ) -> Self {
         let mut silent = gossip.nodes.clone();
         // This node is alive, whatever others report.
         silent.remove(&assignment.node);
@@ -49,7 +53,7 @@ impl Exclusions {
             let message = (endpoint.node, endpoint.task);
             endpoint.node != assignment.node && gossip.dead.contains(&message)
         };
-        let mut dead = here;
+        let mut dead = local_dead;
         if !gossip.dead.is_empty() {
             // Accept a node's reports only about its own tasks.
             dead.extend(endpoints(assignment).filter(message).map(|it| it.task));
@@ -62,7 +66,7 @@ impl Exclusions {
     }
 
     /// Returns the backends that are neither dead nor on a dead node. Those on suspected nodes are
-    /// returned only if there are no others. `place` gives a backend's task and node.
+    /// returned only if there are no others. `locate` gives a backend's task and node.
     pub(crate) fn reachable<T>(
         &self,
         backends: impl Iterator<Item = T>,

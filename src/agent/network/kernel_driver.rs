@@ -42,21 +42,21 @@ impl NetDriver {
 
 #[async_trait]
 impl NetworkDriver for NetDriver {
-    async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
-        let problems = self.path.apply(wants).await.map_err(explain)?;
+    async fn apply(&self, desired: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
+        let problems = self.path.apply(desired).await.map_err(explain)?;
         // Wait for the change to take effect, because the agent then confirms to the managers that
         // the previous load-balancing state is no longer in use.
         self.path.settle().await.map_err(explain)?;
-        sort(&problems)
+        classify_problems(&problems)
     }
 
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError> {
         let problems = self.path.reconcile().await.map_err(explain)?;
-        sort(&problems)
+        classify_problems(&problems)
     }
 
-    async fn fence(&self, want: DesiredFence) -> Result<(), NetworkError> {
-        let problem = self.path.fence(want).await.map_err(explain)?;
+    async fn fence(&self, desired: DesiredFence) -> Result<(), NetworkError> {
+        let problem = self.path.fence(desired).await.map_err(explain)?;
         problem.map_or(Ok(()), |problem| Err(NetworkError(problem.explain())))
     }
 
@@ -84,8 +84,8 @@ impl NetworkDriver for NetDriver {
     }
 
     async fn echo(&self, requests: &[Echo]) -> Option<Vec<bool>> {
-        let answered = probe::echo(requests, PROBE_DEADLINE).await;
-        answered
+        let replied = probe::echo(requests, PROBE_DEADLINE).await;
+        replied
             .inspect_err(|error| tracing::debug!(%error, "cannot probe the overlays"))
             .ok()
     }
@@ -107,7 +107,7 @@ impl NetworkDriver for NetDriver {
 /// Classifies the data path's problems. Missing nftables rules are an error, because load balancing
 /// or isolation is then wrong. Any other problem affects only some networks, or something that
 /// tasks can run without.
-fn sort(problems: &[Problem]) -> Result<Vec<NetworkProblem>, NetworkError> {
+fn classify_problems(problems: &[Problem]) -> Result<Vec<NetworkProblem>, NetworkError> {
     problems
         .iter()
         .map(|problem| match problem {
@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn policies_that_are_not_in_force_fail_the_update() {
         let cause = NftError::Elements(io::ErrorKind::PermissionDenied.into());
-        let NetworkError(error) = sort(&[PolicyError::Rules(cause).into()]).unwrap_err();
+        let NetworkError(error) =
+            classify_problems(&[PolicyError::Rules(cause).into()]).unwrap_err();
         assert!(
             error.starts_with("cannot enforce network policies"),
             "{error}"
@@ -153,9 +154,9 @@ mod tests {
         let reason = "the device cannot be made: Operation not permitted".to_owned();
         let cut = Problem::Plane(RemoteError::Tunnel(reason.clone()));
         let busy = Problem::Plane(RemoteError::Refused("busy".to_owned()));
-        let sorted = sort(&[cut, busy]).unwrap();
-        let [cut, busy] = sorted.as_slice() else {
-            panic!("{sorted:?}");
+        let classified = classify_problems(&[cut, busy]).unwrap();
+        let [cut, busy] = classified.as_slice() else {
+            panic!("{classified:?}");
         };
         assert_eq!(cut.concerns, Concern::Encrypted);
         let message = format!("encrypted networks are unavailable: {reason}");

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::conflicts::{refused_networks, without};
+use super::conflicts::{refused_networks, without_refused};
 use super::desired::{Paths, Underlay, desired_state, policies};
 use super::engine_networks::EngineNetworks;
 use super::gossip_health::{Exclusions, GossipHealth};
@@ -49,7 +49,7 @@ pub(crate) struct NetworkReconciler {
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) gossip: watch::Receiver<Arc<GossipHealth>>,
-    pub(crate) machine: watch::Receiver<NodeDescription>,
+    pub(crate) node_description: watch::Receiver<NodeDescription>,
     pub(crate) standalone: watch::Receiver<Arc<Scan>>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) progress: watch::Sender<Progress>,
@@ -59,9 +59,9 @@ pub(crate) struct NetworkReconciler {
 }
 
 /// The known state of the data path.
-struct Tables {
+struct DataPathState {
     /// The desired state that the driver last accepted.
-    wants: Option<NetworkWants>,
+    applied_state: Option<NetworkWants>,
     /// Networks whose bridge existed when they were applied.
     in_force: BTreeSet<NetworkId>,
     problems: BTreeMap<NetworkId, String>,
@@ -86,8 +86,8 @@ impl NetworkReconciler {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut engine_networks =
             EngineNetworks::new(self.cluster, self.underlay.clone(), self.runtime.clone());
-        let mut tables = Tables {
-            wants: None,
+        let mut data_path = DataPathState {
+            applied_state: None,
             in_force: BTreeSet::new(),
             problems: BTreeMap::new(),
             general_problems: Vec::new(),
@@ -100,55 +100,63 @@ impl NetworkReconciler {
             reconcile: false,
         };
         let mut epoch = 0;
-        let mut dead = self.statuses.changes();
+        let mut status_changes = self.statuses.changes();
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
-            dead.mark_unchanged();
+            status_changes.mark_unchanged();
             let gossip = self.gossip.borrow_and_update().clone();
             self.underlay.paths = self.paths.borrow_and_update().clone();
             engine_networks.set_paths(self.underlay.paths.clone());
-            let machine = self.machine.borrow_and_update().clone();
+            let node_description = self.node_description.borrow_and_update().clone();
             let scan = self.standalone.borrow_and_update().clone();
             let assignment = assignment.as_ref();
-            let assignment = assignment.map(|it| self.select_networks(it, &machine, &mut tables));
+            let assignment =
+                assignment.map(|it| self.select_networks(it, &node_description, &mut data_path));
             if let Some(assignment) = &assignment {
-                self.follow_engine(&mut epoch, &mut engine_networks, &mut tables);
+                self.follow_engine(&mut epoch, &mut engine_networks, &mut data_path);
                 engine_networks.follow(assignment);
                 // Publish early, so that workers can create containers while the data path is being
                 // updated.
-                self.publish(&engine_networks, &tables, assignment, None);
+                self.publish(&engine_networks, &data_path, assignment, None);
                 let mut exclusions = Exclusions::new(self.statuses.dead(), &gossip, assignment);
                 exclusions.unready = self.statuses.unready();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
-                let in_force = tables.in_force.clone();
+                let in_force = data_path.in_force.clone();
                 self.proxy.submit(assignment, &exclusions, &in_force);
-                let wanted = self.desired(assignment, &exclusions, &machine, &scan);
+                let desired_networks =
+                    self.desired(assignment, &exclusions, &node_description, &scan);
                 let stamp = self
-                    .apply(&engine_networks, &mut tables, assignment, wanted)
+                    .apply(
+                        &engine_networks,
+                        &mut data_path,
+                        assignment,
+                        desired_networks,
+                    )
                     .await;
-                if tables.in_force != in_force {
-                    self.proxy.submit(assignment, &exclusions, &tables.in_force);
+                if data_path.in_force != in_force {
+                    self.proxy
+                        .submit(assignment, &exclusions, &data_path.in_force);
                 }
                 if stamp.is_some() {
-                    tables.scan = scan.number;
+                    data_path.scan = scan.number;
                 }
-                self.publish(&engine_networks, &tables, assignment, stamp);
+                self.publish(&engine_networks, &data_path, assignment, stamp);
             }
-            let next_try = engine_networks
-                .next_try()
+            let next_retry = engine_networks
+                .next_retry()
                 .into_iter()
-                .chain(tables.reapply_at)
-                .chain(tables.idle.next_expiry())
+                .chain(data_path.reapply_at)
+                .chain(data_path.idle.next_expiry())
                 .min();
-            let next_try = next_try.filter(|_| assignment.is_some());
+            let next_retry = next_retry.filter(|_| assignment.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = self.assignment.changed() => {}
-                Ok(()) = dead.changed() => {}
+                Ok(()) = status_changes.changed() => {}
                 Ok(()) = self.gossip.changed() => {}
                 Ok(()) = self.keys.changed() => {}
                 Ok(()) = self.paths.changed() => {}
-                Ok(()) = self.machine.changed() => {}
+                Ok(()) = self.node_description.changed() => {}
                 Ok(()) = self.standalone.changed() => {}
                 Ok(()) = self.engine.changed() => {}
                 () = self.signals.missing.notified() => engine_networks.verify_again(),
@@ -156,10 +164,10 @@ impl NetworkReconciler {
                 () = self.signals.repair_requested.notified() => {
                     engine_networks.verify_again();
                     engine_networks.schedule_cleanup();
-                    tables.reconcile = tables.wants.is_some();
+                    data_path.reconcile = data_path.applied_state.is_some();
                 }
                 () = engine_networks.progress(assignment.as_deref()) => {}
-                () = at(next_try) => {}
+                () = at(next_retry) => {}
             }
         }
     }
@@ -169,19 +177,21 @@ impl NetworkReconciler {
     fn select_networks<'a>(
         &self,
         assignment: &'a Arc<Assignment>,
-        machine: &NodeDescription,
-        tables: &mut Tables,
+        node_description: &NodeDescription,
+        data_path: &mut DataPathState,
     ) -> Cow<'a, Assignment> {
-        let idle = &mut tables.idle;
-        idle.update(assignment, &tables.in_force, Instant::now());
+        let idle = &mut data_path.idle;
+        idle.update(assignment, &data_path.in_force, Instant::now());
         let extended = idle.add_to(assignment);
-        tables.refused = refused_networks(&extended, machine, |task| {
+        data_path.refused = refused_networks(&extended, node_description, |task| {
             let record = self.statuses.record_of(task);
             record.is_some_and(|it| it.was_started() && !it.has_ended())
         });
-        let refused = tables.refused.keys().copied().collect();
-        tables.refused.retain(|network, _| !idle.remove(*network));
-        without(extended, &refused)
+        let refused = data_path.refused.keys().copied().collect();
+        data_path
+            .refused
+            .retain(|network, _| !idle.remove(*network));
+        without_refused(extended, &refused)
     }
 
     /// Verifies all networks again after the engine has been unavailable.
@@ -189,14 +199,14 @@ impl NetworkReconciler {
         &mut self,
         epoch: &mut u64,
         engine_networks: &mut EngineNetworks,
-        tables: &mut Tables,
+        data_path: &mut DataPathState,
     ) {
         let engine = self.engine.borrow_and_update().clone();
         if engine.up && engine.epoch != *epoch {
             *epoch = engine.epoch;
             engine_networks.schedule_cleanup();
             engine_networks.verify_again();
-            tables.reconcile = tables.wants.is_some();
+            data_path.reconcile = data_path.applied_state.is_some();
         }
     }
 
@@ -205,18 +215,20 @@ impl NetworkReconciler {
         &mut self,
         assignment: &Assignment,
         exclusions: &Exclusions,
-        machine: &NodeDescription,
+        node_description: &NodeDescription,
         scan: &Scan,
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
-        self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
+        self.underlay.is_behind_nat = node_description
+            .host_network
+            .lacks(assignment.data_path_addr);
         let mut desired = desired_state(assignment, exclusions, &self.underlay);
         let running = self.statuses.running().into_iter();
         let containers = LocalContainers {
             task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
             standalone: &scan.containers,
         };
-        resolver::configure(&mut desired.dns, assignment, machine, &containers);
+        resolver::configure(&mut desired.dns, assignment, node_description, &containers);
         desired
     }
 
@@ -225,64 +237,66 @@ impl NetworkReconciler {
     async fn apply(
         &mut self,
         engine_networks: &EngineNetworks,
-        tables: &mut Tables,
+        data_path: &mut DataPathState,
         assignment: &Assignment,
-        wanted: NetworkWants,
+        desired_networks: NetworkWants,
     ) -> Option<Stamp> {
         let present = engine_networks.present();
-        tables.in_force.retain(|network| present.contains(network));
-        let unchanged = tables.wants.as_ref() == Some(&wanted);
-        let is_retrying = tables.error.is_some() || !tables.problems.is_empty();
-        let due = tables.reapply_at.is_some_and(|at| at <= Instant::now())
-            || !is_retrying && !present.is_subset(&tables.in_force);
-        let reconcile = tables.reconcile && !engine_networks.is_verifying();
+        data_path
+            .in_force
+            .retain(|network| present.contains(network));
+        let unchanged = data_path.applied_state.as_ref() == Some(&desired_networks);
+        let is_retrying = data_path.error.is_some() || !data_path.problems.is_empty();
+        let due = data_path.reapply_at.is_some_and(|at| at <= Instant::now())
+            || !is_retrying && !present.is_subset(&data_path.in_force);
+        let reconcile = data_path.reconcile && !engine_networks.is_verifying();
         if unchanged && !due && !reconcile {
-            return tables.error.is_none().then_some(assignment.stamp);
+            return data_path.error.is_none().then_some(assignment.stamp);
         }
-        match self.drive(&wanted, reconcile).await {
+        match self.apply_to_driver(&desired_networks, reconcile).await {
             Ok(problems) => {
-                tables.reconcile &= !reconcile;
-                tables.wants = Some(wanted);
+                data_path.reconcile &= !reconcile;
+                data_path.applied_state = Some(desired_networks);
                 let encrypted = assignment.networks.iter().filter(|it| it.encrypted);
                 let encrypted = encrypted.map(|it| it.id).collect();
-                self.note_applied(tables, &present, &encrypted, problems);
+                self.record_applied(data_path, &present, &encrypted, problems);
                 Some(assignment.stamp)
             }
             Err(error) => {
-                tables.error = Some(error.to_string());
-                tables.reapply_at = Some(Instant::now() + tables.backoff.pause());
+                data_path.error = Some(error.to_string());
+                data_path.reapply_at = Some(Instant::now() + data_path.backoff.pause());
                 None
             }
         }
     }
 
-    async fn drive(
+    async fn apply_to_driver(
         &self,
-        wanted: &NetworkWants,
+        desired_networks: &NetworkWants,
         reconcile: bool,
     ) -> Result<Vec<NetworkProblem>, NetworkError> {
-        let problems = self.driver.apply(wanted.clone()).await?;
+        let problems = self.driver.apply(desired_networks.clone()).await?;
         if reconcile {
             return self.driver.reconcile().await;
         }
         Ok(problems)
     }
 
-    fn note_applied(
+    fn record_applied(
         &self,
-        tables: &mut Tables,
+        data_path: &mut DataPathState,
         present: &BTreeSet<NetworkId>,
         encrypted: &BTreeSet<NetworkId>,
         problems: Vec<NetworkProblem>,
     ) {
-        tables.error = None;
-        tables.problems.clear();
-        tables.general_problems.clear();
+        data_path.error = None;
+        data_path.problems.clear();
+        data_path.general_problems.clear();
         for problem in problems {
             // A missing bridge is not a problem while the engine is still creating it.
             let concerned: Vec<_> = match &problem.concerns {
                 Concern::Node => {
-                    tables.general_problems.push(problem.message);
+                    data_path.general_problems.push(problem.message);
                     continue;
                 }
                 Concern::Bridge(bridge) => present
@@ -292,23 +306,23 @@ impl NetworkReconciler {
                 Concern::Encrypted => present.intersection(encrypted).collect(),
             };
             for network in concerned {
-                tables.problems.insert(*network, problem.message.clone());
+                data_path.problems.insert(*network, problem.message.clone());
             }
         }
-        tables.in_force = present
+        data_path.in_force = present
             .iter()
-            .filter(|network| !tables.problems.contains_key(network))
+            .filter(|network| !data_path.problems.contains_key(network))
             .copied()
             .collect();
-        if tables.problems.is_empty() {
+        if data_path.problems.is_empty() {
             // Retry any remaining problem later: for example, another program may release a
             // published port.
-            let is_incomplete = !tables.general_problems.is_empty();
-            tables.reapply_at = is_incomplete.then(|| Instant::now() + RETRY.1);
-            tables.backoff.reset();
+            let is_incomplete = !data_path.general_problems.is_empty();
+            data_path.reapply_at = is_incomplete.then(|| Instant::now() + RETRY.1);
+            data_path.backoff.reset();
         } else {
             // The bridge existed and has disappeared, so have the engine recreate it.
-            tables.reapply_at = Some(Instant::now() + tables.backoff.pause());
+            data_path.reapply_at = Some(Instant::now() + data_path.backoff.pause());
             self.signals.missing.notify_one();
         }
     }
@@ -316,39 +330,42 @@ impl NetworkReconciler {
     fn publish(
         &self,
         engine_networks: &EngineNetworks,
-        tables: &Tables,
+        data_path: &DataPathState,
         assignment: &Assignment,
         stamp: Option<Stamp>,
     ) {
-        let mut problems = tables.problems.clone();
+        let mut problems = data_path.problems.clone();
         problems.extend(engine_networks.problems());
-        problems.extend(tables.refused.clone());
-        self.publish_problems(tables, &problems);
+        problems.extend(data_path.refused.clone());
+        self.publish_problems(data_path, &problems);
         let present = engine_networks.present();
-        let in_force = tables.in_force.intersection(&present).copied().collect();
-        let applied = tables.wants.as_ref().filter(|_| tables.error.is_none());
+        let in_force = data_path.in_force.intersection(&present).copied().collect();
+        let applied = data_path
+            .applied_state
+            .as_ref()
+            .filter(|_| data_path.error.is_none());
         let unprotected = policies::unprotected(assignment, applied.map(|it| &it.policies));
         self.progress.send_if_modified(|progress| {
             let next = Progress {
                 applied: stamp.unwrap_or(progress.applied),
-                apply_error: tables.error.clone(),
+                apply_error: data_path.error.clone(),
                 present,
                 in_force,
                 problems,
-                refused: tables.refused.keys().copied().collect(),
+                refused: data_path.refused.keys().copied().collect(),
                 tracked: engine_networks.tracked(),
                 unprotected,
-                scan: tables.scan,
+                scan: data_path.scan,
             };
             replace(progress, next)
         });
     }
 
-    fn publish_problems(&self, tables: &Tables, problems: &BTreeMap<NetworkId, String>) {
+    fn publish_problems(&self, data_path: &DataPathState, problems: &BTreeMap<NetworkId, String>) {
         let all = problems
             .values()
-            .chain(&tables.general_problems)
-            .chain(&tables.error);
+            .chain(&data_path.general_problems)
+            .chain(&data_path.error);
         let next: Vec<String> = all.cloned().collect();
         self.troubles.send_if_modified(|troubles| {
             for trouble in next.iter().filter(|trouble| !troubles.contains(trouble)) {

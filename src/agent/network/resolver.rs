@@ -34,15 +34,15 @@ pub(crate) struct LocalContainers<'a> {
 /// queries any servers before the last two. It cannot do so if one of those is a loopback address,
 /// which refers to the container itself.
 pub(crate) fn split_name_servers(servers: &[String]) -> (Vec<IpAddr>, &[String]) {
-    let places = NAME_SERVERS_MAX - 1;
-    let (first, last) = servers.split_at(servers.len().saturating_sub(places));
+    let engine_slots = NAME_SERVERS_MAX - 1;
+    let (first, last) = servers.split_at(servers.len().saturating_sub(engine_slots));
     let first = first.iter().map(|server| {
         let address = server.parse::<IpAddr>().ok()?.to_canonical();
         (!address.is_loopback() && !address.is_unspecified()).then_some(address)
     });
     match first.collect() {
         Some(first) => (first, last),
-        None => (Vec::new(), &servers[..places]),
+        None => (Vec::new(), &servers[..engine_slots]),
     }
 }
 

@@ -28,8 +28,8 @@ struct Sample {
 }
 
 impl ClockCheck {
-    /// Records a sample. The request was sent at `asked` and the response arrived at `heard`, both
-    /// on the local clock. `there` is the leader's time in the response.
+    /// Records a sample. The request was sent at `sent_at` and the response arrived at `heard`, both
+    /// on the local clock. `leader_time` is the leader's time in the response.
     pub(crate) fn answered(
         &mut self,
         sent_at: Timestamp,
@@ -44,9 +44,9 @@ impl ClockCheck {
         if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        let here = sent_at + Nanos(round_trip.0 / 2);
+        let local_time = sent_at + Nanos(round_trip.0 / 2);
         self.samples.push_back(Sample {
-            ahead: here - leader_time,
+            ahead: local_time - leader_time,
             round_trip,
         });
     }
@@ -56,12 +56,12 @@ impl ClockCheck {
     ///
     /// Uses the sample with the shortest round trip, whose error is at most half of that round
     /// trip.
-    pub(crate) fn verdict(&self, before: Option<Nanos>) -> Option<Nanos> {
+    pub(crate) fn estimated_skew(&self, before: Option<Nanos>) -> Option<Nanos> {
         let best = self.samples.iter().min_by_key(|it| it.round_trip);
         let Some(best) = best.filter(|_| self.samples.len() >= SAMPLES_MIN) else {
             return before;
         };
-        let certain = best.ahead.0.saturating_abs() - best.round_trip.0 / 2;
+        let min_skew = best.ahead.0.saturating_abs() - best.round_trip.0 / 2;
         let allowed = if before.is_some() {
             CLEAR_THRESHOLD
         } else {
@@ -71,7 +71,7 @@ impl ClockCheck {
             reported.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0
         };
         let reported = before.filter(|reported| !differs(reported));
-        (certain > allowed.0).then(|| reported.unwrap_or(best.ahead))
+        (min_skew > allowed.0).then(|| reported.unwrap_or(best.ahead))
     }
 }
 
@@ -83,9 +83,9 @@ mod tests {
 
     /// Returns the verdict for samples of (clock offset, round trip) in milliseconds. Any
     /// round-trip time above 100 ms is a delay of the response, not of the request.
-    fn reported_offset(answers: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
+    fn reported_offset(samples: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
         let mut check = ClockCheck::default();
-        for (ahead, round_trip) in answers {
+        for (ahead, round_trip) in samples {
             let sent_at = NOON + Nanos::from_millis(*ahead);
             let leader_time = NOON + Nanos::from_millis((*round_trip).min(100) / 2);
             check.answered(
@@ -94,7 +94,7 @@ mod tests {
                 sent_at + Nanos::from_millis(*round_trip),
             );
         }
-        check.verdict(before)
+        check.estimated_skew(before)
     }
 
     #[test]

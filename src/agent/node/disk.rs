@@ -5,10 +5,10 @@ use std::path::Path;
 use nix::sys::statvfs::statvfs;
 
 /// A disk is low if less than a tenth of it is free, and less than this.
-const ENOUGH_BYTES: u64 = 5 << 30;
-const ENOUGH_INODES: u64 = 100_000;
+const THRESHOLD_BYTES_MAX: u64 = 5 << 30;
+const THRESHOLD_INODES_MAX: u64 = 100_000;
 /// A disk with less than this free is low whatever its size.
-const LEAST_BYTES: u64 = 1 << 20;
+const THRESHOLD_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Disk {
@@ -28,23 +28,23 @@ pub(crate) struct Amount {
 
 impl Amount {
     pub(crate) fn of_bytes(total: u64, free: u64) -> Self {
-        let mut bytes = Self::new(total, free, ENOUGH_BYTES);
+        let mut bytes = Self::new(total, free, THRESHOLD_BYTES_MAX);
         // Some file systems report no size at all.
         if total > 0 {
-            bytes.threshold = bytes.threshold.max(LEAST_BYTES);
+            bytes.threshold = bytes.threshold.max(THRESHOLD_BYTES_MIN);
         }
         bytes
     }
 
     pub(crate) fn of_inodes(total: u64, free: u64) -> Self {
-        Self::new(total, free, ENOUGH_INODES)
+        Self::new(total, free, THRESHOLD_INODES_MAX)
     }
 
-    fn new(total: u64, free: u64, enough: u64) -> Self {
+    fn new(total: u64, free: u64, max_threshold: u64) -> Self {
         Self {
             total,
             free,
-            threshold: (total / 10).min(enough),
+            threshold: (total / 10).min(max_threshold),
         }
     }
 

@@ -16,7 +16,7 @@ use super::inventory::Inventory;
 use crate::backoff::Backoff;
 
 /// Interval between full resyncs with the engine's container list, in case an event was lost.
-const COMPARE_EVERY: Duration = Duration::from_secs(60);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Initial and maximum backoff for reconnecting to the engine.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
@@ -35,9 +35,9 @@ pub struct EngineState {
 #[derive(Debug)]
 pub(crate) enum EngineUpdate {
     /// The watcher has connected or reconnected. Lists the cluster's containers.
-    Back(Vec<ListedContainer>),
+    Connected(Vec<ListedContainer>),
     /// A periodic resync while the engine stayed up. Lists the cluster's containers.
-    Compare(Vec<ListedContainer>),
+    Resync(Vec<ListedContainer>),
     Event(RuntimeEvent),
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Watcher {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) updates: mpsc::Sender<EngineUpdate>,
     pub(crate) state: watch::Sender<EngineState>,
-    pub(crate) machine: watch::Sender<NodeDescription>,
+    pub(crate) node_description: watch::Sender<NodeDescription>,
 }
 
 impl Watcher {
@@ -78,14 +78,14 @@ impl Watcher {
     async fn follow(&self) -> Result<(), RuntimeError> {
         // Subscribe to events before listing, so that no change in between is missed.
         let mut events = self.runtime.watch(self.cluster).await?;
-        let (machine, containers) =
+        let (node_description, containers) =
             tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
-        self.describe(machine);
+        self.describe(node_description);
         self.up();
-        self.notify(EngineUpdate::Back(containers)).await;
-        let mut compare = tokio::time::interval(COMPARE_EVERY);
-        compare.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        compare.reset();
+        self.notify(EngineUpdate::Connected(containers)).await;
+        let mut resync = tokio::time::interval(RESYNC_INTERVAL);
+        resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        resync.reset();
         loop {
             tokio::select! {
                 event = events.next() => match event {
@@ -95,11 +95,11 @@ impl Watcher {
                         return Ok(());
                     }
                 },
-                _ = compare.tick() => {
-                    let (machine, containers) =
+                _ = resync.tick() => {
+                    let (node_description, containers) =
                         tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
-                    self.describe(machine);
-                    self.notify(EngineUpdate::Compare(containers)).await;
+                    self.describe(node_description);
+                    self.notify(EngineUpdate::Resync(containers)).await;
                 }
             }
         }
@@ -108,19 +108,23 @@ impl Watcher {
     /// Refreshes the node description, because devices can appear or disappear while the engine
     /// runs.
     fn describe(&self, described: NodeDescription) {
-        let mut machine = self.inventory.complete(described);
-        self.machine.send_if_modified(|known| {
+        let mut node_description = self.inventory.complete(described);
+        self.node_description.send_if_modified(|known| {
             // Keep the fields that do not come from the engine.
-            machine.hostname.clone_from(&known.hostname);
-            machine.host_network.clone_from(&known.host_network);
-            machine.tunnel.clone_from(&known.tunnel);
-            machine.certificate.clone_from(&known.certificate);
-            machine.condition.clone_from(&known.condition);
-            machine.start = known.start;
-            machine.volumes.clone_from(&known.volumes);
-            machine.deleted_volumes.clone_from(&known.deleted_volumes);
-            let modified = *known != machine;
-            *known = machine;
+            node_description.hostname.clone_from(&known.hostname);
+            node_description
+                .host_network
+                .clone_from(&known.host_network);
+            node_description.tunnel.clone_from(&known.tunnel);
+            node_description.certificate.clone_from(&known.certificate);
+            node_description.condition.clone_from(&known.condition);
+            node_description.start = known.start;
+            node_description.volumes.clone_from(&known.volumes);
+            node_description
+                .deleted_volumes
+                .clone_from(&known.deleted_volumes);
+            let modified = *known != node_description;
+            *known = node_description;
             modified
         });
     }

@@ -62,7 +62,7 @@ impl Inventory {
         });
         let mut devices: Vec<Device> = Vec::new();
         for kind in self.kinds.iter().chain(&built_in) {
-            let mut of_kind = found(kind);
+            let mut of_kind = matching_devices(kind);
             of_kind.retain(|device| devices.iter().all(|known| known.path != device.path));
             // Sort numerically, so that 2 comes before 10.
             of_kind.sort_by_key(|device| (device.id.len(), device.id.clone()));
@@ -73,7 +73,7 @@ impl Inventory {
 }
 
 /// Returns the device files that match a kind's pattern.
-fn found(kind: &DeviceKind) -> Vec<Device> {
+fn matching_devices(kind: &DeviceKind) -> Vec<Device> {
     let path = Path::new(&kind.pattern);
     let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
         return Vec::new();

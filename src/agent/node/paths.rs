@@ -33,7 +33,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
         fs::write(path("there"), "").unwrap();
-        let asked = vec![path("there"), path("gone"), path("there/below")];
-        assert_eq!(missing(asked).await, [path("gone")]);
+        let paths = vec![path("there"), path("gone"), path("there/below")];
+        assert_eq!(missing(paths).await, [path("gone")]);
     }
 }

@@ -31,11 +31,11 @@ use crate::handle::Agent;
 use crate::node::clock_check::{ClockCheck, SAMPLES_MIN};
 
 /// A node that fails at this keeps reconnecting, so the leader does not see it as down.
-const RECEIVING: &str = "receiving its tasks from the leader";
+const RECEIVE_ACTIVITY: &str = "receiving its tasks from the leader";
 /// Interval between heartbeats to the leader.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Heartbeat interval while this node is the leader, and both sides are in one process.
-const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
+const LOCAL_HEARTBEAT: Duration = Duration::from_millis(700);
 /// Interval between lease requests from a node that runs tasks of strict services.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a message after which another manager is tried, plus four round trips. A leader
@@ -59,11 +59,11 @@ const INITIAL_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval at which the agent repeats its report of services that are scaled to zero and have
 /// clients waiting.
-const REMIND_EVERY: Duration = Duration::from_secs(1);
+const WAKE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about untrusted managers.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum total weight of the task reports in one message. With the longest texts, they fill half a frame.
-const BATCH: usize = 250;
+const BATCH_WEIGHT_MAX: usize = 250;
 /// Minimum interval between report messages. Reports that arrive in between are batched, because
 /// managers throttle a node that sends too many messages.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -100,15 +100,15 @@ enum SessionEnd {
 /// Maintains a session with the current leader until the node stops.
 pub async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut turn: usize = 0;
-    let mut pause = RETRY_MIN;
+    let mut delay = RETRY_MIN;
     let mut next: Option<ManagerAddr> = None;
-    let mut silent: Option<(NodeId, Instant)> = None;
+    let mut unresponsive: Option<(NodeId, Instant)> = None;
     let mut warned: Option<Instant> = None;
     let mut failed_dials = 0;
     while !stop.is_cancelled() {
         let rounds = failed_dials / config.managers.borrow().len().max(1);
         let deadline = DIAL_DEADLINE * (1 + rounds.min(DIAL_STEPS_MAX) as u32);
-        let skipped = silent
+        let skipped = unresponsive
             .filter(|(_, since)| since.elapsed() < SKIP_DURATION)
             .map(|(node, _)| node);
         let manager = next
@@ -129,10 +129,10 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             _ => failed_dials = 0,
         }
         if began.elapsed() > RETRY_MAX {
-            pause = RETRY_MIN;
+            delay = RETRY_MIN;
         }
         if let SessionEnd::Distrusted(why) = &end
-            && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)
+            && warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL)
         {
             warned = Some(Instant::now());
             tracing::warn!(
@@ -163,15 +163,15 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             }
             SessionEnd::Redirected(_) => {
                 turn += 1;
-                pause
+                delay
             }
             SessionEnd::Unreachable | SessionEnd::Lost | SessionEnd::Distrusted(_) => {
-                silent = manager.map(|manager| (manager.node, Instant::now()));
+                unresponsive = manager.map(|manager| (manager.node, Instant::now()));
                 turn += 1;
-                pause
+                delay
             }
         };
-        pause = (pause * 2).min(RETRY_MAX / 4);
+        delay = (delay * 2).min(RETRY_MAX / 4);
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(wait) => {}
@@ -270,7 +270,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> S
             Ok(ToAgent::Time { asked, now }) => {
                 clocks.answered(asked, now, config.clock.now());
                 config.agent.found(|condition| {
-                    condition.clock_ahead = clocks.verdict(condition.clock_ahead);
+                    condition.clock_ahead = clocks.estimated_skew(condition.clock_ahead);
                 });
             }
             Ok(ToAgent::Assign(assignment)) => {
@@ -289,7 +289,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> S
                     Err(error) => {
                         let error = format!("{error:#}");
                         tracing::warn!(error, "cannot read an assignment; reconnecting");
-                        config.agent.record_attempt(RECEIVING, Some(&error));
+                        config.agent.record_attempt(RECEIVE_ACTIVITY, Some(&error));
                         return SessionEnd::Lost;
                     }
                 }
@@ -297,7 +297,7 @@ async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> S
             Err(error) => {
                 tracing::warn!(%error, "cannot decode a message from the leader: upgrade this node");
                 let error = format!("{error}; upgrade this node");
-                config.agent.record_attempt(RECEIVING, Some(&error));
+                config.agent.record_attempt(RECEIVE_ACTIVITY, Some(&error));
                 return SessionEnd::Lost;
             }
         }
@@ -311,16 +311,16 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
         return false;
     }
     config.managers.send_if_modified(|managers| {
-        let news = !assignment.managers.is_empty() && *managers != assignment.managers;
-        if news {
+        let is_changed = !assignment.managers.is_empty() && *managers != assignment.managers;
+        if is_changed {
             managers.clone_from(&assignment.managers);
         }
-        news
+        is_changed
     });
     let shared = Arc::new(assignment.clone());
     config.assigned.send_replace(Some(shared));
     config.agent.assign(assignment);
-    config.agent.record_attempt(RECEIVING, None);
+    config.agent.record_attempt(RECEIVE_ACTIVITY, None);
     true
 }
 
@@ -346,32 +346,32 @@ async fn send_loop(
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
     let mut heartbeat = tokio::time::interval(if leader == config.agent.node() {
-        HEARTBEAT_OWN
+        LOCAL_HEARTBEAT
     } else {
         HEARTBEAT
     });
     heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut ask = tokio::time::interval(LEASE_INTERVAL);
-    ask.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut lease_timer = tokio::time::interval(LEASE_INTERVAL);
+    lease_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut clock_check_timer = tokio::time::interval(INITIAL_CLOCK_INTERVAL);
     let mut clock_requests = 0;
     clock_check_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
     let mut held = config.agent.held_requests();
     let mut transfers = config.agent.volume_service().reports();
-    let mut remind = tokio::time::interval(REMIND_EVERY);
-    remind.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut wake_report_timer = tokio::time::interval(WAKE_REPORT_INTERVAL);
+    wake_report_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Also report an assignment that took effect while the opening messages were being sent.
     applied.mark_changed();
     let mut in_flight = config.agent.requests_in_flight();
     if !in_flight.borrow_and_update().is_empty() {
         in_flight.mark_changed();
     }
-    let mut gathered = Instant::now();
+    let mut next_batch_at = Instant::now();
     loop {
         let message = tokio::select! {
-            reports = reports_after(&config.agent, gathered), if unsent.is_empty() => {
-                gathered = Instant::now() + BATCH_INTERVAL;
+            reports = reports_after(&config.agent, next_batch_at), if unsent.is_empty() => {
+                next_batch_at = Instant::now() + BATCH_INTERVAL;
                 unsent = reports.into();
                 continue;
             }
@@ -379,7 +379,7 @@ async fn send_loop(
                 let mut weight = 0;
                 let fitting = unsent.iter().take_while(|report| {
                     weight += report_weight(report);
-                    weight <= BATCH
+                    weight <= BATCH_WEIGHT_MAX
                 });
                 let batch = unsent.drain(..fitting.count());
                 ToManager::Reports(batch.map(shortened).collect())
@@ -406,7 +406,7 @@ async fn send_loop(
                 }
                 ToManager::Described(descriptions.borrow_and_update().clone())
             }
-            _ = ask.tick(), if config.agent.needs_lease() => {
+            _ = lease_timer.tick(), if config.agent.needs_lease() => {
                 ToManager::MayRun(Moment::now().0)
             }
             _ = clock_check_timer.tick(), if supports_clock_check(&config.agent) => {
@@ -428,7 +428,7 @@ async fn send_loop(
                 }
                 ToManager::Called(config.agent.called())
             }
-            _ = remind.tick(), if !calls.borrow().is_empty() || !held.borrow().is_empty() => {
+            _ = wake_report_timer.tick(), if !calls.borrow().is_empty() || !held.borrow().is_empty() => {
                 ToManager::Called(config.agent.called())
             }
             report = transfers.next() => ToManager::Transfer(report),
@@ -440,9 +440,9 @@ async fn send_loop(
     }
 }
 
-async fn reports_after(agent: &Agent, gathered: Instant) -> Vec<TaskReport> {
-    if Instant::now() < gathered {
-        tokio::time::sleep_until(gathered).await;
+async fn reports_after(agent: &Agent, next_batch_at: Instant) -> Vec<TaskReport> {
+    if Instant::now() < next_batch_at {
+        tokio::time::sleep_until(next_batch_at).await;
     }
     agent.next_reports().await
 }

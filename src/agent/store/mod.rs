@@ -35,7 +35,7 @@ const VERSION: &str = "1\n";
 const COALESCE: Duration = Duration::from_millis(200);
 /// Delay before a failed write is repeated, unless there is a change to write sooner.
 const RETRY: Duration = Duration::from_secs(2);
-const SAVING: &str = "saving the agent's state";
+const SAVE_ACTIVITY: &str = "saving the agent's state";
 
 const ASSIGNMENT: &str = "assignment";
 const TASKS: &str = "tasks";
@@ -99,7 +99,7 @@ impl Store {
         fs::create_dir_all(&dir).map_err(|source| error("create", &dir, source))?;
         let store = Self { dir, vault };
         store.check_version()?;
-        let kept = PersistedState {
+        let persisted = PersistedState {
             assignment: store.read(ASSIGNMENT),
             records: store
                 .read::<PersistedTasks>(TASKS)
@@ -108,7 +108,7 @@ impl Store {
                 .into_iter()
                 .collect(),
         };
-        Ok((store, kept))
+        Ok((store, persisted))
     }
 
     pub(crate) fn read_keys(&self) -> Option<TunnelKeys> {
@@ -157,15 +157,15 @@ impl Store {
     /// had to be left out, because encryption is enabled only once the node has learned the
     /// cluster's format level.
     fn write_assignment(&self, assignment: &Assignment) -> anyhow::Result<bool> {
-        let mut kept = without_payloads(assignment);
-        let routing = &mut kept.routing;
+        let mut persisted = without_payloads(assignment);
+        let routing = &mut persisted.routing;
         let has_secrets = !routing.certificates.is_empty() || !routing.passwords.is_empty();
         let withholds = has_secrets && !self.encrypts();
         if withholds {
             routing.certificates.clear();
             routing.passwords.clear();
         }
-        self.write(ASSIGNMENT, &kept)?;
+        self.write(ASSIGNMENT, &persisted)?;
         Ok(!withholds || self.vault.is_none())
     }
 
@@ -195,17 +195,21 @@ impl Store {
 /// Strips secret and config payloads, registry credentials and tokens, which must never reach a
 /// worker's disk. The references stay, so that tasks know what to wait for.
 fn without_payloads(assignment: &Assignment) -> Assignment {
-    let mut kept = assignment.clone();
-    for file in &mut kept.files {
+    let mut persisted = assignment.clone();
+    for file in &mut persisted.files {
         file.data = None;
     }
-    for login in &mut kept.logins {
+    for login in &mut persisted.logins {
         login.auth = None;
     }
-    for pod in kept.tasks.iter_mut().filter_map(|task| task.pod.as_mut()) {
+    for pod in persisted
+        .tasks
+        .iter_mut()
+        .filter_map(|task| task.pod.as_mut())
+    {
         Arc::make_mut(pod).token = None;
     }
-    kept
+    persisted
 }
 
 fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
@@ -217,13 +221,13 @@ fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
 }
 
 /// Persists changes since `written`, at most once per [`COALESCE`]. Writes once more when
-/// cancelled. Failures are reported in `machine`.
-pub(crate) async fn keep(
+/// cancelled. Failures are reported in `node_description`.
+pub(crate) async fn persist_loop(
     store: Store,
     mut written: Option<Arc<Assignment>>,
     mut assignment: watch::Receiver<Option<Arc<Assignment>>>,
     statuses: Arc<TaskStatusTable>,
-    machine: watch::Sender<NodeDescription>,
+    node_description: watch::Sender<NodeDescription>,
     stop: CancellationToken,
 ) {
     let mut changes = statuses.changes();
@@ -244,14 +248,14 @@ pub(crate) async fn keep(
         }
         changes.mark_unchanged();
         let newest = assignment.borrow_and_update().clone();
-        let news = match (&newest, &written) {
+        let is_changed = match (&newest, &written) {
             (Some(newest), Some(written)) => !Arc::ptr_eq(newest, written),
             (newest, _) => newest.is_some(),
         };
         let records = PersistedTasks {
             tasks: statuses.records().into_iter().collect(),
         };
-        let to_write = newest.clone().filter(|_| news);
+        let to_write = newest.clone().filter(|_| is_changed);
         let store = store.clone();
         let done = tokio::task::spawn_blocking(move || {
             let saved = to_write.map_or(Ok(true), |it| store.write_assignment(&it));
@@ -262,7 +266,8 @@ pub(crate) async fn keep(
         let done = done.unwrap_or_else(|error| Err(error.into()));
         is_incomplete = !matches!(done, Ok(true));
         let error = done.err().map(|error| format!("{error:#}"));
-        machine.send_if_modified(|it| it.condition.record_attempt(SAVING, error.as_deref()));
+        node_description
+            .send_if_modified(|it| it.condition.record_attempt(SAVE_ACTIVITY, error.as_deref()));
         if !is_incomplete {
             written = newest;
         }
@@ -281,16 +286,16 @@ mod tests {
     #[test]
     fn written_state_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, kept) = Store::open(dir.path().join("agent"), None).unwrap();
-        assert!(kept.assignment.is_none() && kept.records.is_empty());
+        let (store, persisted) = Store::open(dir.path().join("agent"), None).unwrap();
+        assert!(persisted.assignment.is_none() && persisted.records.is_empty());
         let task = TaskId::from_bits(7);
         let records = PersistedTasks {
             tasks: vec![(task, TaskRecord::new(Timestamp(3)))],
         };
         store.write(TASKS, &records).unwrap();
-        let (_, kept) = Store::open(dir.path().join("agent"), None).unwrap();
+        let (_, persisted) = Store::open(dir.path().join("agent"), None).unwrap();
         assert_eq!(
-            kept.records.get(&task),
+            persisted.records.get(&task),
             Some(&TaskRecord::new(Timestamp(3)))
         );
     }
@@ -303,12 +308,20 @@ mod tests {
         let stop = CancellationToken::new();
         fs::create_dir(&tasks).unwrap();
         let (assign, assignment) = watch::channel(None);
-        let (machine, mut described) = watch::channel(NodeDescription::default());
+        let (node_description, mut described) = watch::channel(NodeDescription::default());
         let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
-        tokio::spawn(keep(store, None, assignment, statuses, machine, stop));
+        tokio::spawn(persist_loop(
+            store,
+            None,
+            assignment,
+            statuses,
+            node_description,
+            stop,
+        ));
         assign.send_replace(None);
         let steps = async {
-            let is_failing = |it: &NodeDescription| it.condition.failing_loops.contains_key(SAVING);
+            let is_failing =
+                |it: &NodeDescription| it.condition.failing_loops.contains_key(SAVE_ACTIVITY);
             described.wait_for(is_failing).await.unwrap();
             fs::remove_dir(&tasks).unwrap();
             described.wait_for(|it| !is_failing(it)).await.unwrap();
@@ -323,8 +336,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();
         fs::write(store.dir.join(ASSIGNMENT), [1, 0xff, 3]).unwrap();
-        let (_, kept) = Store::open(dir.path().to_owned(), None).unwrap();
-        assert!(kept.assignment.is_none());
+        let (_, persisted) = Store::open(dir.path().to_owned(), None).unwrap();
+        assert!(persisted.assignment.is_none());
     }
 
     #[test]
@@ -337,7 +350,7 @@ mod tests {
 
     #[test]
     fn agent_state_format_is_compatible_with_releases() {
-        fn again<T: Serialize + serde::de::DeserializeOwned>(
+        fn round_trip<T: Serialize + serde::de::DeserializeOwned>(
             bytes: &[u8],
         ) -> Result<Vec<u8>, codec::DecodeError> {
             let value: T = codec::decode(bytes)?;
@@ -350,9 +363,9 @@ mod tests {
         let keys: TunnelKeys = serde_json::from_value(key).unwrap();
         let mut group = golden::Group::open("agent", golden::Form::Named);
         let written = codec::encode(&records).unwrap();
-        group.check_sample("tasks", written, again::<PersistedTasks>);
+        group.check_sample("tasks", written, round_trip::<PersistedTasks>);
         let written = codec::encode(&keys).unwrap();
-        group.check_sample("tunnel", written, again::<TunnelKeys>);
+        group.check_sample("tunnel", written, round_trip::<TunnelKeys>);
         group.finish();
     }
 }

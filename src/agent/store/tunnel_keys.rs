@@ -22,7 +22,7 @@ const LIFETIME: Nanos = Nanos::from_secs(24 * 3600);
 const OVERLAP: Nanos = Nanos::from_secs(3600);
 /// Interval between checks for a due rotation.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-const ROTATING: &str = "rotating its WireGuard keys";
+const ROTATE_ACTIVITY: &str = "rotating its WireGuard keys";
 
 /// The keys of one node, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl TunnelKeys {
     /// other nodes learn keys only from the managers.
     fn at(&self, now: Timestamp, known: &[TunnelKey], fresh: impl FnOnce() -> PrivateKey) -> Self {
         let mut keys = self.0.clone();
-        let made = |keys: &mut Vec<StoredKey>| {
+        let add_new_key = |keys: &mut Vec<StoredKey>| {
             keys.insert(
                 0,
                 StoredKey {
@@ -50,7 +50,7 @@ impl TunnelKeys {
             );
         };
         let Some(newest) = keys.first() else {
-            made(&mut keys);
+            add_new_key(&mut keys);
             return Self(keys);
         };
         if !known.contains(&public(&newest.key)) {
@@ -59,7 +59,7 @@ impl TunnelKeys {
         // A key that was made while the clock was ahead must not live until that time comes.
         if now >= newest.since + LIFETIME || now + LIFETIME < newest.since {
             keys.truncate(1);
-            made(&mut keys);
+            add_new_key(&mut keys);
         } else if now >= newest.since + OVERLAP {
             keys.truncate(1);
         }
@@ -68,14 +68,14 @@ impl TunnelKeys {
 
     /// Returns the private keys.
     pub(crate) fn secrets(&self) -> Vec<PrivateKey> {
-        self.0.iter().map(|kept| kept.key.clone()).collect()
+        self.0.iter().map(|stored| stored.key.clone()).collect()
     }
 
     /// Returns the port and public keys to advertise.
     pub(crate) fn end(&self, port: u16) -> TunnelEnd {
         TunnelEnd {
             port,
-            keys: self.0.iter().map(|kept| public(&kept.key)).collect(),
+            keys: self.0.iter().map(|stored| public(&stored.key)).collect(),
         }
     }
 }
@@ -93,15 +93,15 @@ pub(crate) struct KeyRotator {
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) keys: watch::Sender<Arc<TunnelKeys>>,
     /// This node's description, which includes the public keys.
-    pub(crate) machine: watch::Sender<NodeDescription>,
+    pub(crate) node_description: watch::Sender<NodeDescription>,
 }
 
 impl KeyRotator {
     /// Loads the stored keys, or generates a key if there are none.
     pub(crate) fn first(store: &Store, now: Timestamp) -> TunnelKeys {
-        let kept: TunnelKeys = store.read_keys().unwrap_or_default();
-        let keys = kept.at(now, &[], PrivateKey::generate);
-        if keys != kept {
+        let stored: TunnelKeys = store.read_keys().unwrap_or_default();
+        let keys = stored.at(now, &[], PrivateKey::generate);
+        if keys != stored {
             // The failure is logged, and the key works until the daemon restarts.
             let _ = store.write_keys(&keys);
         }
@@ -134,14 +134,16 @@ impl KeyRotator {
         }
         let keys = Arc::new(keys);
         let store = self.store.clone();
-        let kept = keys.clone();
+        let stored = keys.clone();
         // Persist the key before advertising it, so that a restart cannot lose a key that peers
         // use.
-        let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;
+        let written = tokio::task::spawn_blocking(move || store.write_keys(&stored)).await;
         let written = written.unwrap_or_else(|error| Err(error.into()));
         let error = written.err().map(|error| format!("{error:#}"));
-        self.machine
-            .send_if_modified(|it| it.condition.record_attempt(ROTATING, error.as_deref()));
+        self.node_description.send_if_modified(|it| {
+            it.condition
+                .record_attempt(ROTATE_ACTIVITY, error.as_deref())
+        });
         if error.is_some() {
             tracing::warn!("cannot save new WireGuard keys; keeping the current ones");
             return;
@@ -149,8 +151,8 @@ impl KeyRotator {
         tracing::info!("rotated the WireGuard keys");
         let end = keys.end(self.port);
         self.keys.send_replace(keys);
-        self.machine
-            .send_modify(|machine| machine.tunnel = Some(end));
+        self.node_description
+            .send_modify(|node_description| node_description.tunnel = Some(end));
     }
 }
 

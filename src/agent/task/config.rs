@@ -27,8 +27,8 @@ pub(crate) const SANDBOX: &str = ".sandbox";
 /// task's main container.
 pub(crate) fn stage_of(name: &str) -> u32 {
     name.rsplit_once(INIT)
-        .and_then(|(_, place)| place.parse::<u32>().ok())
-        .and_then(|place| place.checked_sub(1))
+        .and_then(|(_, position)| position.parse::<u32>().ok())
+        .and_then(|position| position.checked_sub(1))
         .unwrap_or(u32::MAX)
 }
 

@@ -9,16 +9,16 @@ const ALL_PERMISSIONS: &str = "rwm";
 /// Returns the device mappings, and the requests to the engine's device drivers.
 pub(crate) fn given(config: &TaskConfig) -> (Vec<DeviceMapping>, Vec<DeviceRequest>) {
     let extension = config.spec.extension();
-    let mut mappings: Vec<DeviceMapping> = extension.devices.iter().map(complete).collect();
+    let mut mappings: Vec<DeviceMapping> = extension.devices.iter().map(with_defaults).collect();
     let unscheduled = extension
         .host_config
         .iter()
         .flat_map(|it| &it.device_requests);
     let mut requests: Vec<DeviceRequest> = unscheduled.cloned().collect();
-    for (place, request) in extension.device_requests.iter().enumerate() {
+    for (position, request) in extension.device_requests.iter().enumerate() {
         let given = || {
             let of_request =
-                |it: &&swarmr_state::assignment::AssignedDevice| it.request == Some(place);
+                |it: &&swarmr_state::assignment::AssignedDevice| it.request == Some(position);
             config
                 .devices
                 .iter()
@@ -26,7 +26,7 @@ pub(crate) fn given(config: &TaskConfig) -> (Vec<DeviceMapping>, Vec<DeviceReque
                 .map(|it| &it.device)
         };
         let driver = |device: &&Device| !device.driver.is_empty();
-        mappings.extend(given().filter(|device| !driver(device)).map(node_of));
+        mappings.extend(given().filter(|device| !driver(device)).map(mapping_of));
         let ids: Vec<String> = given().filter(driver).map(|it| it.id.clone()).collect();
         let Some(first) = given().find(driver) else {
             continue;
@@ -41,8 +41,8 @@ pub(crate) fn given(config: &TaskConfig) -> (Vec<DeviceMapping>, Vec<DeviceReque
     (mappings, requests)
 }
 
-fn complete(mapping: &DeviceMapping) -> DeviceMapping {
-    let or = |text: &str, usual: &str| if text.is_empty() { usual } else { text }.to_owned();
+fn with_defaults(mapping: &DeviceMapping) -> DeviceMapping {
+    let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
     DeviceMapping {
         path_on_host: mapping.path_on_host.clone(),
         path_in_container: or(&mapping.path_in_container, &mapping.path_on_host),
@@ -50,8 +50,8 @@ fn complete(mapping: &DeviceMapping) -> DeviceMapping {
     }
 }
 
-fn node_of(device: &Device) -> DeviceMapping {
-    complete(&DeviceMapping {
+fn mapping_of(device: &Device) -> DeviceMapping {
+    with_defaults(&DeviceMapping {
         path_on_host: device.path.clone(),
         ..DeviceMapping::default()
     })

@@ -127,12 +127,12 @@ impl Fence {
 
     /// Checks for expiry, and forwards lease renewals to the data plane.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut answers = self.answered.subscribe();
+        let mut grants = self.answered.subscribe();
         loop {
             let permitted = self.check_expiry() != Permit::Lost;
             let synced = tokio::select! {
                 () = stop.cancelled() => return,
-                Ok(()) = answers.changed() => self.sync().await,
+                Ok(()) = grants.changed() => self.sync().await,
                 () = self.released.notified() => self.sync().await,
                 () = tokio::time::sleep(CHECK_INTERVAL), if permitted => Ok(()),
             };
@@ -145,9 +145,9 @@ impl Fence {
     fn check_expiry(&self) -> Permit {
         let answered = *self.answered.borrow();
         let since = answered.unwrap_or(self.began);
-        let over = since.after(PATIENCE.to_std()) <= Moment::now();
+        let is_expired = since.after(PATIENCE.to_std()) <= Moment::now();
         let next = match answered {
-            _ if over => Permit::Lost,
+            _ if is_expired => Permit::Lost,
             Some(_) => Permit::Granted,
             None => Permit::Awaited,
         };
@@ -162,15 +162,15 @@ impl Fence {
     /// Sends the guarded containers and their deadline to the data plane. Until a leader grants a
     /// lease, the deadline that a previous process set stays in effect.
     async fn sync(&self) -> Result<(), NetworkError> {
-        let _one_at_a_time = self.syncing.lock().await;
+        let _guard = self.syncing.lock().await;
         let Some(answered) = *self.answered.borrow() else {
             return Ok(());
         };
-        let want = DesiredFence {
+        let desired = DesiredFence {
             containers: self.guarded().values().flatten().cloned().collect(),
             until: answered.after(ENDED_AFTER.to_std()),
         };
-        self.driver.fence(want).await
+        self.driver.fence(desired).await
     }
 
     fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, BTreeSet<String>>> {

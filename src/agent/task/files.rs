@@ -43,7 +43,7 @@ pub(crate) enum FileError {
     #[error("the container's variables and arguments exceed the kernel's limit of 6 MiB")]
     TooLong,
     #[error("{kind} {name} cannot be the value of {variable}: it must be UTF-8 without NUL bytes")]
-    NoVariable {
+    InvalidVariable {
         kind: &'static str,
         name: String,
         variable: String,
@@ -57,7 +57,7 @@ pub(crate) enum FileError {
         problem: FileTemplateError,
     },
     #[error("{kind} {name}: a template must be valid UTF-8")]
-    NoText { kind: &'static str, name: String },
+    NotText { kind: &'static str, name: String },
     #[error("cannot store secrets and configs in memory: {0}")]
     Memory(String),
 }
@@ -79,21 +79,21 @@ pub(crate) fn container_files(
     spec: &ContainerSpec,
     fields: &TemplateFields,
 ) -> Result<Vec<ContainerFile>, FileError> {
-    let mut filled_in_bytes = 0;
+    let mut expanded_bytes = 0;
     let files = spec.files().map(|reference| {
         let file = find(config, &reference)?;
-        let mut data = given(file, &reference)?.clone();
+        let mut data = payload_of(file, &reference)?.clone();
         if file.is_template {
-            data = filled_in(
+            data = expand_template(
                 config,
                 spec,
                 fields,
                 (reference.kind, &reference.name),
                 &data,
             )?;
-            filled_in_bytes += data.expose().len();
+            expanded_bytes += data.expose().len();
         }
-        if filled_in_bytes > EXPANDED_BYTES_MAX {
+        if expanded_bytes > EXPANDED_BYTES_MAX {
             let why = format!("the expanded templates exceed {EXPANDED_BYTES_MAX} bytes");
             return Err(FileError::Memory(why));
         }
@@ -119,7 +119,7 @@ fn find<'a>(
     })
 }
 
-fn given<'a>(
+fn payload_of<'a>(
     file: &'a AssignedFile,
     reference: &FileReference,
 ) -> Result<&'a SecretPayload, FileError> {
@@ -130,7 +130,7 @@ fn given<'a>(
 }
 
 /// Expands the template of a secret or config for the container with this `spec`.
-pub(super) fn filled_in(
+pub(super) fn expand_template(
     config: &TaskConfig,
     spec: &ContainerSpec,
     fields: &TemplateFields,
@@ -140,7 +140,7 @@ pub(super) fn filled_in(
     let kind = kind.word();
     let name = name.to_owned();
     let Ok(text) = std::str::from_utf8(data.expose()) else {
-        return Err(FileError::NoText { kind, name });
+        return Err(FileError::NotText { kind, name });
     };
     // Included files are not expanded, even if they are templates, which rules out recursion.
     let file = |kind: FileKind, target: &str| {
@@ -151,13 +151,13 @@ pub(super) fn filled_in(
             .as_ref()?;
         String::from_utf8(data.expose().to_vec()).ok()
     };
-    let answer = |ask: Lookup<'_>| match ask {
+    let resolve = |lookup: Lookup<'_>| match lookup {
         // An unset variable is empty, as in Docker.
         Lookup::Env(name) => Some(variable(&spec.env, name).unwrap_or_default().to_owned()),
         Lookup::Secret(target) => file(FileKind::Secret, target),
         Lookup::Config(target) => file(FileKind::Config, target),
     };
-    expand_file(text, fields, answer)
+    expand_file(text, fields, resolve)
         .map(SecretPayload::new)
         .map_err(|problem| FileError::Template {
             kind,

@@ -83,18 +83,18 @@ impl TaskStatusTable {
             ..record.clone()
         };
         if let Some(before) = before {
-            keep_sequence_rising(before, &mut record);
+            ensure_monotonic_sequence(before, &mut record);
         }
         if before == Some(&record) {
             return false;
         }
-        let is_news = !before.is_some_and(|before| same_status(before, &record));
+        let is_changed = !before.is_some_and(|before| same_status(before, &record));
         if record.has_ended() {
             inner.dead.insert(task);
         }
         inner.records.insert(task, record);
         match at.filter(|at| *at > Instant::now()) {
-            _ if !is_news => {}
+            _ if !is_changed => {}
             Some(at) => drop(inner.deferred.insert(task, at)),
             None => {
                 inner.deferred.remove(&task);
@@ -102,11 +102,11 @@ impl TaskStatusTable {
             }
         }
         drop(inner);
-        if is_news {
+        if is_changed {
             self.unsent.notify_one();
         }
         self.count();
-        is_news
+        is_changed
     }
 
     /// Records that the engine has sent a task's container a signal, or is about to.
@@ -259,7 +259,7 @@ fn detail(record: &TaskRecord) -> Option<&TaskDetail> {
 
 /// Gives every changed status a higher sequence number than the one before, because the managers
 /// ignore it otherwise.
-fn keep_sequence_rising(before: &TaskRecord, now: &mut TaskRecord) {
+fn ensure_monotonic_sequence(before: &TaskRecord, now: &mut TaskRecord) {
     let (Some(last), Some(given)) = (detail(before), detail(now).map(|it| it.sequence)) else {
         return;
     };
@@ -314,10 +314,10 @@ mod tests {
         statuses.next_reports().await;
         let due = Instant::now() + Duration::from_secs(1);
         // The clock has been set back.
-        for (ready, is_news) in [(false, true), (false, false), (true, true), (false, true)] {
+        for (ready, is_changed) in [(false, true), (false, false), (true, true), (false, true)] {
             assert_eq!(
                 statuses.put_deferred(task, &with(7, ready), Some(due)),
-                is_news
+                is_changed
             );
             assert_eq!(statuses.unready().contains(&task), !ready);
         }

@@ -13,14 +13,14 @@ use swarmr_state::assignment::AssignedFile;
 use swarmr_state::objects::node::NodeDescription;
 
 use super::config::TaskConfig;
-use super::files::{ContainerFile, FILES_BYTES_MAX, FileError, filled_in};
+use super::files::{ContainerFile, FILES_BYTES_MAX, FileError, expand_template};
 use super::pod::fs_group;
 
 /// The values that one container can refer to.
 pub(crate) struct Values<'a> {
     pub(crate) config: &'a TaskConfig,
     pub(crate) fields: &'a TemplateFields,
-    pub(crate) machine: &'a NodeDescription,
+    pub(crate) node_description: &'a NodeDescription,
 }
 
 impl Values<'_> {
@@ -28,15 +28,15 @@ impl Values<'_> {
     pub(crate) fn set_variables(
         &self,
         sources: &[EnvSource],
-        want: &mut DesiredContainer,
+        desired: &mut DesiredContainer,
     ) -> Result<(), FileError> {
         let mut secret = Vec::new();
         for EnvSource { name, from, .. } in sources {
-            let Some(value) = self.resolve(from, &want.spec)? else {
+            let Some(value) = self.resolve(from, &desired.spec)? else {
                 continue;
             };
             let text = variable_text(value, from, name)?;
-            let env = &mut want.spec.env;
+            let env = &mut desired.spec.env;
             env.retain(|entry| entry.split('=').next() != Some(name));
             env.push(format!("{name}={text}"));
             // A template can include a secret.
@@ -46,7 +46,7 @@ impl Values<'_> {
         }
         if !secret.is_empty() {
             let label = LABEL_SECRET_ENV.to_owned();
-            want.labels.insert(label, secret.join(","));
+            desired.labels.insert(label, secret.join(","));
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ impl Values<'_> {
 
     pub(crate) fn field(&self, field: &PodField) -> Result<Vec<u8>, FileError> {
         match self.config.pod.as_ref().zip(self.config.spec.workload()) {
-            Some((pod, workload)) => pod.field(field, workload, self.machine),
+            Some((pod, workload)) => pod.field(field, workload, self.node_description),
             None => Err(FileError::Unresolved(
                 "waiting for a manager to send the pod's identity".to_owned(),
             )),
@@ -172,7 +172,7 @@ impl Values<'_> {
             }) => {
                 if *is_template {
                     let template = (from.kind, from.name.as_str());
-                    let data = filled_in(self.config, spec, self.fields, template, data)?;
+                    let data = expand_template(self.config, spec, self.fields, template, data)?;
                     from.extract(data.expose())
                 } else {
                     from.extract(data.expose())
@@ -195,7 +195,7 @@ pub(super) fn variable_text(
 ) -> Result<String, FileError> {
     let text = String::from_utf8(value).ok();
     let text = text.filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| FileError::NoVariable {
+    text.ok_or_else(|| FileError::InvalidVariable {
         kind: from.kind.word(),
         name: from.name.clone(),
         variable: variable.to_owned(),

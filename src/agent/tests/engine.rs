@@ -57,19 +57,19 @@ fn missing() -> Option<&'static str> {
 /// Returns the shared engine.
 pub(crate) async fn engine() -> Arc<Engine> {
     static ENGINE: OnceCell<Arc<Engine>> = OnceCell::const_new();
-    ENGINE.get_or_init(own_engine).await.clone()
+    ENGINE.get_or_init(dedicated_engine).await.clone()
 }
 
 /// Starts a dedicated engine, for tests that kill it.
-pub(crate) async fn own_engine() -> Arc<Engine> {
+pub(crate) async fn dedicated_engine() -> Arc<Engine> {
     assert_eq!(
         missing(),
         None,
         "an engine cannot be started; run scripts/prepare as root"
     );
     let engine = Engine::launch();
-    engine.order("start").await;
-    engine.wait_until_it_answers().await;
+    engine.send_command("start").await;
+    engine.wait_until_ready().await;
     engine.import_images().await;
     Arc::new(engine)
 }
@@ -127,23 +127,23 @@ impl Engine {
 
     /// Kills the engine with SIGKILL and waits until it has exited.
     pub(crate) async fn kill(&self) {
-        self.order("kill").await;
+        self.send_command("kill").await;
     }
 
     pub(crate) async fn start(&self) {
-        self.order("start").await;
-        self.wait_until_it_answers().await;
+        self.send_command("start").await;
+        self.wait_until_ready().await;
     }
 
-    async fn order(&self, order: &str) {
+    async fn send_command(&self, send_command: &str) {
         let mut supervisor = self.supervisor.lock().await;
-        let line = format!("{order}\n");
+        let line = format!("{send_command}\n");
         supervisor.stdin.write_all(line.as_bytes()).await.unwrap();
-        let answer = supervisor.replies.next_line().await.unwrap();
-        assert!(answer.is_some(), "the engine's supervisor ended");
+        let reply = supervisor.replies.next_line().await.unwrap();
+        assert!(reply.is_some(), "the engine's supervisor ended");
     }
 
-    async fn wait_until_it_answers(&self) {
+    async fn wait_until_ready(&self) {
         WAIT.eventually("the engine answers", async || {
             let client =
                 bollard::Docker::connect_with_unix(&self.socket(), 5, bollard::API_DEFAULT_VERSION)
@@ -158,12 +158,12 @@ impl Engine {
         let script = "mkdir -p \"$1/bin\" \"$1/tmp\" && cp \"$(command -v busybox)\" \"$1/bin/busybox\" && \
              for name in sh sleep true false nc nslookup sed echo; do ln -s busybox \"$1/bin/$name\"; done && \
              tar -C \"$1\" -cf \"$1.tar\" .";
-        let made = tokio::process::Command::new("sh")
+        let status = tokio::process::Command::new("sh")
             .args(["-c", script, "root", root.to_str().unwrap()])
             .status()
             .await
             .unwrap();
-        assert!(made.success());
+        assert!(status.success());
         let tar = bytes::Bytes::from(std::fs::read(root.with_extension("tar")).unwrap());
         // The shell exits on SIGTERM only if it has a trap.
         let serve =

@@ -15,7 +15,7 @@ use swarmr_state::assignment::AssignedFile;
 use swarmr_state::objects::task::TaskState;
 
 use crate::engine;
-use crate::fixture::{Fixture, WAIT, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, report_of, wait_for_state};
 
 const CANARY: &str = "correct-horse-battery";
 
@@ -37,7 +37,7 @@ fn file(fixture: &mut Fixture, kind: &str, target: &str, mode: u32, data: &str) 
     })
 }
 
-/// Lists the files below `folder` that contain the canary.
+/// Lists the files below `dir` that contain the canary.
 fn with_canary(dir: &Path) -> String {
     let found = std::process::Command::new("grep")
         .args(["-rlF", CANARY])
@@ -80,13 +80,13 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
         .await;
     assert_eq!(waiting.state, TaskState::Preparing);
     agent.assign(fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
 
     // A task whose secret was removed is rejected instead of waiting.
     fixture.files.clear();
     let task = fixture.task(service, &[]);
     agent.assign(fixture.assignment());
-    let rejected = reaches(&agent, task, TaskState::Rejected).await;
+    let rejected = wait_for_state(&agent, task, TaskState::Rejected).await;
     assert_eq!(rejected.err, "secret it was removed");
     agent.close().await;
 }
@@ -143,7 +143,7 @@ mod real {
             ..ContainerSpec::default()
         });
         let task = fixture.task(service, &[]);
-        let stays = fixture.task(waiting, &[]);
+        let long_running = fixture.task(waiting, &[]);
         let start = |fixture: &Fixture| {
             let mut config = fixture.config(dir.path());
             config.memory_dir = Some(root.clone());
@@ -152,9 +152,9 @@ mod real {
         };
         let agent = start(&fixture);
         agent.assign(fixture.assignment());
-        let done = reaches(&agent, task, TaskState::Complete).await;
+        let done = wait_for_state(&agent, task, TaskState::Complete).await;
         assert_eq!(done.err, "");
-        reaches(&agent, stays, TaskState::Running).await;
+        wait_for_state(&agent, long_running, TaskState::Running).await;
         // A finished task keeps its container, but not its files.
         assert!(!root.join(task.to_string()).exists());
         assert_ne!(with_canary(&root), "");
@@ -163,8 +163,8 @@ mod real {
 
         // A task that was removed while no agent was running leaves no files behind.
         let agent = start(&fixture);
-        for task in [task, stays] {
-            fixture.forget(task);
+        for task in [task, long_running] {
+            fixture.remove_task(task);
         }
         agent.assign(fixture.assignment());
         WAIT.eventually("its files are gone", async || {

@@ -255,7 +255,7 @@ impl Fixture {
     }
 
     /// Removes a task, as when the managers delete it.
-    pub(crate) fn forget(&mut self, task: TaskId) {
+    pub(crate) fn remove_task(&mut self, task: TaskId) {
         self.tasks.retain(|known| known.id != task);
         for network in &mut self.networks {
             for service in &mut network.services {
@@ -393,7 +393,7 @@ pub(crate) fn report_of(agent: &Agent, task: TaskId) -> Option<TaskReport> {
 }
 
 /// Waits until the agent reports `state` for a task.
-pub(crate) async fn reaches(agent: &Agent, task: TaskId, state: TaskState) -> TaskReport {
+pub(crate) async fn wait_for_state(agent: &Agent, task: TaskId, state: TaskState) -> TaskReport {
     let mut last = None;
     WAIT.eventually(&format!("{task} becomes {state:?}"), async || {
         let report = report_of(agent, task)?;

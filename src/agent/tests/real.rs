@@ -13,7 +13,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use crate::engine;
-use crate::fixture::{Fixture, WAIT, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, report_of, wait_for_state};
 
 #[tokio::test]
 async fn tasks_are_started_adopted_and_removed() {
@@ -31,9 +31,9 @@ async fn tasks_are_started_adopted_and_removed() {
     let agent = fixture.start(dir.path(), docker(), &driver);
     agent.assign(fixture.assignment());
     for task in &tasks {
-        reaches(&agent, *task, TaskState::Running).await;
+        wait_for_state(&agent, *task, TaskState::Running).await;
     }
-    let failed = reaches(&agent, failing, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, failing, TaskState::Failed).await;
     assert_eq!(failed.err, "task: non-zero exit (1)");
     agent.close().await;
 
@@ -42,14 +42,14 @@ async fn tasks_are_started_adopted_and_removed() {
     let agent = fixture.start(dir.path(), docker(), &driver);
     fixture.want(tasks[0], DesiredPhase::Stopped);
     agent.assign(fixture.assignment());
-    reaches(&agent, tasks[0], TaskState::Shutdown).await;
+    wait_for_state(&agent, tasks[0], TaskState::Shutdown).await;
     for task in &tasks[1..] {
-        reaches(&agent, *task, TaskState::Running).await;
+        wait_for_state(&agent, *task, TaskState::Running).await;
     }
     assert_eq!(ids(&docker(), &fixture).await, before);
 
     for task in tasks.into_iter().chain([failing]) {
-        fixture.forget(task);
+        fixture.remove_task(task);
     }
     fixture.networks.clear();
     agent.assign(fixture.assignment());
@@ -105,15 +105,15 @@ async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
     let failing = fixture.task(failing, &[network]);
     let agent = fixture.start(dir.path(), docker(), &driver);
     agent.assign(fixture.assignment());
-    let failed = reaches(&agent, failing, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, failing, TaskState::Failed).await;
     assert_eq!(failed.err, "init container check: task: non-zero exit (1)");
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     let listed = docker().list(fixture.cluster).await.unwrap();
     let own: Vec<_> = listed.iter().filter(|it| it.task == Some(task)).collect();
     assert_eq!(own.len(), 1, "{listed:?}");
     assert!(!own[0].name.contains(".init-"), "{listed:?}");
     for task in [task, failing] {
-        fixture.forget(task);
+        fixture.remove_task(task);
     }
     fixture.networks.clear();
     agent.assign(fixture.assignment());
@@ -127,7 +127,7 @@ async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
 
 #[tokio::test]
 async fn an_engine_killed_with_live_restore_on_changes_nothing() {
-    let engine = engine::own_engine().await;
+    let engine = engine::dedicated_engine().await;
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
     let driver = FakeNetworkDriver::default();
@@ -136,7 +136,7 @@ async fn an_engine_killed_with_live_restore_on_changes_nothing() {
     let task = fixture.task(serve, &[network]);
     let agent = fixture.start(dir.path(), Docker::new(&engine.socket()), &driver);
     agent.assign(fixture.assignment());
-    let before = reaches(&agent, task, TaskState::Running).await;
+    let before = wait_for_state(&agent, task, TaskState::Running).await;
 
     let mut state = agent.engine();
     engine.kill().await;
@@ -145,7 +145,7 @@ async fn an_engine_killed_with_live_restore_on_changes_nothing() {
     agent.assign(fixture.assignment());
     engine.start().await;
     state.wait_for(|engine| engine.up).await.unwrap();
-    reaches(&agent, later, TaskState::Running).await;
+    wait_for_state(&agent, later, TaskState::Running).await;
     assert_eq!(report_of(&agent, task), Some(before));
     agent.close().await;
 }
@@ -164,19 +164,19 @@ const CALLER_SCRIPT: &str = "until nslookup -type=a web0 127.0.0.11 > /tmp/answe
      [ \"$(nc -w 3 $address 80 < /dev/null)\" = hello ]; do sleep 0.1; done";
 
 #[test]
-fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
-    let starter = tokio::runtime::Builder::new_current_thread()
+fn task_reaches_a_service_by_name_through_the_local_data_path() {
+    let host_runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
-    let engine = starter.block_on(engine::own_engine());
+    let engine = host_runtime.block_on(engine::dedicated_engine());
     // Run the agent's threads in the engine's network namespace, which acts as the host network.
-    let space = format!("/proc/{}/ns/net", engine.pid());
+    let netns = format!("/proc/{}/ns/net", engine.pid());
     let node = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .on_thread_start(move || {
-            let space = std::fs::File::open(&space).unwrap();
-            nix::sched::setns(space, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+            let netns = std::fs::File::open(&netns).unwrap();
+            nix::sched::setns(netns, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
         })
         .enable_all()
         .build()
@@ -191,7 +191,7 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
         let driver = Arc::new(NetDriver::new(path));
         Agent::start(config, Arc::new(Docker::new(&socket)), driver).unwrap()
     });
-    starter.block_on(async {
+    host_runtime.block_on(async {
         call_by_name(&mut fixture, network, agent.await.unwrap()).await;
     });
     node.shutdown_timeout(std::time::Duration::from_secs(10));
@@ -200,16 +200,16 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
 async fn call_by_name(fixture: &mut Fixture, network: NetworkId, agent: Agent) {
     let hello = ["/bin/nc", "-ll", "-p", "80", "-e", "/bin/echo", "hello"];
     let web = fixture.service(engine::TOOLS, &hello);
-    let ask = fixture.service(engine::TOOLS, &["/bin/sh", "-c", CALLER_SCRIPT]);
+    let client_service = fixture.service(engine::TOOLS, &["/bin/sh", "-c", CALLER_SCRIPT]);
     let servers = [(); 2].map(|()| fixture.task(web, &[network]));
     agent.assign(fixture.assignment());
     for server in servers {
-        reaches(&agent, server, TaskState::Running).await;
+        wait_for_state(&agent, server, TaskState::Running).await;
         fixture.set_serving(server);
     }
-    let caller = fixture.task(ask, &[network]);
+    let caller = fixture.task(client_service, &[network]);
     agent.assign(fixture.assignment());
-    reaches(&agent, caller, TaskState::Complete).await;
+    wait_for_state(&agent, caller, TaskState::Complete).await;
     assert!(agent.troubles().borrow().is_empty());
     agent.close().await;
 }

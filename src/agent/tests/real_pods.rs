@@ -13,7 +13,7 @@ mod real {
     use swarmr_state::objects::task::TaskState;
 
     use crate::engine;
-    use crate::fixture::{Fixture, WAIT, reaches};
+    use crate::fixture::{Fixture, WAIT, wait_for_state};
 
     #[tokio::test]
     async fn containers_share_namespaces_and_volumes_across_a_restart() {
@@ -118,7 +118,7 @@ mod real {
 
     #[tokio::test]
     async fn another_image_under_the_name_of_the_sandbox_is_replaced() {
-        let engine = engine::own_engine().await;
+        let engine = engine::dedicated_engine().await;
         let client = engine.client().await;
         let docker = Docker::new(&engine.socket());
         let (repository, tag) = SANDBOX_IMAGE.split_once(':').unwrap();
@@ -154,9 +154,9 @@ mod real {
         let driver = Arc::new(FakeNetworkDriver::default());
         let agent = Agent::start(config, docker.clone(), driver).unwrap();
         agent.assign(fixture.assignment());
-        let done = reaches(&agent, task, TaskState::Complete).await;
+        let done = wait_for_state(&agent, task, TaskState::Complete).await;
         let containers = done.container.unwrap().detail.unwrap().containers;
-        fixture.forget(task);
+        fixture.remove_task(task);
         agent.assign(fixture.assignment());
         WAIT.eventually("nothing is left", async || {
             let left = docker.list(fixture.cluster).await.unwrap();

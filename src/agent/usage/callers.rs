@@ -11,11 +11,14 @@ use super::{Meter, WINDOW};
 
 impl Meter {
     pub(super) async fn count_callers(&self) {
-        let mut windows = self.every(WINDOW);
+        let mut windows = self.ticker(WINDOW);
         loop {
             windows.tick().await;
             let assignment = self.assignment.borrow().clone();
-            let containers = assignment.as_deref().map(may_sleep).unwrap_or_default();
+            let containers = assignment
+                .as_deref()
+                .map(scale_to_zero_addresses)
+                .unwrap_or_default();
             let mut callers = BTreeMap::new();
             if !containers.is_empty() {
                 let addresses = containers.keys().copied().collect();
@@ -32,7 +35,7 @@ impl Meter {
 }
 
 /// Returns the addresses of this node's tasks whose services can scale to zero.
-fn may_sleep(assignment: &Assignment) -> BTreeMap<IpAddr, TaskId> {
+fn scale_to_zero_addresses(assignment: &Assignment) -> BTreeMap<IpAddr, TaskId> {
     let specs = assignment.specs.iter();
     let sleep = specs.filter(|it| it.spec.autoscale().is_some_and(Autoscale::sleeps));
     let sleep: BTreeSet<_> = sleep.map(|it| (it.service, it.spec_version)).collect();
@@ -64,7 +67,7 @@ mod tests {
     #[test]
     fn only_scale_to_zero_tasks_are_watched() {
         let mut assignment = assignment();
-        assert_eq!(may_sleep(&assignment), BTreeMap::new());
+        assert_eq!(scale_to_zero_addresses(&assignment), BTreeMap::new());
         let mut spec = ServiceSpec::default();
         let autoscale = Autoscale {
             min: Some(0),
@@ -82,7 +85,7 @@ mod tests {
         }];
         assignment.tasks.truncate(1);
         assignment.networks[0].subnet6 = Some("fd00:1::/64".parse().unwrap());
-        let watched = may_sleep(&assignment);
+        let watched = scale_to_zero_addresses(&assignment);
         let addresses: Vec<String> = watched.keys().map(ToString::to_string).collect();
         assert_eq!(addresses, ["10.0.1.21", "10.0.2.21", "fd00:1::15"]);
     }

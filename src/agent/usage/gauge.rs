@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::history::History;
 
 /// Number of 5 s sampling windows after which a sample is stale.
-pub(super) const FRESH: u64 = 3;
+pub(super) const STALE_AFTER_WINDOWS: u64 = 3;
 
 /// The counters of one task.
 pub(super) struct Sample {
@@ -31,31 +31,25 @@ pub(super) struct Gauge {
 }
 
 impl Gauge {
-    /// Records the counters sampled in `window`. `beside` is usage from other sources, such as
+    /// Records the counters sampled in `window`. `extra` is usage from other sources, such as
     /// custom metrics, and is added to the result.
-    pub(super) fn read(&mut self, window: u64, at: Instant, counters: Counters, beside: &Usage) {
+    pub(super) fn read(&mut self, window: u64, at: Instant, counters: Counters, extra: &Usage) {
         let (before, elapsed) = match self.last {
             Some((then, before)) => (before, at.saturating_duration_since(then)),
             None => (Counters::default(), Duration::ZERO),
         };
         self.usage = counters.usage(&before, elapsed);
-        self.usage.add(beside);
+        self.usage.add(extra);
         self.last = Some((at, counters));
         self.window = window;
-        self.history.note(window, &self.usage);
+        self.history.record_usage(window, &self.usage);
     }
 
     /// Like [`Self::read`], for a task. Its containers share one network namespace, so the network
     /// counters are the sandbox's, and all others are the sum of the containers'.
-    pub(super) fn read_task(
-        &mut self,
-        window: u64,
-        at: Instant,
-        sample: Sample,
-        mut beside: Usage,
-    ) {
+    pub(super) fn read_task(&mut self, window: u64, at: Instant, sample: Sample, mut extra: Usage) {
         let Some(members) = sample.members else {
-            return self.read(window, at, sample.counters, &beside);
+            return self.read(window, at, sample.counters, &extra);
         };
         let elapsed = self
             .last
@@ -71,7 +65,7 @@ impl Gauge {
                 connections: None,
                 ..counters.usage(&before, elapsed.unwrap_or_default())
             };
-            beside.add(&usage);
+            extra.add(&usage);
             containers.push(ContainerUsage {
                 name: name.clone(),
                 cores: usage.cores,
@@ -85,14 +79,14 @@ impl Gauge {
             connections: sample.counters.connections,
             ..Counters::default()
         };
-        self.read(window, at, network, &beside);
+        self.read(window, at, network, &extra);
         self.usage.containers = containers;
         self.members = members;
     }
 
     /// Returns the current usage, unless the last sample is stale.
     pub(super) fn usage(&self, now: u64) -> Option<&Usage> {
-        (now < self.window + FRESH).then_some(&self.usage)
+        (now < self.window + STALE_AFTER_WINDOWS).then_some(&self.usage)
     }
 
     /// Returns the window of the last sample.
@@ -163,7 +157,7 @@ mod tests {
         }
         let usage = gauge.usage(3).unwrap();
         assert_eq!((usage.cores, usage.connections), (Some(0.5), Some(2)));
-        assert_eq!(gauge.usage(2 + FRESH), None);
-        assert_eq!(gauge.history().over(2, 3).cores, Some(0.5));
+        assert_eq!(gauge.usage(2 + STALE_AFTER_WINDOWS), None);
+        assert_eq!(gauge.history().usage_over(2, 3).cores, Some(0.5));
     }
 }

@@ -16,7 +16,7 @@ const WINDOWS: usize = (DETAILED_S / WINDOW_S) as usize;
 /// Number of per-minute averages kept.
 const MINUTES: usize = (REMEMBERED_S / 60) as usize;
 /// Initial capacity, in samples.
-const FIRST: usize = 12;
+const INITIAL_CAPACITY: usize = 12;
 
 /// Metrics per sample: CPU, memory, bytes received, bytes sent and new connections.
 const METRICS: usize = 5;
@@ -57,15 +57,15 @@ impl<const N: usize> Series<N> {
             let whole = before / PER_MINUTE;
             let begin = whole * PER_MINUTE;
             let mean = mean(self.windows.range(begin, begin + PER_MINUTE));
-            self.minutes.push(whole, mean.map(halved));
+            self.minutes.push(whole, mean.map(to_bfloat16));
         }
         self.windows.push(window, sample);
     }
 
     /// Returns the mean of each metric over the windows `begin..end`.
     fn mean_over(&self, begin: u64, end: u64) -> [Option<f64>; N] {
-        let forgotten = self.windows.is_full() && self.windows.first() > Some(begin);
-        if forgotten {
+        let is_evicted = self.windows.is_full() && self.windows.first() > Some(begin);
+        if is_evicted {
             let begin = begin / PER_MINUTE;
             let end = end.div_ceil(PER_MINUTE);
             mean(self.minutes.range(begin, end))
@@ -76,13 +76,13 @@ impl<const N: usize> Series<N> {
 }
 
 impl TrafficHistory {
-    pub(super) fn note_traffic(&mut self, window: u64, usage: &Usage) {
+    pub(super) fn record_traffic(&mut self, window: u64, usage: &Usage) {
         let metrics = [
             usage.requests_per_s,
             usage.errors_per_s,
             usage.request_seconds_per_s,
         ];
-        self.record(window, metrics.map(halved));
+        self.record(window, metrics.map(to_bfloat16));
     }
 
     /// Returns the average traffic over the windows `begin..end`.
@@ -99,12 +99,12 @@ impl TrafficHistory {
 }
 
 impl History {
-    pub(super) fn note(&mut self, window: u64, usage: &Usage) {
+    pub(super) fn record_usage(&mut self, window: u64, usage: &Usage) {
         self.record(window, sample(usage));
     }
 
     /// Returns the average usage over the windows `begin..end`.
-    pub(super) fn over(&self, begin: u64, end: u64) -> Usage {
+    pub(super) fn usage_over(&self, begin: u64, end: u64) -> Usage {
         let [cores, memory, received, sent, connections] = self.mean_over(begin, end);
         let whole = |value: Option<f64>| value.map(|value| value.round() as u64);
         Usage {
@@ -190,7 +190,7 @@ impl<const N: usize> Ring<N> {
             self.samples.pop_front();
         } else if length == self.samples.capacity() {
             // Double the capacity as usual, but never beyond `max_len`.
-            let more = length.max(FIRST).min(self.max_len - length);
+            let more = length.max(INITIAL_CAPACITY).min(self.max_len - length);
             self.samples.reserve_exact(more);
         }
         self.samples.push_back(sample);
@@ -199,12 +199,12 @@ impl<const N: usize> Ring<N> {
     /// Returns the stored samples numbered `begin..end`.
     fn range(&self, begin: u64, end: u64) -> impl Iterator<Item = &Sample<N>> {
         let first = self.first().unwrap_or(0);
-        let place = |number: u64| {
-            let place = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
-            place.min(self.samples.len())
+        let position = |number: u64| {
+            let position = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
+            position.min(self.samples.len())
         };
-        let begin = place(begin);
-        let end = place(end);
+        let begin = position(begin);
+        let end = position(end);
         self.samples.range(begin..end.max(begin))
     }
 }
@@ -218,7 +218,7 @@ fn sample(usage: &Usage) -> Sample {
         whole(usage.sent_bytes_per_s),
         usage.connections_per_s,
     ];
-    metrics.map(halved)
+    metrics.map(to_bfloat16)
 }
 
 /// Returns the mean of each metric, over the samples in which it is known.
@@ -237,7 +237,7 @@ fn mean<'a, const N: usize>(samples: impl Iterator<Item = &'a Sample<N>>) -> [Op
 }
 
 /// Converts a value to the rounded upper half of its `f32`.
-fn halved(value: Option<f64>) -> u16 {
+fn to_bfloat16(value: Option<f64>) -> u16 {
     let value = value.map_or(f32::NAN, |value| value as f32);
     if !value.is_finite() {
         return UNKNOWN;
@@ -266,13 +266,13 @@ mod tests {
         let windows = 25 * 3600 / WINDOW_S;
         for window in 0..windows {
             let cores = if window < windows / 2 { 1.0 } else { 2.0 };
-            history.note(window, &usage(cores, 1 << 20));
+            history.record_usage(window, &usage(cores, 1 << 20));
         }
         let samples = history.windows.samples.capacity() + history.minutes.samples.capacity();
         assert_eq!(samples * size_of::<Sample>(), 21_600);
         let at = |hours_ago: u64| {
             let begin = windows - hours_ago * 3600 / WINDOW_S;
-            history.over(begin, begin + PER_MINUTE).cores
+            history.usage_over(begin, begin + PER_MINUTE).cores
         };
         assert_eq!((at(1), at(10), at(20)), (Some(2.0), Some(2.0), Some(1.0)));
         assert_eq!((at(24), at(25)), (Some(1.0), None));
@@ -281,16 +281,16 @@ mod tests {
     #[test]
     fn missing_samples_do_not_affect_averages() {
         let mut history = History::default();
-        history.note(100, &usage(1.0, 5));
-        history.note(103, &usage(3.0, 5));
-        assert_eq!(history.over(100, 104).cores, Some(2.0));
-        assert_eq!(history.over(101, 103), Usage::default());
-        assert_eq!(history.over(104, 110), Usage::default());
-        assert_eq!(history.over(0, 10), Usage::default());
-        assert_eq!(History::default().over(0, 10), Usage::default());
+        history.record_usage(100, &usage(1.0, 5));
+        history.record_usage(103, &usage(3.0, 5));
+        assert_eq!(history.usage_over(100, 104).cores, Some(2.0));
+        assert_eq!(history.usage_over(101, 103), Usage::default());
+        assert_eq!(history.usage_over(104, 110), Usage::default());
+        assert_eq!(history.usage_over(0, 10), Usage::default());
+        assert_eq!(History::default().usage_over(0, 10), Usage::default());
         // A recorded window cannot be overwritten.
-        history.note(103, &usage(9.0, 5));
-        assert_eq!(history.over(103, 104).cores, Some(3.0));
+        history.record_usage(103, &usage(9.0, 5));
+        assert_eq!(history.usage_over(103, 104).cores, Some(3.0));
     }
 
     #[test]
@@ -313,30 +313,30 @@ mod tests {
             let mut ring = Ring::new(max_len);
             let mut model = std::collections::BTreeMap::new();
             let mut number = first;
-            for (place, gap) in (1_u16..).zip(&gaps) {
-                ring.push(number, [place; METRICS]);
-                model.insert(number, place);
+            for (position, gap) in (1_u16..).zip(&gaps) {
+                ring.push(number, [position; METRICS]);
+                model.insert(number, position);
                 number += gap;
             }
             let newest = *model.keys().last().unwrap();
             prop_assert_eq!(ring.newest(), Some(newest));
-            prop_assert!(ring.samples.len() <= max_len && ring.samples.capacity() <= max_len.max(FIRST));
+            prop_assert!(ring.samples.len() <= max_len && ring.samples.capacity() <= max_len.max(INITIAL_CAPACITY));
             let kept = newest.saturating_sub(max_len as u64 - 1).max(first);
             prop_assert_eq!(ring.first(), Some(kept));
             for number in kept..=newest {
-                let there: Vec<u16> = ring.range(number, number + 1).map(|it| it[0]).collect();
-                let wanted = model.get(&number).copied().unwrap_or(UNKNOWN);
-                prop_assert_eq!(there, [wanted], "{}", number);
+                let stored: Vec<u16> = ring.range(number, number + 1).map(|it| it[0]).collect();
+                let expected = model.get(&number).copied().unwrap_or(UNKNOWN);
+                prop_assert_eq!(stored, [expected], "{}", number);
             }
             prop_assert_eq!(ring.range(newest + 1, newest + 9).count(), 0);
         }
 
         #[test]
         fn values_are_accurate_to_two_fifths_of_a_percent(value in 1e-6_f64..1e18) {
-            let sample = [halved(Some(value)); METRICS];
+            let sample = [to_bfloat16(Some(value)); METRICS];
             let [read, ..] = mean([sample].iter());
-            let off = (read.unwrap() - value).abs() / value;
-            prop_assert!(off < 0.004, "{} reads {:?}", value, read);
+            let relative_error = (read.unwrap() - value).abs() / value;
+            prop_assert!(relative_error < 0.004, "{} reads {:?}", value, read);
         }
     }
 }

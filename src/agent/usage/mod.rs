@@ -42,12 +42,12 @@ use crate::task::status_table::TaskStatusTable;
 
 const WINDOW: Duration = Duration::from_secs(WINDOW_S);
 /// Number of containers sampled per batch.
-const AT_ONCE: usize = 50;
+const SAMPLE_BATCH_SIZE: usize = 50;
 /// Number of windows for which a task's history is kept after its last sample, so that a rollout
 /// leaves no gap in the service's history.
-const KEPT_WINDOWS: u64 = 5 * 60 / WINDOW_S;
+const RETENTION_WINDOWS: u64 = 5 * 60 / WINDOW_S;
 /// Interval between disk usage samples. Disks fill slowly.
-const DISKS_EVERY: Duration = Duration::from_secs(60);
+const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Collects the resource usage of this node.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Meter {
     }
 
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let looking = async {
+        let sampling = async {
             tokio::join!(
                 self.sample_tasks(),
                 self.scrape_tasks(),
@@ -118,7 +118,7 @@ impl Meter {
         };
         tokio::select! {
             () = stop.cancelled() => {}
-            _ = looking => {}
+            _ = sampling => {}
         }
     }
 
@@ -158,26 +158,26 @@ impl Meter {
     }
 
     /// Returns past usage, going back at most one day.
-    pub(crate) fn history(&self, want: HistoryQuery) -> LoadHistory {
-        let ago = (self.clock.now() - want.since).to_std();
-        let step = Duration::from_secs(want.step_s.into()).max(WINDOW);
+    pub(crate) fn history(&self, query: HistoryQuery) -> LoadHistory {
+        let ago = (self.clock.now() - query.since).to_std();
+        let step = Duration::from_secs(query.step_s.into()).max(WINDOW);
         let since_start = self.start.elapsed();
         let steps = steps(ago.as_secs(), step.as_secs(), since_start.as_secs());
         let told = |history: &History| LoadHistory {
-            since: want.since,
-            step_s: want.step_s,
+            since: query.since,
+            step_s: query.step_s,
             steps: steps
                 .iter()
-                .map(|(begin, end)| history.over(*begin, *end))
+                .map(|(begin, end)| history.usage_over(*begin, *end))
                 .collect(),
         };
         let readings = self.readings();
-        let traffic = match want.of {
+        let traffic = match query.of {
             Subject::Node => Some(readings.traffic.history()),
             Subject::Service(service) => readings.traffic.history_of(service),
             Subject::Task(_) => None,
         };
-        let mut history = match want.of {
+        let mut history = match query.of {
             Subject::Node => told(readings.machine.history()),
             Subject::Task(task) => {
                 let gauge = readings.tasks.get(&task);
@@ -202,7 +202,7 @@ impl Meter {
 
     async fn sample_proxy(&self) {
         let Some(proxy) = &self.proxy else { return };
-        let mut windows = self.every(WINDOW);
+        let mut windows = self.ticker(WINDOW);
         loop {
             windows.tick().await;
             if let Some(sample) = proxy.stats().await {
@@ -214,18 +214,18 @@ impl Meter {
     }
 
     async fn sample_tasks(&self) {
-        let mut windows = self.every(WINDOW);
+        let mut windows = self.ticker(WINDOW);
         loop {
             let begin = windows.tick().await;
             let window = self.window();
             let running = self.statuses.running();
-            let parts = running.chunks(AT_ONCE);
-            let pause = WINDOW / u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
+            let parts = running.chunks(SAMPLE_BATCH_SIZE);
+            let delay = WINDOW / u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
             for (index, part) in (0..).zip(parts) {
-                sleep_until(begin + pause * index).await;
+                sleep_until(begin + delay * index).await;
                 self.sample_batch(window, part).await;
             }
-            let is_kept = |gauge: &Gauge| window <= gauge.window() + KEPT_WINDOWS;
+            let is_kept = |gauge: &Gauge| window <= gauge.window() + RETENTION_WINDOWS;
             self.readings().tasks.retain(|_, gauge| is_kept(gauge));
         }
     }
@@ -269,18 +269,18 @@ impl Meter {
         for (task, sample) in counted {
             let Some(sample) = sample else { continue };
             let metrics = told.get(&task).map(|told| told.metrics.clone());
-            let beside = Usage {
+            let extra = Usage {
                 callers: callers.get(&task).copied(),
                 custom: metrics.unwrap_or_default(),
                 ..Usage::default()
             };
             let gauge = tasks.entry(task).or_default();
-            gauge.read_task(window, at, sample, beside);
+            gauge.read_task(window, at, sample, extra);
         }
     }
 
     async fn sample_host(&self) {
-        let mut windows = self.every(WINDOW);
+        let mut windows = self.ticker(WINDOW);
         let mut known_interfaces = Vec::new();
         loop {
             windows.tick().await;
@@ -335,11 +335,11 @@ impl Meter {
                 readings.engine_disk = engine;
                 readings.state_disk = state;
             }
-            sleep(DISKS_EVERY).await;
+            sleep(DISK_SAMPLE_INTERVAL).await;
         }
     }
 
-    fn every(&self, period: Duration) -> Interval {
+    fn ticker(&self, period: Duration) -> Interval {
         let mut ticks = interval_at(self.start, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         ticks
@@ -356,7 +356,7 @@ impl Meter {
     }
 }
 
-/// Returns the usage of the file system that contains `folder`, as `df` reports it.
+/// Returns the usage of the file system that contains `dir`, as `df` reports it.
 fn disk(dir: &Path) -> Option<DiskLoad> {
     let bytes = Disk::of(dir)?.bytes;
     Some(DiskLoad {

@@ -16,7 +16,7 @@ use super::scraped::ScrapedMetrics;
 /// Scrape interval, as is customary for Prometheus endpoints.
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// Number of concurrent scrapes.
-const AT_ONCE: usize = 16;
+const CONCURRENT_SCRAPES: usize = 16;
 
 /// A task that exposes custom metrics.
 struct ScrapeTarget {
@@ -27,12 +27,12 @@ struct ScrapeTarget {
 
 impl Meter {
     pub(super) async fn scrape_tasks(&self) {
-        let mut rounds = self.every(SCRAPE_INTERVAL);
+        let mut rounds = self.ticker(SCRAPE_INTERVAL);
         loop {
             rounds.tick().await;
             let targets = self.targets();
             let scrapes = futures::stream::iter(targets).map(|target| self.scrape_task(target));
-            let scraped: Vec<_> = scrapes.buffer_unordered(AT_ONCE).collect().await;
+            let scraped: Vec<_> = scrapes.buffer_unordered(CONCURRENT_SCRAPES).collect().await;
             // A failed scrape discards the task's earlier metrics.
             self.readings().told = scraped.into_iter().flatten().collect();
         }

@@ -24,23 +24,23 @@ struct Sample {
 }
 
 impl ScrapedMetrics {
-    /// Extracts the `wanted` metrics. `before` is the same task's previous scrape.
+    /// Extracts the `targets` metrics. `before` is the same task's previous scrape.
     pub(super) fn read(
         text: &str,
-        wanted: &[MetricTarget],
+        targets: &[MetricTarget],
         at: Instant,
         before: Option<&Self>,
     ) -> Self {
-        let samples = samples(text, wanted);
+        let samples = samples(text, targets);
         let value = |(name, now): (&String, &Sample)| {
             if !now.is_counter {
                 return Some((name.clone(), now.value));
             }
             let before = before?;
-            let grown = now.value - before.samples.get(name)?.value;
-            let rate = rounded(grown / at.saturating_duration_since(before.at).as_secs_f64());
+            let increase = now.value - before.samples.get(name)?.value;
+            let rate = rounded(increase / at.saturating_duration_since(before.at).as_secs_f64());
             // A counter that decreased was reset, and has no rate.
-            (grown >= 0.0 && rate.is_finite()).then(|| (name.clone(), rate))
+            (increase >= 0.0 && rate.is_finite()).then(|| (name.clone(), rate))
         };
         Self {
             at,
@@ -50,7 +50,7 @@ impl ScrapedMetrics {
     }
 }
 
-fn samples(text: &str, wanted: &[MetricTarget]) -> BTreeMap<String, Sample> {
+fn samples(text: &str, targets: &[MetricTarget]) -> BTreeMap<String, Sample> {
     let mut counters = BTreeSet::new();
     let mut samples: BTreeMap<String, Sample> = BTreeMap::new();
     for line in text.lines() {
@@ -61,7 +61,7 @@ fn samples(text: &str, wanted: &[MetricTarget]) -> BTreeMap<String, Sample> {
         let Some((name, value)) = sample(line) else {
             continue;
         };
-        if wanted.iter().any(|metric| metric.name == name) {
+        if targets.iter().any(|metric| metric.name == name) {
             let sum = samples.entry(name.to_owned()).or_default();
             sum.value = finite_sum(sum.value, value);
             sum.is_counter = counters.contains(name);
@@ -117,7 +117,7 @@ broken{ 1
 endless +Inf
 "#;
 
-    fn wanted() -> Vec<MetricTarget> {
+    fn targets() -> Vec<MetricTarget> {
         let names = ["queue", "calls_total", "broken", "endless", "missing"];
         let metric = |name: &str| MetricTarget {
             name: name.to_owned(),
@@ -136,15 +136,15 @@ endless +Inf
     #[test]
     fn gauges_are_summed_and_counters_become_rates() {
         let start = Instant::now();
-        let first = ScrapedMetrics::read(TEXT, &wanted(), start, None);
+        let first = ScrapedMetrics::read(TEXT, &targets(), start, None);
         assert_eq!(metrics(&first), [("queue", 7.5)]);
         let later = start + Duration::from_secs(10);
-        let grown = TEXT.replace("total 100", "total 125");
-        let second = ScrapedMetrics::read(&grown, &wanted(), later, Some(&first));
+        let increase = TEXT.replace("total 100", "total 125");
+        let second = ScrapedMetrics::read(&increase, &targets(), later, Some(&first));
         assert_eq!(metrics(&second), [("calls_total", 2.5), ("queue", 7.5)]);
         // The counter was reset.
         let later = later + Duration::from_secs(10);
-        let third = ScrapedMetrics::read(TEXT, &wanted(), later, Some(&second));
+        let third = ScrapedMetrics::read(TEXT, &targets(), later, Some(&second));
         assert_eq!(metrics(&third), [("queue", 7.5)]);
     }
 
@@ -152,18 +152,18 @@ endless +Inf
     fn scraped_values_stay_finite() {
         let start = Instant::now();
         let huge = "# TYPE calls_total counter\nqueue 1.7e308\nqueue 1.7e308\ncalls_total ";
-        let first = ScrapedMetrics::read(&format!("{huge}0\n"), &wanted(), start, None);
+        let first = ScrapedMetrics::read(&format!("{huge}0\n"), &targets(), start, None);
         assert_eq!(metrics(&first), [("queue", f64::MAX)]);
         let later = start + Duration::from_secs(1);
         let second =
-            ScrapedMetrics::read(&format!("{huge}1.7e308\n"), &wanted(), later, Some(&first));
+            ScrapedMetrics::read(&format!("{huge}1.7e308\n"), &targets(), later, Some(&first));
         assert_eq!(metrics(&second), metrics(&first));
     }
 
     proptest! {
         #[test]
         fn no_text_breaks_the_reader(text in "[a-z#{}=\"\\\\ .0-9\n-]{0,80}") {
-            let scraped = ScrapedMetrics::read(&text, &wanted(), Instant::now(), None);
+            let scraped = ScrapedMetrics::read(&text, &targets(), Instant::now(), None);
             prop_assert!(scraped.metrics.values().all(|it| it.is_finite()));
         }
     }

@@ -11,8 +11,8 @@ use swarmr_runtime::counters::rounded;
 use swarmr_spec::{ServiceId, TaskId};
 use tokio::time::Instant;
 
-use super::KEPT_WINDOWS;
-use super::gauge::FRESH;
+use super::RETENTION_WINDOWS;
+use super::gauge::STALE_AFTER_WINDOWS;
 use super::history::TrafficHistory;
 
 /// A route's host and path, and one of its services.
@@ -78,7 +78,7 @@ impl TrafficGauge {
             }
             self.routes.insert(key, (traffic, counters));
         }
-        self.note(window, services);
+        self.record_usage(window, services);
     }
 
     /// Returns each route's active requests and the increase of its counters since the last sample.
@@ -106,25 +106,26 @@ impl TrafficGauge {
         increases
     }
 
-    fn note(&mut self, window: u64, services: BTreeMap<ServiceId, Usage>) {
+    fn record_usage(&mut self, window: u64, services: BTreeMap<ServiceId, Usage>) {
         self.usage = Usage::default();
         // A node without routes keeps no history of them.
         if !services.is_empty() {
             services.values().for_each(|usage| self.usage.add(usage));
-            self.history.note_traffic(window, &self.usage);
+            self.history.record_traffic(window, &self.usage);
         }
         for (service, usage) in services {
             let (last, history) = self.services.entry(service).or_default();
             *last = window;
-            history.note_traffic(window, &usage);
+            history.record_traffic(window, &usage);
         }
         self.services
-            .retain(|_, (last, _)| window <= *last + KEPT_WINDOWS);
+            .retain(|_, (last, _)| window <= *last + RETENTION_WINDOWS);
     }
 
     /// Returns the rates of all routes together and the figures of each, unless they are stale.
     pub(super) fn current(&self, now: u64) -> Option<(&Usage, Vec<RouteLoad>)> {
-        self.last.filter(|(_, window)| now < window + FRESH)?;
+        self.last
+            .filter(|(_, window)| now < window + STALE_AFTER_WINDOWS)?;
         let routes = self.routes.iter().map(|(key, (traffic, counters))| {
             let (host, path, service) = key.clone();
             let tasks = counters.tasks.iter();
@@ -295,7 +296,7 @@ pub(super) mod tests {
             latency: vec![0.0, 20.0],
         };
         assert_eq!(routes[0].traffic, traffic);
-        assert_eq!(gauge.current(1 + FRESH), None);
+        assert_eq!(gauge.current(1 + STALE_AFTER_WINDOWS), None);
         for history in [gauge.history(), gauge.history_of(WEB).unwrap()] {
             let usage = history.traffic_over(0, 2);
             assert_eq!(
@@ -303,7 +304,7 @@ pub(super) mod tests {
                 (Some(20.0), Some(2.0))
             );
         }
-        gauge.read(2 + KEPT_WINDOWS, start + WINDOW * 2, sample(&[]));
+        gauge.read(2 + RETENTION_WINDOWS, start + WINDOW * 2, sample(&[]));
         assert!(gauge.history_of(WEB).is_none());
     }
 }

@@ -31,12 +31,12 @@ fn archive_error(error: Error) -> ArchiveError {
 
 /// The stream to the manager. A blocking thread locks the read or write half while it extracts or
 /// writes the archive.
-struct Manager {
+struct ManagerStream {
     reader: Arc<tokio::sync::Mutex<ReadHalf<Pipe>>>,
     writer: Arc<tokio::sync::Mutex<WriteHalf<Pipe>>>,
 }
 
-impl Manager {
+impl ManagerStream {
     async fn send(&self, message: &ArchiveMessage) -> io::Result<()> {
         framing::send(&mut *self.writer.lock().await, message).await
     }
@@ -70,7 +70,7 @@ impl Volumes {
     /// unpauses any containers that it paused.
     pub async fn serve_archive(self: Arc<Self>, stream: Pipe) {
         let (reader, writer) = tokio::io::split(stream);
-        let manager = Manager {
+        let manager = ManagerStream {
             reader: Arc::new(reader.into()),
             writer: Arc::new(writer.into()),
         };
@@ -103,7 +103,7 @@ impl Volumes {
         &self,
         name: &str,
         quiesce: Quiesce,
-        manager: &Manager,
+        manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
         let _claim = self.claim_for_archive(name, Purpose::Backup)?;
         let _hold = match quiesce {
@@ -153,7 +153,7 @@ impl Volumes {
         name: &str,
         root: PathBuf,
         allowed: Option<&[VolumeUser]>,
-        manager: &Manager,
+        manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
         self.check_no_new_users(name, allowed).await?;
         let directory = File::open(&root)?;
@@ -203,7 +203,7 @@ impl Volumes {
         &self,
         name: &str,
         (stop, force): (bool, bool),
-        manager: &Manager,
+        manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
         let claim = Arc::new(self.claim_for_archive(name, Purpose::Write)?);
         let running = self
@@ -269,7 +269,7 @@ impl Volumes {
         name: &str,
         force: bool,
         claim: Arc<Claim>,
-        manager: &Manager,
+        manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
         let running = Vec::new();
         manager.send(&ArchiveMessage::Ready { running }).await?;
@@ -314,7 +314,7 @@ impl Volumes {
         name: &str,
         force: bool,
     ) -> Result<(), ArchiveError> {
-        let _unreported = self.listing.lock().await;
+        let _listing_guard = self.listing.lock().await;
         let is_new = self.replaceable(name, force).await?.is_none();
         let volume = self
             .runtime

@@ -18,13 +18,13 @@ use super::{Volumes, trash};
 use crate::backoff::Backoff;
 
 /// Interval between volume listings when no event arrives, in case an event was lost.
-const REFRESH_EVERY: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum time between volume listings, because each change of the node's description is a write
 /// to the Raft log.
-const PAUSE: Duration = Duration::from_millis(200);
+const LISTING_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Deadline for measuring the sizes of all volumes.
-const SIZES_WITHIN: Duration = Duration::from_secs(3);
+const SIZES_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limits the number of threads that measure sizes, because a hung file system blocks its thread
 /// indefinitely.
 static MEASURING: Semaphore = Semaphore::const_new(2);
@@ -32,11 +32,15 @@ static MEASURING: Semaphore = Semaphore::const_new(2);
 /// Returns the engine's named volumes in the form used in a node's description, at most
 /// `NODE_VOLUMES_MAX` of them.
 pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>, RuntimeError> {
-    Ok(reportable(runtime).await?.iter().map(describe).collect())
+    Ok(reportable_volumes(runtime)
+        .await?
+        .iter()
+        .map(describe)
+        .collect())
 }
 
-async fn reportable(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
-    let mut volumes = named(runtime).await?;
+async fn reportable_volumes(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
+    let mut volumes = named_volumes(runtime).await?;
     if volumes.len() > NODE_VOLUMES_MAX {
         // There are too many volumes to list, so prefer those that expose the host, which
         // authorization must know, and then those that tasks use.
@@ -66,7 +70,7 @@ fn describe(volume: &EngineVolume) -> NodeVolume {
     }
 }
 
-async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
+async fn named_volumes(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
     let mut volumes = runtime.list_volumes().await?;
     // An anonymous volume can be mounted by its generated name too.
     volumes.retain(|volume| !volume.is_anonymous() || exposes_host(volume));
@@ -83,11 +87,11 @@ impl Volumes {
     /// Keeps the volumes in the node's description up to date. While the engine does not respond,
     /// the last list is kept. This runs separately from the engine's watcher, because a hung volume
     /// plugin must not delay the handling of containers.
-    pub(crate) async fn report(self: Arc<Self>, machine: watch::Sender<NodeDescription>) {
+    pub(crate) async fn report(self: Arc<Self>, node_description: watch::Sender<NodeDescription>) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let reporting = async {
             loop {
-                if let Err(error) = self.follow(&machine, &mut backoff).await {
+                if let Err(error) = self.follow(&node_description, &mut backoff).await {
                     tracing::debug!(%error, "cannot list the engine's volumes");
                 }
                 sleep(backoff.pause()).await;
@@ -98,13 +102,13 @@ impl Volumes {
 
     async fn follow(
         &self,
-        machine: &watch::Sender<NodeDescription>,
+        node_description: &watch::Sender<NodeDescription>,
         backoff: &mut Backoff,
     ) -> Result<(), RuntimeError> {
         let mut events = self.runtime.watch_volumes().await?.fuse();
         loop {
             let listing = self.listing.lock().await;
-            let listed = reportable(&*self.runtime).await?;
+            let listed = reportable_volumes(&*self.runtime).await?;
             let mut described: Vec<NodeVolume> = listed.iter().map(describe).collect();
             for (volume, described) in listed.iter().zip(&mut described) {
                 self.add_record(volume, described).await;
@@ -112,18 +116,19 @@ impl Volumes {
             let deleted = self.deleted_volumes().await;
             drop(listing);
             let volumes = Some(described);
-            machine.send_if_modified(|machine| {
-                let deleted = deleted.unwrap_or_else(|_| machine.deleted_volumes.clone());
-                let is_changed = machine.volumes != volumes || machine.deleted_volumes != deleted;
-                machine.volumes = volumes;
-                machine.deleted_volumes = deleted;
+            node_description.send_if_modified(|node_description| {
+                let deleted = deleted.unwrap_or_else(|_| node_description.deleted_volumes.clone());
+                let is_changed = node_description.volumes != volumes
+                    || node_description.deleted_volumes != deleted;
+                node_description.volumes = volumes;
+                node_description.deleted_volumes = deleted;
                 is_changed
             });
             backoff.reset();
-            sleep(PAUSE).await;
+            sleep(LISTING_INTERVAL_MIN).await;
             tokio::select! {
                 () = self.report_changed.notified() => {}
-                event = timeout(REFRESH_EVERY, events.next()) => if event == Ok(None) {
+                event = timeout(REFRESH_INTERVAL, events.next()) => if event == Ok(None) {
                     return Ok(());
                 },
             }
@@ -134,7 +139,8 @@ impl Volumes {
     /// Lists the named volumes, with their sizes and the containers that mount them.
     pub async fn list(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
         let runtime = &*self.runtime;
-        let (volumes, mut users) = tokio::try_join!(named(runtime), runtime.volume_users(None))?;
+        let (volumes, mut users) =
+            tokio::try_join!(named_volumes(runtime), runtime.volume_users(None))?;
         let paths = volumes
             .iter()
             .map(|it| it.is_plain().then(|| it.mountpoint.clone()));
@@ -159,7 +165,7 @@ impl Volumes {
 
 /// Returns the disk usage of each directory, in order, or an empty list on timeout.
 pub(super) async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
-    let end = Instant::now() + SIZES_WITHIN;
+    let end = Instant::now() + SIZES_TIMEOUT;
     let measured = async {
         let permit = MEASURING.acquire().await.ok()?;
         let measure = move || {
@@ -187,6 +193,6 @@ pub(super) async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
         };
         tokio::task::spawn_blocking(measure).await.ok()
     };
-    let measured = timeout(SIZES_WITHIN + PAUSE, measured).await;
+    let measured = timeout(SIZES_TIMEOUT + LISTING_INTERVAL_MIN, measured).await;
     measured.ok().flatten().unwrap_or_default()
 }

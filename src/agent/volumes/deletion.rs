@@ -22,9 +22,9 @@ use super::{Purpose, Volumes, data_directory};
 use crate::node::disk::Disk;
 
 /// Interval at which a trash that is not empty is checked for expired entries and a low disk.
-const SWEEP_EVERY: Duration = Duration::from_secs(2);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two evictions, in which the file system accounts for the space that was freed.
-const EVICTION_PAUSE: Duration = Duration::from_millis(100);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a sweep of the trash found.
 enum Sweep {
@@ -71,10 +71,10 @@ impl Volumes {
             return self.runtime.remove_volume(name).await;
         };
         // Managers learn in one report that the volume is gone and that its data is kept.
-        let _unreported = self.listing.lock().await;
+        let _listing_guard = self.listing.lock().await;
         let root = volume.mountpoint.clone();
         let entry = self
-            .with_trash(move |trash| set_aside(trash, manifest, &root))
+            .with_trash(move |trash| move_to_trash(trash, manifest, &root))
             .await?;
         let removed = self.runtime.remove_volume(name).await;
         // A container has come to use the volume, or the engine has failed. If it removed the volume
@@ -179,7 +179,7 @@ impl Volumes {
             None
         };
         let Some(manifest) = manifest else {
-            return on_disk(move || staged.commit(&root).map_err(io::Error::other)).await;
+            return run_blocking(move || staged.commit(&root).map_err(io::Error::other)).await;
         };
         self.with_trash(move |trash| {
             let entry = trash.add(manifest.clone(), |data| staged.persist(data))?;
@@ -194,7 +194,7 @@ impl Volumes {
     pub(super) async fn clear_outdated(&self, volume: &EngineVolume) -> Result<(), RuntimeError> {
         let manifest = self.manifest(volume, DeletionReason::Outdated).await;
         let root = volume.mountpoint.clone();
-        let _unreported = self.listing.lock().await;
+        let _listing_guard = self.listing.lock().await;
         self.with_trash(move |trash| {
             trash.add(manifest, |data| fs::rename(&root, data))?;
             fs::create_dir(&root)
@@ -213,7 +213,7 @@ impl Volumes {
         let _claims: Vec<_> = claims.into_iter().collect::<Result<_, _>>()?;
         self.check_unused(name).await?;
 
-        let _unreported = self.listing.lock().await;
+        let _listing_guard = self.listing.lock().await;
         let desired = EngineVolume {
             labels: manifest.labels,
             options: manifest.options,
@@ -223,7 +223,7 @@ impl Volumes {
         if volume.is_plain() && matches!(volume.mountpoint.try_exists(), Ok(false)) {
             // The daemon was killed in the middle of the removal.
             let root = volume.mountpoint.clone();
-            on_disk(move || fs::create_dir(root)).await?;
+            run_blocking(move || fs::create_dir(root)).await?;
         }
         let root = data_directory(&volume)?;
         let present = self
@@ -264,23 +264,28 @@ impl Volumes {
     }
 
     /// Purges the entries whose retention has passed, and the oldest ones while the disk is low.
-    pub(crate) async fn expire_deleted(self: Arc<Self>, machine: watch::Receiver<NodeDescription>) {
+    pub(crate) async fn expire_deleted(
+        self: Arc<Self>,
+        node_description: watch::Receiver<NodeDescription>,
+    ) {
         let sweeping = async {
             loop {
                 // A clock that has jumped ahead must not shorten the retention.
-                let is_clock_wrong = machine.borrow().condition.clock_ahead.is_some();
-                let pause = match self.sweep(is_clock_wrong).await {
+                let is_clock_wrong = node_description.borrow().condition.clock_ahead.is_some();
+                let delay = match self.sweep(is_clock_wrong).await {
                     Ok(Sweep::Empty) => None,
-                    Ok(Sweep::RemovedOne) => Some(EVICTION_PAUSE),
-                    Ok(Sweep::NothingDue) | Err(RuntimeError::Unavailable(_)) => Some(SWEEP_EVERY),
+                    Ok(Sweep::RemovedOne) => Some(EVICTION_INTERVAL),
+                    Ok(Sweep::NothingDue) | Err(RuntimeError::Unavailable(_)) => {
+                        Some(SWEEP_INTERVAL)
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "cannot purge deleted volumes");
-                        Some(SWEEP_EVERY * 30)
+                        Some(SWEEP_INTERVAL * 30)
                     }
                 };
                 let timer = async {
-                    match pause {
-                        Some(pause) => sleep(pause).await,
+                    match delay {
+                        Some(delay) => sleep(delay).await,
                         None => future::pending().await,
                     }
                 };
@@ -308,7 +313,7 @@ impl Volumes {
             }
             trash.remove(&oldest)?;
             if !has_expired {
-                trash.note_eviction(volume.clone());
+                trash.record_eviction(volume.clone());
             }
             Ok(Sweep::RemovedOne)
         });
@@ -327,7 +332,7 @@ impl Volumes {
         if garbage.is_empty() {
             return Ok(());
         }
-        on_disk(move || {
+        run_blocking(move || {
             let results = garbage
                 .iter()
                 .map(|directory| match fs::remove_dir_all(directory) {
@@ -354,7 +359,7 @@ impl Volumes {
                 RuntimeError::Unavailable("the engine's directory of volumes is unknown".to_owned())
             })?;
             self.directory.get_or_init(|| directory.clone());
-            let trash = on_disk(move || Trash::open(directory)).await?;
+            let trash = run_blocking(move || Trash::open(directory)).await?;
             Ok::<_, RuntimeError>(Arc::new(tokio::sync::Mutex::new(trash)))
         };
         let mut trash = self
@@ -364,16 +369,16 @@ impl Volumes {
             .clone()
             .lock_owned()
             .await;
-        on_disk(move || work(&mut trash)).await
+        run_blocking(move || work(&mut trash)).await
     }
 }
 
 /// Moves `root` to the trash. Returns `None` if the disk is too full even for that, in which case the
 /// data counts as evicted: a removal must always be able to free space.
-fn set_aside(trash: &mut Trash, manifest: Manifest, root: &Path) -> io::Result<Option<Entry>> {
+fn move_to_trash(trash: &mut Trash, manifest: Manifest, root: &Path) -> io::Result<Option<Entry>> {
     match trash.add(manifest.clone(), |data| fs::rename(root, data)) {
         Err(error) if error.kind() == ErrorKind::StorageFull => {
-            trash.note_eviction(manifest.volume);
+            trash.record_eviction(manifest.volume);
             Ok(None)
         }
         added => added.map(Some),
@@ -387,7 +392,7 @@ fn no_such_entry(id: &str) -> io::Error {
     )
 }
 
-async fn on_disk<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, RuntimeError> {
     let result = spawn_blocking(work)

@@ -52,7 +52,7 @@ pub use catalog::described_volumes;
 /// Maximum number of live passes (copies made while the tasks still run) that a node receives
 /// concurrently. Final passes are not limited, because their tasks are stopped until they finish.
 const LIVE_PASSES: usize = 4;
-const UNPAUSE_WITHIN: Duration = Duration::from_secs(3);
+const UNPAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A volume's name and the ID of its transfer.
 type TransferKey = (String, u64);
@@ -167,7 +167,7 @@ impl Volumes {
         self.stop.run_until_cancelled(self.pauser.recover()).await;
         self.stop.cancelled().await;
         // If the engine does not respond in time, the next process unpauses the containers.
-        let _ = tokio::time::timeout(UNPAUSE_WITHIN, self.pauser.recover()).await;
+        let _ = tokio::time::timeout(UNPAUSE_TIMEOUT, self.pauser.recover()).await;
     }
 
     fn check_not_moving(&self, name: &str) -> Result<(), Conflict> {

@@ -22,12 +22,12 @@ use tokio::time::{sleep, timeout};
 use super::{Purpose, TransferKey, Volumes, blocking, data_directory, find};
 use crate::backoff::Backoff;
 
-const DIAL_WITHIN: Duration = Duration::from_secs(3);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Deadline for the source node to accept the request for a round of copying. It includes the
 /// source's calls to its engine.
-const ACCEPT_WITHIN: Duration = Duration::from_secs(90);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive failed verifications after which the move fails.
 const MISMATCHES_MAX: u32 = 3;
 const LIVE_ROUNDS_MAX: u32 = 5;
@@ -272,7 +272,7 @@ impl PassRunner {
                 if !runner.is_assigned() || runner.volumes.stop.is_cancelled() {
                     return Err(blocking::cancelled());
                 }
-                if reported.elapsed() >= PROGRESS_EVERY {
+                if reported.elapsed() >= PROGRESS_INTERVAL {
                     let Progress { copied, total } = progress;
                     let copied = if is_repeat { total } else { copied };
                     runner.report(TransferStatus::Progress { copied, total });
@@ -323,7 +323,7 @@ impl PassRunner {
         };
         let source = transfer.source.to_string();
         pool.set_address(&source, transfer.source_addr.as_str());
-        let connection = pool.get(&source, VOLUME, DIAL_WITHIN).await;
+        let connection = pool.get(&source, VOLUME, DIAL_TIMEOUT).await;
         let connection = connection.map_err(|error| unreachable_source(&error))?;
         let exchange = async {
             let mut stream = connection
@@ -334,7 +334,7 @@ impl PassRunner {
             let reply = framing::receive(&mut stream).await?;
             Ok::<_, std::io::Error>((stream, reply))
         };
-        let exchanged = timeout(ACCEPT_WITHIN, exchange).await;
+        let exchanged = timeout(ACCEPT_TIMEOUT, exchange).await;
         let exchanged = exchanged.unwrap_or_else(|elapsed| Err(elapsed.into()));
         match exchanged.map_err(|error| unreachable_source(&error))? {
             (_, TransferReply::Refused(refusal)) => Err(refusal.into()),

@@ -22,7 +22,7 @@ use super::{TransferKey, Volumes, blocking, data_directory, find};
 
 /// Deadline for receiving a request, and then for the requested transfer to appear in this node's
 /// assignment, which may arrive later than the target's.
-const REQUEST_WITHIN: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without streams is closed after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
@@ -31,14 +31,14 @@ pub(super) type Sources = Mutex<BTreeMap<TransferKey, Arc<tokio::sync::Mutex<Sou
 
 /// One round of copying that a target node has requested.
 #[derive(Clone)]
-struct Requested {
+struct RoundRequest {
     key: TransferKey,
     pass: Pass,
     source: NodeId,
     target: NodeId,
 }
 
-impl Requested {
+impl RoundRequest {
     fn is_in(&self, transfers: &[AssignedTransfer]) -> bool {
         find(transfers, &self.key).is_some_and(|it| {
             (it.source, it.target) == (self.source, self.target)
@@ -70,11 +70,11 @@ impl Volumes {
     }
 
     async fn serve_round(self: Arc<Self>, target: NodeId, mut stream: Duplex) {
-        let received = timeout(REQUEST_WITHIN, framing::receive(&mut stream)).await;
+        let received = timeout(REQUEST_TIMEOUT, framing::receive(&mut stream)).await;
         let Ok(Ok(TransferRequest { volume, id, pass })) = received else {
             return;
         };
-        let requested = Requested {
+        let requested = RoundRequest {
             key: (volume, id),
             pass,
             source: self.node,
@@ -106,12 +106,12 @@ impl Volumes {
 
     async fn admit(
         &self,
-        requested: &Requested,
+        requested: &RoundRequest,
     ) -> Result<(EngineVolume, PathBuf), TransferRefusal> {
         let name = &requested.key.0;
         let mut transfers = self.transfers.subscribe();
         let assigned = async { transfers.wait_for(|all| requested.is_in(all)).await.is_ok() };
-        if timeout(REQUEST_WITHIN, assigned).await != Ok(true) {
+        if timeout(REQUEST_TIMEOUT, assigned).await != Ok(true) {
             let reason = "the leader has not assigned this transfer";
             return Err(TransferRefusal::transient(reason));
         }
@@ -133,7 +133,7 @@ impl Volumes {
 
     async fn send_round(
         self: &Arc<Self>,
-        requested: &Requested,
+        requested: &RoundRequest,
         root: PathBuf,
         stream: Duplex,
     ) -> swarmr_volume::Result<u64> {

@@ -82,8 +82,8 @@ impl Node {
 
     /// Starts a standalone container that mounts the volume.
     async fn run_container(&self) -> String {
-        let want = container("intruder");
-        let id = self.engine.create(&want).await.unwrap();
+        let desired = container("intruder");
+        let id = self.engine.create(&desired).await.unwrap();
         self.engine.start(&id).await.unwrap();
         id
     }
@@ -162,8 +162,8 @@ async fn the_final_pass_waits_for_the_sources_containers_and_brings_the_last_cha
     target.reports(Pass::Live, "Done").await;
     assert_eq!(target.data().await.unwrap().labels, volume.labels);
     assert_eq!(target.read().await, "first");
-    let refusal = target.volumes.remove("data").await.unwrap_err();
-    assert!(refusal.to_string().contains("is being moved"));
+    let error = target.volumes.remove("data").await.unwrap_err();
+    assert!(error.to_string().contains("is being moved"));
 
     assign(&source, &target, None);
     fs::write(&file, "later").unwrap();
@@ -304,8 +304,8 @@ async fn all_containers_of_a_task_use_the_volumes_that_its_sandbox_holds() {
         .insert(LABEL_TASK.to_owned(), task.to_string());
     main.spec.mounts.clear();
     let mut instances = Vec::new();
-    for want in [sandbox, main] {
-        let id = node.engine.create(&want).await.unwrap();
+    for desired in [sandbox, main] {
+        let id = node.engine.create(&desired).await.unwrap();
         node.engine.start(&id).await.unwrap();
         instances.push(Instance::created(id));
     }

@@ -177,7 +177,7 @@ impl Trash {
     }
 
     /// Records that a volume's data was deleted before its retention had passed.
-    pub(super) fn note_eviction(&mut self, volume: DeletedVolume) {
+    pub(super) fn record_eviction(&mut self, volume: DeletedVolume) {
         tracing::warn!(
             volume = volume.name,
             "purged a deleted volume early, because the disk is low"

@@ -21,12 +21,12 @@ pub(super) enum Creation {
 
 impl Worker {
     /// Returns whether the container may use its volumes now. If not, reports why and waits a moment.
-    pub(super) async fn volumes_are_ready(&mut self, want: &DesiredContainer) -> bool {
-        let checked = self.shared.volumes.check_mounts(&want.spec.mounts).await;
+    pub(super) async fn volumes_are_ready(&mut self, desired: &DesiredContainer) -> bool {
+        let checked = self.shared.volumes.check_mounts(&desired.spec.mounts).await;
         let Err(reason) = checked else {
             return true;
         };
-        self.explain(reason.to_string());
+        self.report_reason(reason.to_string());
         self.changed(Some(Instant::now() + VOLUME_RETRY)).await;
         false
     }
@@ -35,11 +35,11 @@ impl Worker {
     pub(super) async fn submit(
         &mut self,
         config: &TaskConfig,
-        mut want: DesiredContainer,
+        mut desired: DesiredContainer,
     ) -> Creation {
         if let Some(sockets) = self.shared.sockets.clone()
             && let Err(error) =
-                sockets.redirect(self.task, &config.task_name(), &mut want.spec.mounts)
+                sockets.redirect(self.task, &config.task_name(), &mut desired.spec.mounts)
         {
             let error = match error {
                 SocketError::NoEngine { .. } => RuntimeError::Unavailable(error.to_string()),
@@ -49,12 +49,12 @@ impl Worker {
             return Creation::Failed;
         }
         let runtime = self.shared.runtime.clone();
-        let result = self.shared.limit.run(runtime.create(&want)).await;
+        let result = self.shared.limit.run(runtime.create(&desired)).await;
         match result {
             Ok(id) => Creation::Created(id),
             Err(error @ RuntimeError::NoSuchImage(_)) => Creation::NoImage(error),
             Err(RuntimeError::Refused(error)) => Creation::Refused(error),
-            Err(RuntimeError::NameInUse(message)) => self.name_in_use(&want.name, message).await,
+            Err(RuntimeError::NameInUse(message)) => self.name_in_use(&desired.name, message).await,
             Err(error) => {
                 self.create_failed(error).await;
                 Creation::Failed

@@ -16,11 +16,11 @@ impl Worker {
     pub(super) async fn delay(&mut self, config: &TaskConfig) {
         // Report no reason, so that users see the leader's, which includes the time at which the
         // delay ends.
-        self.explain(String::new());
+        self.report_reason(String::new());
         let images = self.shared.images.clone();
         tokio::select! {
-            () = elapsed(&mut self.wanted) => {}
-            () = image_arrives(images.as_deref(), config) => self.report(StatusUpdate {
+            () = elapsed(&mut self.desired) => {}
+            () = wait_for_image(images.as_deref(), config) => self.report(StatusUpdate {
                 state: TaskState::Preparing,
                 message: "preparing".into(),
                 err: String::new(),
@@ -29,15 +29,15 @@ impl Worker {
     }
 }
 
-async fn elapsed(wanted: &mut watch::Receiver<DesiredTask>) {
-    let is_closed = wanted.wait_for(|it| !it.is_delayed()).await.is_err();
+async fn elapsed(desired: &mut watch::Receiver<DesiredTask>) {
+    let is_closed = desired.wait_for(|it| !it.is_delayed()).await.is_err();
     if is_closed {
         // The agent is stopping, and will cancel this worker.
         pending::<()>().await;
     }
 }
 
-async fn image_arrives(images: Option<&Images>, config: &TaskConfig) {
+async fn wait_for_image(images: Option<&Images>, config: &TaskConfig) {
     let watches = config.delay == Some(PreparationDelay::UntilImageArrives);
     let Some(images) = images.filter(|_| watches) else {
         return pending().await;

@@ -43,7 +43,8 @@ impl Worker {
             }
         };
         let context = Context {
-            is_same_connection: self.running_in.is_some() && self.running_in == self.engine_epoch(),
+            is_same_connection: self.running_epoch.is_some()
+                && self.running_epoch == self.engine_epoch(),
             signalled_at: self.shared.statuses.signalled_at(self.task),
             grace_period: config.spec.task_template.container_spec.stop_grace_period(),
             is_job: config.spec.mode.is_job(),

@@ -18,7 +18,7 @@ impl Shared {
             runtime: self.runtime.clone(),
             images: self.images.clone(),
             collector: self.collector.clone(),
-            keyring: self.keyring.clone(),
+            credential_cache: self.credential_cache.clone(),
             assignment: self.assignment.clone(),
         }
     }
@@ -55,34 +55,34 @@ impl Worker {
         let assigned = config.login_for(&reference);
         let login = assigned.and_then(|assigned| fetcher.login(assigned));
         if let (Some(AssignedLogin { registry, .. }), None) = (assigned, &login) {
-            self.explain(format!(
+            self.report_reason(format!(
                 "waiting for a manager to send the credentials for registry {registry}, which workers do not \
                  store on disk"
             ));
             self.changed(None).await;
             return Ok(None);
         }
-        let wanted = DesiredImage {
+        let desired = DesiredImage {
             service: config.service,
             reference,
             login,
             policy,
         };
         let (progress, mut updates) = watch::channel(String::new());
-        let obtaining = fetcher.obtain(&wanted, &progress);
+        let obtaining = fetcher.obtain(&desired, &progress);
         tokio::pin!(obtaining);
         let result = loop {
             tokio::select! {
                 result = &mut obtaining => break result,
                 Ok(()) = updates.changed() => {
                     let reason = updates.borrow_and_update().clone();
-                    self.explain(reason);
+                    self.report_reason(reason);
                 }
                 // A pull can be slow, so abandon it if the task should no longer run.
-                () = unwanted(&mut self.wanted, self.record.was_started()) => return Ok(None),
+                () = wait_until_cancelled(&mut self.desired, self.record.was_started()) => return Ok(None),
             }
         };
-        self.finish_pull(&wanted.reference, result).await
+        self.finish_pull(&desired.reference, result).await
     }
 
     async fn finish_pull(
@@ -121,11 +121,14 @@ fn pull_error(reference: &str, cause: &RuntimeError) -> String {
 }
 
 /// Returns once the task should no longer run. One that has started still runs while it is drained.
-pub(super) async fn unwanted(wanted: &mut watch::Receiver<DesiredTask>, was_started: bool) {
+pub(super) async fn wait_until_cancelled(
+    desired: &mut watch::Receiver<DesiredTask>,
+    was_started: bool,
+) {
     let runs = |want: Option<DesiredPhase>| match want {
         Some(DesiredPhase::Draining) => was_started,
         _ => matches!(want, Some(DesiredPhase::Ready | DesiredPhase::Running)),
     };
     // An error means that the agent is stopping, which also ends this worker.
-    let _ = wanted.wait_for(|wanted| !runs(wanted.want())).await;
+    let _ = desired.wait_for(|desired| !runs(desired.want())).await;
 }

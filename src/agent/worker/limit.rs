@@ -12,27 +12,27 @@ use tokio::sync::Semaphore;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(crate) struct Limit {
-    places: Semaphore,
-    patience: Duration,
+pub(crate) struct ConcurrencyLimit {
+    permits: Semaphore,
+    permit_timeout: Duration,
 }
 
-impl Limit {
-    pub(crate) fn new(places: usize) -> Self {
+impl ConcurrencyLimit {
+    pub(crate) fn new(permits: usize) -> Self {
         Self {
-            places: Semaphore::new(places),
-            patience: PERMIT_TIMEOUT,
+            permits: Semaphore::new(permits),
+            permit_timeout: PERMIT_TIMEOUT,
         }
     }
 
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         // The semaphore is never closed. If it were, the work would run without a limit.
-        let place = self.places.acquire().await;
+        let permit = self.permits.acquire().await;
         tokio::pin!(work);
-        if let Ok(done) = tokio::time::timeout(self.patience, &mut work).await {
+        if let Ok(done) = tokio::time::timeout(self.permit_timeout, &mut work).await {
             return done;
         }
-        drop(place);
+        drop(permit);
         work.await
     }
 }
@@ -44,10 +44,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_that_hangs_gives_its_place_away() {
-        let limit = Arc::new(Limit {
-            places: Semaphore::new(1),
-            patience: Duration::from_millis(1),
+    async fn hung_call_releases_its_permit() {
+        let limit = Arc::new(ConcurrencyLimit {
+            permits: Semaphore::new(1),
+            permit_timeout: Duration::from_millis(1),
         });
         let hanging = tokio::spawn({
             let limit = limit.clone();

@@ -103,8 +103,8 @@ impl Memory {
             let folder = folder.join(subfolder);
             remove(&folder)?;
             DirBuilder::new().mode(0o700).create(&folder)?;
-            let mounts = files.iter().enumerate().map(|(place, file)| {
-                let source = folder.join(place.to_string());
+            let mounts = files.iter().enumerate().map(|(position, file)| {
+                let source = folder.join(position.to_string());
                 write(&source, file, confinement)?;
                 Ok(bind_mount(&source, &file.path, true))
             });
@@ -114,7 +114,7 @@ impl Memory {
     }
 
     /// Keeps the payloads of exactly these files, for [`Self::payload`].
-    pub(crate) fn keep_payloads(
+    pub(crate) fn retain_payloads(
         &self,
         task: TaskId,
         files: &[AssignedFile],
@@ -196,7 +196,7 @@ impl Memory {
             usage.remove(&task);
         }
         let released = remove(&folder).and_then(|()| match fs::read_dir(root)?.next() {
-            None => take_away(root),
+            None => unmount_and_remove(root),
             Some(_) => Ok(()),
         });
         if let Err(error) = released {
@@ -300,7 +300,7 @@ pub fn clear_memory(root: &Path) -> io::Result<()> {
             }
         }
     }
-    take_away(root)
+    unmount_and_remove(root)
 }
 
 /// Mounts a `ramfs` at `root`, unless `root` is already on a memory file system.
@@ -321,7 +321,7 @@ fn ensure(root: &Path, confinement: Confinement) -> io::Result<()> {
     Ok(())
 }
 
-fn take_away(root: &Path) -> io::Result<()> {
+fn unmount_and_remove(root: &Path) -> io::Result<()> {
     match umount2(root, MntFlags::MNT_DETACH) {
         // `EINVAL` means that the directory was not a mount point.
         Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(root),

@@ -36,7 +36,7 @@ use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::limit::Limit;
+use self::limit::ConcurrencyLimit;
 use self::memory::Memory;
 use self::pod::PodWorker;
 use self::readiness::ReadinessCheck;
@@ -61,7 +61,7 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 /// Interval between checks of a volume that a task waits for.
 const VOLUME_RETRY: Duration = Duration::from_secs(1);
 /// How many times a create or start may time out before the task fails.
-const TIMEOUTS: u32 = 3;
+const TIMEOUTS_MAX: u32 = 3;
 /// The state that all workers of a node share.
 #[derive(Debug, Clone)]
 pub(crate) struct Shared {
@@ -70,27 +70,27 @@ pub(crate) struct Shared {
     pub(crate) statuses: Arc<TaskStatusTable>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Limits concurrent create and start calls.
-    pub(crate) limit: Arc<Limit>,
+    pub(crate) limit: Arc<ConcurrencyLimit>,
     /// Limits concurrent probes.
-    pub(crate) probes: Arc<Limit>,
+    pub(crate) probes: Arc<ConcurrencyLimit>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
     /// The newest assignment whose removed backends get no more requests from the proxy.
     pub(crate) drained: watch::Receiver<Stamp>,
-    pub(crate) machine: watch::Receiver<NodeDescription>,
+    pub(crate) node_description: watch::Receiver<NodeDescription>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) storage: Option<Arc<TaskStorage>>,
     pub(crate) sockets: Option<Arc<TaskSockets>>,
     /// How long an application may take to listen on its published ports.
-    pub(crate) listen_within: Duration,
+    pub(crate) listen_timeout: Duration,
     pub(crate) fence: Arc<Fence>,
     pub(crate) volumes: Arc<Volumes>,
     /// Peer-to-peer image distribution, or `None` if images come only from registries.
     pub(crate) images: Option<Arc<Images>>,
     pub(crate) collector: Option<Arc<ImageCollector>>,
-    pub(crate) keyring: Arc<CredentialCache>,
+    pub(crate) credential_cache: Arc<CredentialCache>,
     pub(crate) logs: Arc<RetainedLogs>,
     /// The tasks that must end because they use too much disk space, each with its error.
     pub(crate) evictions: watch::Receiver<BTreeMap<TaskId, String>>,
@@ -99,9 +99,9 @@ pub(crate) struct Shared {
 pub(crate) struct Worker {
     shared: Shared,
     task: TaskId,
-    wanted: watch::Receiver<DesiredTask>,
+    desired: watch::Receiver<DesiredTask>,
     /// Incremented on each engine event for the container.
-    nudges: watch::Receiver<u64>,
+    engine_events: watch::Receiver<u64>,
     permit: watch::Receiver<Permit>,
     /// Containers that are to be removed, from the last to the first.
     leftovers: Vec<String>,
@@ -112,7 +112,7 @@ pub(crate) struct Worker {
     image_warning: Option<String>,
     timeouts: u32,
     /// The epoch of the engine connection during which the container was last known to run.
-    running_in: Option<u64>,
+    running_epoch: Option<u64>,
     backoff: Backoff,
     readiness: ReadinessCheck,
 }
@@ -121,8 +121,8 @@ impl Worker {
     pub(crate) fn new(
         shared: Shared,
         task: TaskId,
-        wanted: watch::Receiver<DesiredTask>,
-        nudges: watch::Receiver<u64>,
+        desired: watch::Receiver<DesiredTask>,
+        engine_events: watch::Receiver<u64>,
     ) -> Self {
         let saved = shared.statuses.record_of(task);
         Self {
@@ -130,13 +130,13 @@ impl Worker {
             permit: shared.fence.permit(),
             shared,
             task,
-            wanted,
-            nudges,
+            desired,
+            engine_events,
             leftovers: Vec::new(),
             needs_inspection: true,
             image_warning: None,
             timeouts: 0,
-            running_in: None,
+            running_epoch: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
             readiness: ReadinessCheck::new(),
         }
@@ -150,13 +150,13 @@ impl Worker {
         let mut is_last_stopped = false;
         // An orphan may be assigned again, so each round makes only one call to the engine.
         loop {
-            let wanted = self.wanted.borrow_and_update().clone();
-            if let DesiredTask::Assigned(config) = wanted {
+            let desired = self.desired.borrow_and_update().clone();
+            if let DesiredTask::Assigned(config) = desired {
                 return Box::pin(PodWorker::new(self, config, listed).run()).await;
             }
             let Some(last) = listed.last() else {
                 self.shared.signals.released.notify_one();
-                if self.forget().await {
+                if self.clean_up().await {
                     return self.task;
                 }
                 continue;
@@ -188,15 +188,15 @@ impl Worker {
             && label(LABEL_CLUSTER, self.shared.cluster.to_string())
     }
 
-    fn take_nudges(&mut self) {
-        if self.nudges.has_changed().unwrap_or(false) {
-            self.nudges.mark_unchanged();
+    fn consume_engine_events(&mut self) {
+        if self.engine_events.has_changed().unwrap_or(false) {
+            self.engine_events.mark_unchanged();
             self.needs_inspection = true;
         }
     }
 
     /// Removes what is left of the task. If that fails, waits before it returns `false`.
-    async fn forget(&mut self) -> bool {
+    async fn clean_up(&mut self) -> bool {
         let swept = self.sweep().await;
         if let Err(error) = swept.and_then(|()| self.release_mount_sources()) {
             self.retry_later(&error).await;
@@ -237,7 +237,7 @@ impl Worker {
     }
 
     /// Reports why the task is waiting.
-    fn explain(&mut self, reason: String) {
+    fn report_reason(&mut self, reason: String) {
         let reason = self.or_warning(reason);
         if !self.record.has_ended() && self.record.err != reason {
             self.record.err = reason;
@@ -250,7 +250,7 @@ impl Worker {
         // A pod must not be reported as ended before its other containers have stopped.
         if self.record.pod.is_some() {
             self.record.is_rejected = !self.record.was_started();
-            return self.give_up(&err);
+            return self.abort_task(&err);
         }
         let (state, message) = match self.record.state {
             state if state < TaskState::Starting => (TaskState::Rejected, "preparing"),
@@ -271,7 +271,7 @@ impl Worker {
         match result {
             Ok(()) => {
                 self.backoff.reset();
-                self.running_in = self.engine_epoch();
+                self.running_epoch = self.engine_epoch();
                 self.needs_inspection = true;
             }
             Err(RuntimeError::NoSuchContainer(_)) => self.needs_inspection = true,
@@ -289,12 +289,12 @@ impl Worker {
 
     const fn may_retry(&mut self) -> bool {
         self.timeouts += 1;
-        self.timeouts < TIMEOUTS
+        self.timeouts < TIMEOUTS_MAX
     }
 
     /// Records why the container is about to be stopped, so that the reason survives an agent
     /// crash.
-    fn give_up(&mut self, stop_reason: &str) {
+    fn abort_task(&mut self, stop_reason: &str) {
         self.record.stop_reason = Some(stop_reason.to_owned());
         self.shared.statuses.put(self.task, &self.record);
         self.shared.statuses.set_dead(self.task, true);
@@ -307,7 +307,7 @@ impl Worker {
         // An unavailable engine is reported for the node, not for each running task.
         if self.record.state < TaskState::Running || !matches!(error, RuntimeError::Unavailable(_))
         {
-            self.explain(error.to_string());
+            self.report_reason(error.to_string());
         }
         self.needs_inspection = true;
         let until = Instant::now() + self.backoff.pause();
@@ -317,10 +317,10 @@ impl Worker {
     /// Waits until something that a step depends on changes.
     async fn changed(&mut self, until: Option<Instant>) {
         let watches_networks = self.record.state < TaskState::Running && until.is_none();
-        let is_strict = self.wanted.borrow().is_strict();
+        let is_strict = self.desired.borrow().is_strict();
         tokio::select! {
-            Ok(()) = self.wanted.changed() => {}
-            Ok(()) = self.nudges.changed() => self.needs_inspection = true,
+            Ok(()) = self.desired.changed() => {}
+            Ok(()) = self.engine_events.changed() => self.needs_inspection = true,
             Ok(()) = self.shared.progress.changed(), if watches_networks => {}
             Ok(()) = self.permit.changed(), if is_strict => {}
             () = sleep_until(until) => {}

@@ -19,7 +19,7 @@ const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mil
 /// How long to wait when the agent cannot see the container's process, which has usually just
 /// exited without the engine noticing yet. After this time, the agent assumes that it cannot see
 /// this engine's processes at all, and skips the check.
-const UNSEEN: Duration = Duration::from_millis(500);
+const INVISIBLE_PROCESS_WAIT: Duration = Duration::from_millis(500);
 
 /// The readiness of one task's application.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) enum Readiness {
     Open,
     /// The process is not visible, usually because it has just exited. Inspect the container again
     /// at `until`.
-    Unseen {
+    ProcessNotVisible {
         until: Instant,
     },
     /// Not ready yet, with the reason and the time of the next check.
@@ -120,9 +120,9 @@ impl ReadinessCheck {
             runtime.listened_ports(pid, &all).await
         };
         let Some(listened) = listened else {
-            if self.was_seen || since.elapsed() < UNSEEN {
+            if self.was_seen || since.elapsed() < INVISIBLE_PROCESS_WAIT {
                 let until = Instant::now() + self.poll.pause();
-                return Readiness::Unseen { until };
+                return Readiness::ProcessNotVisible { until };
             }
             self.done = true;
             return Readiness::Open;
@@ -183,13 +183,13 @@ impl Worker {
                     container.open_ports.clear();
                 }
             }
-            Readiness::Unseen { until } => {
+            Readiness::ProcessNotVisible { until } => {
                 self.changed(Some(until)).await;
                 self.needs_inspection = true;
             }
             Readiness::Closed { reason, until } => {
                 self.report_open_ports(config);
-                self.explain(reason);
+                self.report_reason(reason);
                 self.changed(Some(until)).await;
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarmr_runtime::RuntimeError;
 use swarmr_state::assignment::Stamp;
 
-use super::accept_drain::let_accept;
+use super::accept_drain::drain_accept_queue;
 use super::{Shared, Worker};
 use crate::network::progress::Progress;
 
@@ -13,7 +13,7 @@ use crate::network::progress::Progress;
 pub(super) const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
 /// Maximum time that a stop waits for the task to be removed from this node's load balancing.
-const TABLES_WITHIN: Duration = Duration::from_secs(10);
+const LB_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Lets the connections that are on their way arrive, unless the task is being stopped because
@@ -22,13 +22,13 @@ impl Worker {
         if self.record.stop_reason.is_some() {
             return;
         }
-        self.leave_tables().await;
+        self.wait_for_lb_removal().await;
         let pid = match &self.record.pod {
             Some(pod) => pod.network_owner().map(|it| it.pid),
             None => self.record.container.as_ref().map(|it| it.pid),
         };
         if let Some(pid) = pid {
-            let_accept(&*self.shared.runtime, pid).await;
+            drain_accept_queue(&*self.shared.runtime, pid).await;
         }
     }
 
@@ -45,7 +45,7 @@ impl Worker {
     ///
     /// Normally all nodes have removed a task from load balancing before its stop is assigned. A
     /// node that was disconnected receives both changes at once.
-    async fn leave_tables(&mut self) {
+    async fn wait_for_lb_removal(&mut self) {
         let assignment = self.shared.assignment.borrow().clone();
         let newest = assignment.map(|assignment| assignment.stamp);
         let is_current = |stamp: Stamp| newest.is_none_or(|newest| stamp >= newest);
@@ -58,7 +58,7 @@ impl Worker {
             drop(drained.wait_for(|drained| is_current(*drained)).await);
         };
         // Stop the container even if the wait fails or times out.
-        let _ = tokio::time::timeout(TABLES_WITHIN, in_force).await;
+        let _ = tokio::time::timeout(LB_REMOVAL_TIMEOUT, in_force).await;
     }
 
     pub(super) async fn sweep(&mut self) -> Result<(), RuntimeError> {

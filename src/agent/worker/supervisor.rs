@@ -29,13 +29,13 @@ pub(crate) struct Supervisor {
 }
 
 struct Handle {
-    wanted: watch::Sender<DesiredTask>,
-    nudges: watch::Sender<u64>,
+    desired: watch::Sender<DesiredTask>,
+    engine_events: watch::Sender<u64>,
     id: tokio::task::Id,
 }
 
 /// Each task's containers.
-type Listed = BTreeMap<TaskId, Vec<ListedContainer>>;
+type ContainersByTask = BTreeMap<TaskId, Vec<ListedContainer>>;
 
 #[derive(Default)]
 struct Workers {
@@ -43,7 +43,7 @@ struct Workers {
     running: JoinSet<TaskId>,
     /// The engine's latest container list, or `None` until it first responds. No container is
     /// created before then, because it might exist already.
-    listed: Option<Listed>,
+    listed: Option<ContainersByTask>,
 }
 
 impl Supervisor {
@@ -61,7 +61,7 @@ impl Supervisor {
                     // Workers often end together, and each reconciliation visits all tasks.
                     let mut next = Some(ended);
                     while let Some(ended) = next {
-                        workers.forget(ended);
+                        workers.clean_up(ended);
                         next = workers.running.try_join_next_with_id();
                     }
                     self.reconcile(&mut workers);
@@ -78,20 +78,22 @@ impl Supervisor {
                         .statuses
                         .note_signal(task, self.shared.clock.now());
                 }
-                (Some(task), _) => workers.nudge(task),
+                (Some(task), _) => workers.notify_worker(task),
                 (None, _) => {}
             },
-            EngineUpdate::Back(containers) => {
+            EngineUpdate::Connected(containers) => {
                 workers.listed = Some(by_task(containers));
                 for handle in workers.handles.values() {
-                    handle.nudges.send_modify(|nudges| *nudges += 1);
+                    handle
+                        .engine_events
+                        .send_modify(|engine_events| *engine_events += 1);
                 }
                 self.reconcile(workers);
             }
-            EngineUpdate::Compare(containers) => {
+            EngineUpdate::Resync(containers) => {
                 let listed = by_task(containers);
-                for task in self.doubtful(workers, &listed) {
-                    workers.nudge(task);
+                for task in self.mismatched_tasks(workers, &listed) {
+                    workers.notify_worker(task);
                 }
                 workers.listed = Some(listed);
                 self.reconcile(workers);
@@ -100,7 +102,7 @@ impl Supervisor {
     }
 
     /// Returns the tasks whose reported state disagrees with the engine's list.
-    fn doubtful(&self, workers: &Workers, listed: &Listed) -> Vec<TaskId> {
+    fn mismatched_tasks(&self, workers: &Workers, listed: &ContainersByTask) -> Vec<TaskId> {
         let records = self.shared.statuses.records();
         let differs = |task: &TaskId| {
             if let Some(pod) = records.get(task).and_then(|record| record.pod.as_ref()) {
@@ -124,43 +126,43 @@ impl Supervisor {
             return;
         };
         let Some(listed) = &workers.listed else {
-            return self.explain(&assignment);
+            return self.report_reason(&assignment);
         };
-        let first = |task| match workers
+        let since_of = |task| match workers
             .handles
             .get(&task)
-            .map(|handle| handle.wanted.borrow())
+            .map(|handle| handle.desired.borrow())
         {
-            Some(wanted) => match &*wanted {
+            Some(desired) => match &*desired {
                 DesiredTask::Assigned(config) => config.since,
                 DesiredTask::Gone => assignment.stamp,
             },
             None => assignment.stamp,
         };
-        let orders = task_configs(&assignment, first);
+        let configs = task_configs(&assignment, since_of);
         let assigned: BTreeSet<TaskId> = assignment.tasks.iter().map(|task| task.id).collect();
         let is_from_disk = self.kept == Some(assignment.stamp);
         // A task's secret files, storage and API socket may remain if its container was removed
         // while no agent was running, so look for orphans among those too.
-        let here: BTreeSet<TaskId> = listed
+        let local_tasks: BTreeSet<TaskId> = listed
             .keys()
             .copied()
             .chain(self.shared.memory.tasks())
             .chain(self.shared.storage.iter().flat_map(|it| it.tasks()))
             .chain(self.shared.sockets.iter().flat_map(|it| it.tasks()))
             .collect();
-        let orphans: Vec<TaskId> = here
+        let orphans: Vec<TaskId> = local_tasks
             .into_iter()
             .filter(|_| !is_from_disk)
             .filter(|task| !assigned.contains(task) && !workers.handles.contains_key(task))
             .collect();
         for (task, handle) in &workers.handles {
             if !assigned.contains(task) {
-                set(&handle.wanted, DesiredTask::Gone);
+                set(&handle.desired, DesiredTask::Gone);
             }
         }
-        for (task, config) in orders {
-            self.give(workers, task, config);
+        for (task, config) in configs {
+            self.assign_task(workers, task, config);
         }
         for task in orphans {
             tracing::warn!(%task, "removing an orphaned task");
@@ -170,7 +172,7 @@ impl Supervisor {
 
     /// Reports the engine's error on the assigned tasks, which have no workers until the engine
     /// first responds.
-    fn explain(&mut self, assignment: &Assignment) {
+    fn report_reason(&mut self, assignment: &Assignment) {
         let engine = self.engine.borrow_and_update().clone();
         for task in &assignment.tasks {
             let known = self.shared.statuses.record_of(task.id);
@@ -186,36 +188,43 @@ impl Supervisor {
         }
     }
 
-    fn give(&self, workers: &mut Workers, task: TaskId, config: TaskConfig) {
-        let wanted = DesiredTask::Assigned(Arc::new(config));
+    fn assign_task(&self, workers: &mut Workers, task: TaskId, config: TaskConfig) {
+        let desired = DesiredTask::Assigned(Arc::new(config));
         match workers.handles.get(&task) {
-            Some(handle) => set(&handle.wanted, wanted),
-            None => self.spawn(workers, task, wanted),
+            Some(handle) => set(&handle.desired, desired),
+            None => self.spawn(workers, task, desired),
         }
     }
 
-    fn spawn(&self, workers: &mut Workers, task: TaskId, wanted: DesiredTask) {
-        let wanted = watch::Sender::new(wanted);
-        let nudges = watch::Sender::new(0);
+    fn spawn(&self, workers: &mut Workers, task: TaskId, desired: DesiredTask) {
+        let desired = watch::Sender::new(desired);
+        let engine_events = watch::Sender::new(0);
         let listed = workers.listed.as_ref();
         let containers = listed.and_then(|listed| listed.get(&task).cloned());
         let worker = Worker::new(
             self.shared.clone(),
             task,
-            wanted.subscribe(),
-            nudges.subscribe(),
+            desired.subscribe(),
+            engine_events.subscribe(),
         );
         let id = workers
             .running
             .spawn(worker.run(containers.unwrap_or_default()))
             .id();
-        workers.handles.insert(task, Handle { wanted, nudges, id });
+        workers.handles.insert(
+            task,
+            Handle {
+                desired,
+                engine_events,
+                id,
+            },
+        );
     }
 }
 
 impl Workers {
     /// Removes a worker that has ended.
-    fn forget(&mut self, ended: Result<(tokio::task::Id, TaskId), JoinError>) {
+    fn clean_up(&mut self, ended: Result<(tokio::task::Id, TaskId), JoinError>) {
         match ended {
             Ok((_, task)) => {
                 self.handles.remove(&task);
@@ -231,23 +240,25 @@ impl Workers {
         }
     }
 
-    fn nudge(&self, task: TaskId) {
+    fn notify_worker(&self, task: TaskId) {
         if let Some(handle) = self.handles.get(&task) {
-            handle.nudges.send_modify(|nudges| *nudges += 1);
+            handle
+                .engine_events
+                .send_modify(|engine_events| *engine_events += 1);
         }
     }
 }
 
-fn set(wanted: &watch::Sender<DesiredTask>, next: DesiredTask) {
-    wanted.send_if_modified(|wanted| {
-        let modified = *wanted != next;
-        *wanted = next;
+fn set(desired: &watch::Sender<DesiredTask>, next: DesiredTask) {
+    desired.send_if_modified(|desired| {
+        let modified = *desired != next;
+        *desired = next;
         modified
     });
 }
 
-fn by_task(containers: Vec<ListedContainer>) -> Listed {
-    let mut listed = Listed::new();
+fn by_task(containers: Vec<ListedContainer>) -> ContainersByTask {
+    let mut listed = ContainersByTask::new();
     for container in containers {
         if let Some(task) = container.task {
             listed.entry(task).or_default().push(container);

@@ -92,8 +92,8 @@ mod tests {
             (60 * 24 * HOUR, "2 months"),
             (730 * 24 * HOUR, "2 years"),
         ];
-        for (seconds, want) in table {
-            assert_eq!(in_words(Nanos::from_secs(seconds)), want, "{seconds}");
+        for (seconds, expected) in table {
+            assert_eq!(in_words(Nanos::from_secs(seconds)), expected, "{seconds}");
         }
         assert_eq!(in_words(Nanos(-5)), "Less than a second");
         assert_eq!(
@@ -115,8 +115,8 @@ mod tests {
             (7_776_000_000_000_000, "2160h0m0s"),
             (-90_000_000_000, "-1m30s"),
         ];
-        for (nanos, want) in table {
-            assert_eq!(go_duration(Nanos(nanos)), want);
+        for (nanos, expected) in table {
+            assert_eq!(go_duration(Nanos(nanos)), expected);
         }
         assert_eq!(
             go_instant(Timestamp(1_763_877_323_500_677_043)),

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_short_ids() {
+    fn enum_names_and_short_ids_are_formatted() {
         assert_eq!(word(&swarmr_spec::FailureAction::Rollback), "rollback");
         assert_eq!(capitalised("ready"), "Ready");
         assert_eq!(short_id("5z311640rt0bf3ahg7k6zec2d"), "5z311640rt0b");

@@ -41,7 +41,7 @@ pub fn replicas(service: &Service) -> String {
     match &service.spec.mode {
         Mode::Replicated(_) => match service.spec.task_template.placement().max_replicas {
             0 => counts,
-            most => format!("{counts} (max {most} per node)"),
+            max_replicas => format!("{counts} (max {max_replicas} per node)"),
         },
         Mode::Global(_) => counts,
         Mode::ReplicatedJob(job) => format!(

@@ -140,7 +140,7 @@ impl Request {
     }
 
     /// Returns the tag, such as `services`.
-    pub(super) fn subject(&self) -> &'static str {
+    pub(super) fn tag(&self) -> &'static str {
         let mut segments = self.segments.iter().copied();
         segments
             .find(|it| !matches!(*it, "swarmr" | "v1"))

@@ -11,7 +11,7 @@ use super::openapi::Request;
 pub(super) const FILE: &str = "application/octet-stream";
 
 /// Generates a type's schema when the description is rendered.
-type Shape = fn(&mut SchemaGenerator) -> Schema;
+type SchemaFn = fn(&mut SchemaGenerator) -> Schema;
 
 #[derive(Debug, Clone)]
 pub struct Operation {
@@ -25,7 +25,7 @@ pub struct Operation {
 
 #[derive(Debug, Clone, Copy)]
 enum Body {
-    Json(Shape),
+    Json(SchemaFn),
     /// Opaque bytes.
     File,
 }
@@ -33,7 +33,7 @@ enum Body {
 #[derive(Debug, Clone)]
 enum Content {
     Nothing,
-    Json(Shape),
+    Json(SchemaFn),
     Other(&'static [&'static str]),
     /// Determined by the engine.
     Any,
@@ -74,7 +74,7 @@ impl Operation {
     /// Returns the schema of the request's body, if that is JSON.
     pub fn body_schema(&self, schemas: &mut SchemaGenerator) -> Option<Schema> {
         match self.body? {
-            Body::Json(shape) => Some(shape(schemas)),
+            Body::Json(schema_fn) => Some(schema_fn(schemas)),
             Body::File => None,
         }
     }
@@ -219,8 +219,8 @@ impl Operation {
     }
 
     pub(super) fn render(&self, request: &Request, schemas: &mut SchemaGenerator) -> Value {
-        let named = request.parameters().map(|(name, is_long)| {
-            let description = if is_long {
+        let named = request.parameters().map(|(name, may_contain_slashes)| {
+            let description = if may_contain_slashes {
                 "Name or ID. The name may contain slashes."
             } else {
                 "Name or ID."
@@ -228,19 +228,21 @@ impl Operation {
             let schema = json!({"type": "string", "minLength": 1});
             json!({"name": name, "in": "path", "required": true, "description": description, "schema": schema})
         });
-        let req = self.query.iter().map(|it| it.render("query"));
+        let query = self.query.iter().map(|it| it.render("query"));
         let headers = self.headers.iter().map(|it| it.render("header"));
         let mut operation = json!({
             "operationId": request.id(),
             "summary": self.summary,
-            "tags": [request.subject()],
+            "tags": [request.tag()],
             "x-swarmr-role": request.role,
-            "parameters": named.chain(req).chain(headers).collect::<Vec<_>>(),
+            "parameters": named.chain(query).chain(headers).collect::<Vec<_>>(),
             "responses": self.responses(request, schemas),
         });
         if let Some(body) = self.body {
             let content = match body {
-                Body::Json(shape) => json!({"application/json": {"schema": shape(schemas)}}),
+                Body::Json(schema_fn) => {
+                    json!({"application/json": {"schema": schema_fn(schemas)}})
+                }
                 Body::File => json!({(FILE): {}}),
             };
             operation["requestBody"] = json!({"required": true, "content": content});
@@ -260,7 +262,7 @@ impl Operation {
                 return json!({"default": {"description": "The engine's response.", "content": {"*/*": {}}}});
             }
             Content::Nothing => json!({}),
-            Content::Json(shape) => json!({"application/json": {"schema": shape(schemas)}}),
+            Content::Json(schema_fn) => json!({"application/json": {"schema": schema_fn(schemas)}}),
             Content::Other(types) => types
                 .iter()
                 .map(|name| ((*name).to_owned(), json!({})))
@@ -268,17 +270,17 @@ impl Operation {
                 .into(),
         };
         let mut responses = Map::new();
-        let mut done = json!({"description": "Success."});
+        let mut success = json!({"description": "Success."});
         if content != json!({}) {
-            done["content"] = content;
+            success["content"] = content;
         }
         if request.route.proposes() {
             let name = json!({"description": "The write's idempotency key or operation ID.", "schema": {"type": "string"}});
-            done["headers"] = json!({(OPERATION_HEADER): name});
+            success["headers"] = json!({(OPERATION_HEADER): name});
         }
-        responses.insert(self.status.as_str().to_owned(), done);
+        responses.insert(self.status.as_str().to_owned(), success);
         let changes = !matches!(request.method, "GET" | "HEAD");
-        let refusals = [
+        let error_statuses = [
             // Invalid and unauthorized requests.
             (StatusCode::BAD_REQUEST, true),
             (StatusCode::FORBIDDEN, true),
@@ -292,9 +294,12 @@ impl Operation {
             // No cluster, no quorum, no engine.
             (StatusCode::SERVICE_UNAVAILABLE, true),
         ];
-        for (status, _) in refusals.iter().filter(|(_, is_possible)| *is_possible) {
-            let refused = json!({"$ref": format!("#/components/responses/{}", Self::ERROR)});
-            responses.insert(status.as_str().to_owned(), refused);
+        for (status, _) in error_statuses
+            .iter()
+            .filter(|(_, is_possible)| *is_possible)
+        {
+            let error_response = json!({"$ref": format!("#/components/responses/{}", Self::ERROR)});
+            responses.insert(status.as_str().to_owned(), error_response);
         }
         responses.into()
     }

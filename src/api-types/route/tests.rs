@@ -3,7 +3,7 @@ use super::*;
 
 #[test]
 fn paths_route_to_swarmr_the_engine_or_nowhere() {
-    for (method, path, wanted) in [
+    for (method, path, expected) in [
         (Method::HEAD, "/_ping", Route::Ping),
         (Method::GET, "/services", Route::ServiceList),
         (
@@ -82,12 +82,12 @@ fn paths_route_to_swarmr_the_engine_or_nowhere() {
         (Method::GET, "/", Route::Unknown),
         (Method::GET, "/no/such/page", Route::Engine),
     ] {
-        assert_eq!(route(&method, path), wanted, "{method} {path}");
+        assert_eq!(route(&method, path), expected, "{method} {path}");
     }
 }
 
 /// Requests that are not reads, but change nothing or only something outside the replicated state.
-const OTHERS: &[&str] = &[
+const NON_PROPOSAL_WRITES: &[&str] = &[
     "/swarm/init",
     "/swarm/join",
     "/swarm/leave",
@@ -114,7 +114,7 @@ fn every_write_route_is_a_proposal() {
     for (method, path) in EXAMPLES {
         let route = route(&method.parse().unwrap(), path);
         let reads = matches!(*method, "GET" | "HEAD");
-        let changes = !reads && !OTHERS.contains(path);
+        let changes = !reads && !NON_PROPOSAL_WRITES.contains(path);
         assert_eq!(route.proposes(), changes, "{method} {path}");
         assert!(reads || !route.shows_state(), "{method} {path}");
     }
@@ -140,8 +140,8 @@ fn every_route_has_an_endpoint() {
     for variant in variants {
         let is_example = |example: &&(&str, &str)| {
             let method = example.0.parse().unwrap();
-            let shown = format!("{:?}", route(&method, example.1));
-            shown.split('(').next() == Some(variant)
+            let debug_text = format!("{:?}", route(&method, example.1));
+            debug_text.split('(').next() == Some(variant)
         };
         let example = EXAMPLES.iter().find(is_example);
         assert!(example.is_some(), "no example reaches {variant}");

@@ -18,7 +18,7 @@ use crate::connect::context::Context;
 use crate::connect::input;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
-use crate::host::check::Expected;
+use crate::host::check::Requirements;
 use crate::host::launch;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
@@ -100,8 +100,8 @@ pub(crate) struct RestoreArgs {
 impl KeyFlags {
     fn key(&self) -> Result<BackupKey, Failure> {
         match (&self.key_file, &self.key) {
-            (Some(file), _) => key_in(file),
-            (None, Some(key)) => parsed(key),
+            (Some(file), _) => read_key_file(file),
+            (None, Some(key)) => parse_key(key),
             (None, None) => Err(Failure::usage("--key-file is missing")),
         }
     }
@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
 }
 
 async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
-    let given = args.key_file.as_deref().map(key_in).transpose()?;
+    let given = args.key_file.as_deref().map(read_key_file).transpose()?;
     let key = given.clone().unwrap_or_else(fresh_key);
     let failed = |error: io::Error| Failure::error(format!("{}: {error}", args.file.display()));
     let mut file = OpenOptions::new()
@@ -182,10 +182,10 @@ pub(crate) async fn restore(
         )
         .next("Omit it, and run \"swarmr node update --availability\" afterwards."));
     }
-    let expected = Expected {
+    let expected = Requirements {
         listen_addr: args.addresses.listen_addr.clone(),
         data_path_port: args.machine.data_path_port(0),
-        ..Expected::default()
+        ..Requirements::default()
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
     if args.dry_run {
@@ -249,14 +249,14 @@ fn fresh_key() -> BackupKey {
     BackupKey::new(rand::random())
 }
 
-fn key_in(file: &Path) -> Result<BackupKey, Failure> {
+fn read_key_file(file: &Path) -> Result<BackupKey, Failure> {
     let describe = |error: &dyn Display| format!("key file {}: {error}", file.display());
     let text = input::file_text(file).map_err(|error| Failure::error(describe(&error)))?;
     let key = text.trim().parse::<BackupKey>();
     key.map_err(|error| Failure::usage(describe(&error)))
 }
 
-fn parsed(text: &str) -> Result<BackupKey, Failure> {
+fn parse_key(text: &str) -> Result<BackupKey, Failure> {
     text.parse()
         .map_err(|error| Failure::usage(format!("{error}")))
 }

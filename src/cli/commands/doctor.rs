@@ -29,11 +29,11 @@ pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failu
         )))?,
         None => context.print(&render_report(&nodes))?,
     }
-    verdict(&nodes)
+    fail_on_drift(&nodes)
 }
 
 /// Fails if any drift remains, or if a node could not be checked completely.
-fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
+fn fail_on_drift(nodes: &[NodeReport]) -> Result<(), Failure> {
     let remaining: usize = nodes.iter().map(|it| it.examination.remaining.len()).sum();
     let unknown = nodes
         .iter()
@@ -174,18 +174,18 @@ mod tests {
 
     #[test]
     fn remaining_drift_or_unknown_nodes_fail() {
-        let error = verdict(&nodes()).unwrap_err().message;
+        let error = fail_on_drift(&nodes()).unwrap_err().message;
         assert!(
             error.contains("1 items differ from the desired state; 1 of 3"),
             "{error}"
         );
-        let error = verdict(&nodes()[..1]).unwrap_err().message;
+        let error = fail_on_drift(&nodes()[..1]).unwrap_err().message;
         assert!(
             error.contains("1 items differ from the desired state; 0 of 1"),
             "{error}"
         );
-        assert!(verdict(&nodes()[1..2]).is_ok());
-        let error = verdict(&nodes()[2..]).unwrap_err().message;
+        assert!(fail_on_drift(&nodes()[1..2]).is_ok());
+        let error = fail_on_drift(&nodes()[2..]).unwrap_err().message;
         assert!(
             error.contains("0 items differ from the desired state; 1 of 1"),
             "{error}"

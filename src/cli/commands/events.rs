@@ -18,7 +18,7 @@ use crate::output::template::Template;
 use crate::output::{Printable as _, SafeText, text};
 
 /// Delay before resuming a stream that has dropped events.
-const RESUME_PAUSE: Duration = Duration::from_millis(100);
+const RESUME_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 #[command(
@@ -78,7 +78,7 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
         context.say(&format!(
             "Warning: events were dropped, because they occurred faster than they were read; resuming with --since {cursor}"
         ));
-        tokio::time::sleep(RESUME_PAUSE).await;
+        tokio::time::sleep(RESUME_DELAY).await;
         stream = open(&Some(cursor)).await?;
     }
     Ok(())

@@ -170,7 +170,7 @@ pub(crate) async fn run(
     mut command: FileCommand,
 ) -> Result<(), Failure> {
     match &mut command {
-        FileCommand::Create(args) => args.name = context.scope.own(&args.name)?,
+        FileCommand::Create(args) => args.name = context.scope.qualify_checked(&args.name)?,
         FileCommand::Ls(args) => args.filters = context.scoped_filters(&args.filters).await?,
         FileCommand::Update(args) => args.name = context.resolve(kind.path(), &args.name).await?,
         FileCommand::Inspect(InspectArgs { names, .. }) | FileCommand::Rm(RemoveArgs { names }) => {
@@ -187,7 +187,7 @@ pub(crate) async fn run(
 }
 
 async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), Failure> {
-    let sent = FileRequest {
+    let request = FileRequest {
         name: args.name,
         labels: args.label.into_iter().collect(),
         data: Some(read(context, kind, &args.file)?),
@@ -195,7 +195,7 @@ async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), F
     };
     let created: Created = context
         .client
-        .post(&target(&[kind.path(), "create"], &[]), &sent)
+        .post(&target(&[kind.path(), "create"], &[]), &request)
         .await?;
     for warning in &created.warnings {
         context.say(&format!("warning: {warning}"));
@@ -206,7 +206,7 @@ async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), F
 /// Reads a file, or standard input for `-`, and returns it in Base64.
 fn read(context: &Context, kind: Kind, file: &str) -> Result<String, Failure> {
     let read = if file == "-" {
-        if terminal::is_input() {
+        if terminal::stdin_is_terminal() {
             context.say(&format!(
                 "Type the {}, and end it with Ctrl-D on a line of its own.",
                 kind.word()
@@ -228,8 +228,8 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
             args.name
         )));
     }
-    let known: File = context.get(&[kind.path(), &args.name], &[]).await?;
-    let mut labels = known.spec.labels;
+    let existing: File = context.get(&[kind.path(), &args.name], &[]).await?;
+    let mut labels = existing.spec.labels;
     labels.retain(|name, _| !args.label_rm.contains(name));
     labels.extend(args.label_add);
     let data = args
@@ -237,24 +237,27 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
         .map(|file| read(context, kind, &file))
         .transpose()?;
     let is_renewal = data.is_some();
-    let sent = FileRequest {
-        name: known.spec.name,
+    let request = FileRequest {
+        name: existing.spec.name,
         labels,
         data,
-        templating: known.spec.templating,
+        templating: existing.spec.templating,
     };
-    let version = known.meta.version.index.to_string();
+    let version = existing.meta.version.index.to_string();
     let query = [("version", version.as_str())];
     if !is_renewal {
-        let path = [kind.path(), &known.id, "update"];
+        let path = [kind.path(), &existing.id, "update"];
         context
             .client
-            .post_bytes(&target(&path, &query), &sent)
+            .post_bytes(&target(&path, &query), &request)
             .await?;
         return context.print(&format!("{}\n", args.name));
     }
-    let path = ["swarmr", "v1", kind.path(), &known.id, "renew"];
-    let renewed: Renewed = context.client.post(&target(&path, &query), &sent).await?;
+    let path = ["swarmr", "v1", kind.path(), &existing.id, "renew"];
+    let renewed: Renewed = context
+        .client
+        .post(&target(&path, &query), &request)
+        .await?;
     if !renewed.services.is_empty() {
         let services = renewed.services.join(", ");
         context.say(&format!("Updating the services that use it: {services}"));
@@ -264,9 +267,11 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
 
 async fn list(context: &Context, kind: Kind, args: ListArgs) -> Result<(), Failure> {
     let mut files: Vec<File> = context.list(&[kind.path()], &args.filters).await?;
-    context.scope.narrow(&mut files, |it| &mut it.spec.name);
+    context
+        .scope
+        .retain_and_shorten(&mut files, |it| &mut it.spec.name);
     let rows = rows(files, context.now());
-    context.print(&format::list(kind.columns(), &rows, args.wanted())?)
+    context.print(&format::list(kind.columns(), &rows, args.list_options())?)
 }
 
 fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {

@@ -24,7 +24,7 @@ impl GrantFlags {
     ) -> Result<(Option<ClientRole>, NamespaceRoles), Failure> {
         let mut roles = NamespaceRoles::default();
         let role = role.map(ClientRole::from);
-        for (place, text) in self.grant.iter().enumerate() {
+        for (index, text) in self.grant.iter().enumerate() {
             if role == Some(ClientRole::Admin) {
                 let message =
                     "the admin role holds in the whole cluster, and cannot be used with --grant";
@@ -35,7 +35,7 @@ impl GrantFlags {
                     .next(format!("Add --role, or write --grant {text}=viewer.")));
             }
             roles.grant(text, role.unwrap_or(ClientRole::Viewer))?;
-            if roles.0.len() == place {
+            if roles.0.len() == index {
                 return Err(Failure::usage(format!(
                     "--grant {text}: the namespace is named twice"
                 )));

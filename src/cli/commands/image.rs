@@ -116,12 +116,12 @@ async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
     while let Some(more) = reply.next().await? {
         text.extend_from_slice(&more);
     }
-    let summary = loaded(&text)?;
+    let summary = parse_load_output(&text)?;
     context.print(&summary)
 }
 
 /// Extracts the engine's messages about the loaded images, or the error that it reported.
-fn loaded(reply: &[u8]) -> Result<SafeText, Failure> {
+fn parse_load_output(reply: &[u8]) -> Result<SafeText, Failure> {
     let mut text = SafeText::default();
     for progress in serde_json::Deserializer::from_slice(reply).into_iter::<Progress>() {
         let progress = progress.map_err(|error| {
@@ -272,12 +272,12 @@ mod tests {
     fn engine_output_for_a_file_is_reported() {
         let good = b"{\"stream\":\"Loaded image: web:1\\n\"}\r\n{\"stream\":\"Loaded image: web:2\\n\"}\r\n";
         assert_eq!(
-            loaded(good).unwrap(),
+            parse_load_output(good).unwrap(),
             "Loaded image: web:1\nLoaded image: web:2\n"
         );
         let bad = b"{\"errorDetail\":{\"message\":\"no tar\"},\"error\":\"no tar\"}";
-        assert_eq!(loaded(bad).unwrap_err().message, "no tar");
-        let error = loaded(b"<html>").unwrap_err().message;
+        assert_eq!(parse_load_output(bad).unwrap_err().message, "no tar");
+        let error = parse_load_output(b"<html>").unwrap_err().message;
         assert!(error.contains("cannot decode"), "{error}");
     }
 }

@@ -159,7 +159,7 @@ pub(super) async fn update<T: Object>(
     name: &str,
     change: impl Fn(&mut T::Spec) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let name = context.scope.own(name)?;
+    let name = context.scope.qualify_checked(name)?;
     let mut attempt = 1;
     loop {
         let object: T = context.get(&path::<T>(&[&name]), &[]).await?;
@@ -180,7 +180,7 @@ pub(super) async fn list<T: Object>(context: &Context, args: &ListArgs) -> Resul
     objects.retain(|object| context.scope.contains(object.name()));
     objects.sort_by(|left, right| natural::compare(left.name(), right.name()));
     let rows: Vec<Data> = objects.iter().map(|it| it.row(&context.scope)).collect();
-    context.print(&format::list(T::COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(T::COLUMNS, &rows, args.list_options())?)
 }
 
 pub(super) async fn inspect<T: Object>(
@@ -203,7 +203,7 @@ async fn get_each<T: Object, Decoded: DeserializeOwned>(
     let mut found = Vec::new();
     let mut failures = Vec::new();
     for name in names {
-        let name = context.scope.own(name)?;
+        let name = context.scope.qualify_checked(name)?;
         match context.get(&path::<T>(&[&name]), &[]).await {
             Ok(object) => found.push(object),
             Err(failure) => failures.push(failure),
@@ -228,7 +228,7 @@ fn pretty<T: Object>(object: &T) -> SafeText {
 pub(super) async fn remove<T: Object>(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.names {
-        let name = context.scope.own(name)?;
+        let name = context.scope.qualify_checked(name)?;
         match context
             .client
             .delete(&target(&path::<T>(&[&name]), &[]))

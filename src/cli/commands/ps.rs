@@ -32,7 +32,7 @@ const FILTERS: [&str; 7] = [
     "service",
     "status",
 ];
-const ACTIVE: [&str; 8] = [
+const ACTIVE_STATES: [&str; 8] = [
     "new",
     "pending",
     "assigned",
@@ -42,7 +42,7 @@ const ACTIVE: [&str; 8] = [
     "starting",
     "running",
 ];
-const ENDED: [&str; 5] = ["complete", "shutdown", "failed", "rejected", "orphaned"];
+const TERMINAL_STATES: [&str; 5] = ["complete", "shutdown", "failed", "rejected", "orphaned"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Image}}\t{{.Node}}\t{{.Status}}\t{{.Ports}}\t{{.URLs}}",
@@ -103,7 +103,7 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
     let mut tasks: Vec<_> = tasks.iter().map(|it| (table.names.task(it), it)).collect();
     tasks.sort_by(|(left, _), (right, _)| natural::compare(left, right));
     let rows: Vec<Data> = tasks.iter().map(|(name, it)| table.row(name, it)).collect();
-    context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list.list_options())?)
 }
 
 /// Fetches the tasks to list. The daemon applies all filters except `status`.
@@ -136,7 +136,12 @@ async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
 }
 
 fn known_status(status: &str) -> Result<&str, Failure> {
-    let known = [&ACTIVE[..], &ENDED, &["exited", "restarting"]].concat();
+    let known = [
+        &ACTIVE_STATES[..],
+        &TERMINAL_STATES,
+        &["exited", "restarting"],
+    ]
+    .concat();
     if known.contains(&status) {
         Ok(status)
     } else {
@@ -150,7 +155,7 @@ fn known_status(status: &str) -> Result<&str, Failure> {
 fn has_status(task: &Task, status: &str) -> bool {
     let state = word(&task.status.state);
     match status {
-        "exited" => ENDED.contains(&state.as_str()),
+        "exited" => TERMINAL_STATES.contains(&state.as_str()),
         "restarting" => {
             let reasons = ["restarting at", "restart delay"];
             is_current(task) && reasons.iter().any(|it| task.status.err.starts_with(it))

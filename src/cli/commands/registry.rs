@@ -99,7 +99,7 @@ async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
     let registries: Vec<Registry> = context.list(&PATH, &args.filters).await?;
     let now = context.now();
     let rows: Vec<Data> = registries.iter().map(|it| row(it, now)).collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)
 }
 
 fn row(registry: &Registry, now: Timestamp) -> Data {

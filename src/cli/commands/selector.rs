@@ -152,9 +152,9 @@ impl UpdateArgs {
         spec.address = self.ip.or(spec.address.filter(|_| keeps_address));
         let key = |port: &SelectorPort| (port.port, port.protocol);
         for text in &self.port_rm {
-            let gone = text.parse().ok().as_ref().map(key);
+            let removed = text.parse().ok().as_ref().map(key);
             let matches = |port: &SelectorPort| {
-                Some(key(port)) == gone || (!text.is_empty() && port.name == *text)
+                Some(key(port)) == removed || (!text.is_empty() && port.name == *text)
             };
             objects::remove_matching(&mut spec.ports, "port", text, matches)?;
         }
@@ -176,7 +176,7 @@ pub(crate) async fn run(context: &Context, command: SelectorCommand) -> Result<(
         SelectorCommand::Create(mut args) => {
             qualify_secrets(&context.scope, &mut args.route);
             let mut spec = SelectorServiceSpec {
-                name: context.scope.own(&args.name)?,
+                name: context.scope.qualify_checked(&args.name)?,
                 labels: args.labels.labels(),
                 selector: args.selector,
                 network: context.resolve("networks", &args.network).await?,
@@ -189,7 +189,7 @@ pub(crate) async fn run(context: &Context, command: SelectorCommand) -> Result<(
             args.modes.apply(&mut spec);
             objects::create::<SelectorService>(context, &spec).await?;
             if !spec.routes.is_empty() {
-                route::announce(context, &[&spec.name]).await;
+                route::print_urls(context, &[&spec.name]).await;
             }
             Ok(())
         }

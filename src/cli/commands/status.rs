@@ -23,7 +23,7 @@ pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failu
     match args.format.as_deref() {
         None => {
             let report: StatusReport = context.client.get(&target).await?;
-            context.print(&screen(&report))
+            context.print(&render_status(&report))
         }
         Some("json") => {
             let report: Data = context.client.get(&target).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failu
     }
 }
 
-fn screen(report: &StatusReport) -> SafeText {
+fn render_status(report: &StatusReport) -> SafeText {
     SafeText::build(|text| write_status(text, report))
 }
 
@@ -190,7 +190,7 @@ mod tests {
                 next: "look at it".into(),
             }],
         };
-        let want = "Cluster:  abc\nNode:     h1 (manager)\n\
+        let expected = "Cluster:  abc\nNode:     h1 (manager)\n\
             Keys:     on the managers' disks, next to the data\nLeader:   h2\n\
             Managers: wants 3 and has 2: no other ready node\n\n\
             Managers\n  HOSTNAME   ADDRESS         STATE     AVAILABILITY   TASKS\n  \
@@ -203,23 +203,23 @@ mod tests {
             Warning: network app is not encrypted\n\n\
             Alerts\n  SEVERITY   ALERT       ABOUT     SINCE\n  \
             warning    node-down   h3        2 minutes\n";
-        assert_eq!(screen(&report), want);
+        assert_eq!(render_status(&report), expected);
     }
 
     #[test]
-    fn an_alert_or_a_missing_manager_rules_out_a_clean_verdict() {
+    fn cluster_with_an_alert_or_missing_manager_is_not_healthy() {
         let healthy = StatusReport {
             cluster: "abc".into(),
             has_quorum: true,
             managers: vec![node("h1", "ready")],
             ..StatusReport::default()
         };
-        assert!(screen(&healthy).contains("The cluster is healthy"));
+        assert!(render_status(&healthy).contains("The cluster is healthy"));
         for state in ["down", "unreachable", "shut down", "unknown"] {
             let mut report = healthy.clone();
             report.managers.push(node("h2", state));
             assert!(
-                !screen(&report).contains("The cluster is healthy"),
+                !render_status(&report).contains("The cluster is healthy"),
                 "{state}"
             );
         }
@@ -233,7 +233,7 @@ mod tests {
             what: String::new(),
             next: String::new(),
         });
-        assert!(!screen(&report).contains("The cluster is healthy"));
+        assert!(!render_status(&report).contains("The cluster is healthy"));
     }
 
     #[test]
@@ -243,12 +243,15 @@ mod tests {
             has_quorum: false,
             ..StatusReport::default()
         };
-        assert!(screen(&report).contains("Leader:   none   NO QUORUM"));
+        assert!(render_status(&report).contains("Leader:   none   NO QUORUM"));
         report.has_quorum = true;
-        assert!(screen(&report).ends_with("The cluster is healthy.\n"));
+        assert!(render_status(&report).ends_with("The cluster is healthy.\n"));
         report.role = "worker".into();
         report.has_quorum = false;
-        assert_eq!(screen(&report), "Cluster:  abc\nNode:      (worker)\n");
-        assert!(screen(&StatusReport::default()).contains("not part of a cluster"));
+        assert_eq!(
+            render_status(&report),
+            "Cluster:  abc\nNode:      (worker)\n"
+        );
+        assert!(render_status(&StatusReport::default()).contains("not part of a cluster"));
     }
 }

@@ -59,10 +59,10 @@ pub(crate) struct TaskListArgs {
     pub(crate) no_trunc: bool,
 }
 
-/// Prints the tasks that match `wanted` and the user's own filters.
+/// Prints the tasks that match `list_options` and the user's own filters.
 pub(crate) async fn show(
     context: &Context,
-    mut wanted: Vec<(String, String)>,
+    mut filter_pairs: Vec<(String, String)>,
     args: &TaskListArgs,
 ) -> Result<(), Failure> {
     for (key, value) in &context.scoped_filters(&args.list.filters).await? {
@@ -70,9 +70,9 @@ pub(crate) async fn show(
             "node" => context.node_name(value).await?,
             _ => value.clone(),
         };
-        wanted.push((key.clone(), value));
+        filter_pairs.push((key.clone(), value));
     }
-    let filters = filters(&wanted).unwrap_or_default();
+    let filters = filters(&filter_pairs).unwrap_or_default();
     let tasks = tasks(context, &[("filters", &filters)]).await?;
     let columns = if tasks.iter().any(|task| !task.containers().is_empty()) {
         POD_COLUMNS
@@ -84,7 +84,7 @@ pub(crate) async fn show(
     } else {
         Names::fetch(context).await?
     };
-    let shape = Shape {
+    let row_options = RowOptions {
         // Docker's -q prints full IDs.
         no_trunc: args.no_trunc || args.list.quiet,
         indented: args
@@ -93,8 +93,8 @@ pub(crate) async fn show(
             .as_deref()
             .is_none_or(|format| format.trim_start().starts_with("table")),
     };
-    let rows = rows(tasks, &names, shape, context.now());
-    context.print(&format::list(columns, &rows, args.list.wanted())?)
+    let rows = rows(tasks, &names, row_options, context.now());
+    context.print(&format::list(columns, &rows, args.list.list_options())?)
 }
 
 /// Lists the services that are in scope, with the names to display.
@@ -104,7 +104,7 @@ pub(crate) async fn services(
 ) -> Result<Vec<Service>, Failure> {
     let mut services: Vec<Service> = context.get(&["services"], query).await?;
     let scope = &context.scope;
-    scope.narrow(&mut services, |it| &mut Arc::make_mut(&mut it.spec).name);
+    scope.retain_and_shorten(&mut services, |it| &mut Arc::make_mut(&mut it.spec).name);
     Ok(services)
 }
 
@@ -182,14 +182,14 @@ pub(crate) fn container_id(task: &Task) -> &str {
 
 /// Formatting options for rows.
 #[derive(Debug, Clone, Copy)]
-struct Shape {
+struct RowOptions {
     /// Whether IDs, images and errors are printed in full.
     no_trunc: bool,
     /// Whether earlier tasks are indented below their replacement.
     indented: bool,
 }
 
-fn rows(tasks: Vec<Task>, names: &Names, shape: Shape, now: Timestamp) -> Vec<Data> {
+fn rows(tasks: Vec<Task>, names: &Names, row_options: RowOptions, now: Timestamp) -> Vec<Data> {
     let mut tasks: Vec<(String, Task)> = tasks
         .into_iter()
         .map(|task| (names.task(&task), task))
@@ -205,12 +205,12 @@ fn rows(tasks: Vec<Task>, names: &Names, shape: Shape, now: Timestamp) -> Vec<Da
         .map(|(name, task)| {
             let is_history = *name == previous;
             previous.clone_from(name);
-            let shown = if is_history && shape.indented {
+            let display_name = if is_history && row_options.indented {
                 format!(" \\_ {name}")
             } else {
                 name.clone()
             };
-            row(task, shown, names, shape.no_trunc, now)
+            row(task, display_name, names, row_options.no_trunc, now)
         })
         .collect()
 }
@@ -331,13 +331,13 @@ mod tests {
         }
     }
 
-    fn shown(tasks: Vec<Task>, names: &Names, no_trunc: bool) -> String {
+    fn render(tasks: Vec<Task>, names: &Names, no_trunc: bool) -> String {
         let now = "2026-11-23T02:30:00Z".parse().unwrap();
-        let shape = Shape {
+        let row_options = RowOptions {
             no_trunc,
             indented: true,
         };
-        let rows = rows(tasks, names, shape, now);
+        let rows = rows(tasks, names, row_options, now);
         format::list(COLUMNS, &rows, ListOptions::default())
             .unwrap()
             .to_string()
@@ -371,13 +371,13 @@ mod tests {
                 "",
             ),
         ];
-        let want = [
+        let expected = [
             "ID             NAME        IMAGE     NODE      DESIRED STATE   CURRENT STATE           ERROR                             PORTS",
             "aaaaaaaaaaaa   web.2       nginx:1   h1        Running         Running 5 seconds ago                                     *:8080->80/tcp",
             "cccccccccccc    \\_ web.2   nginx:1   h1        Shutdown        Failed 10 minutes ago   \"task: non-zero exit (1): and…\"   *:8080->80/tcp",
             "bbbbbbbbbbbb   web.10      nginx:1   h1        Running         Running 2 seconds ago                                     *:8080->80/tcp",
         ];
-        assert_eq!(shown(tasks, &names(), false), want.join("\n") + "\n");
+        assert_eq!(render(tasks, &names(), false), expected.join("\n") + "\n");
     }
 
     #[test]
@@ -436,7 +436,7 @@ mod tests {
             "shutdown",
             "task: non-zero exit (1): and much more to read here",
         )];
-        let text = shown(tasks, &Names::default(), true);
+        let text = render(tasks, &Names::default(), true);
         assert!(text.contains(&"c".repeat(25)), "{text}");
         assert!(text.contains(&format!("{SERVICE}.{NODE}")), "{text}");
         assert!(text.contains("nginx:1@sha256:abc"), "{text}");

@@ -33,22 +33,22 @@ pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> 
         lifetime: Some(args.expires),
     };
     let target = target(&["swarmr", "v1", "page"], &[]);
-    let opened: PageLinks = context.client.post(&target, &request).await?;
-    for link in &opened.links {
+    let response: PageLinks = context.client.post(&target, &request).await?;
+    for link in &response.links {
         context.print(&format!("{link}\n"))?;
     }
-    context.say(&advice(&opened));
+    context.say(&advice(&response));
     Ok(())
 }
 
-fn advice(opened: &PageLinks) -> SafeText {
-    let lifetime = age::in_words(opened.lifetime).to_lowercase();
+fn advice(response: &PageLinks) -> SafeText {
+    let lifetime = age::in_words(response.lifetime).to_lowercase();
     let mut advice = safe_format!(
         "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {}.",
-        role_text(opened.role, &opened.namespaces),
+        role_text(response.role, &response.namespaces),
         lifetime
     );
-    let local = opened.links.iter().find_map(|link| {
+    let local = response.links.iter().find_map(|link| {
         let address = link.strip_prefix("http://")?.split('/').next()?;
         Some(address.rsplit_once(':')?.1)
     });
@@ -59,7 +59,7 @@ fn advice(opened: &PageLinks) -> SafeText {
             port
         ));
     }
-    if opened.links.iter().any(|link| link.starts_with("https:")) {
+    if response.links.iter().any(|link| link.starts_with("https:")) {
         advice.push(&safe_format!(
             "\nBrowsers show a certificate warning for the https link unless you import the cluster's root CA (ca.pem \
              from \"swarmr client create\")."
@@ -84,16 +84,16 @@ mod tests {
                 lifetime: PageOpen::LIFETIME,
             })
         };
-        let here = advice(&["http://127.0.0.1:2374/page/login?code=1"]);
-        assert!(here.contains("as viewer, for 8 hours."), "{here}");
+        let local = advice(&["http://127.0.0.1:2374/page/login?code=1"]);
+        assert!(local.contains("as viewer, for 8 hours."), "{local}");
         assert!(
-            here.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-HOST"),
-            "{here}"
+            local.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-HOST"),
+            "{local}"
         );
-        let there = advice(&["https://[fd00::1]:2376/page/login?code=1"]);
+        let remote = advice(&["https://[fd00::1]:2376/page/login?code=1"]);
         assert!(
-            there.contains("root CA") && !there.contains("ssh"),
-            "{there}"
+            remote.contains("root CA") && !remote.contains("ssh"),
+            "{remote}"
         );
     }
 }

@@ -165,7 +165,7 @@ async fn password(context: &Context, from_stdin: bool) -> Result<String, Failure
     };
     let password = if from_stdin {
         input::stdin_password(context).map_err(unreadable)?
-    } else if terminal::is_input() {
+    } else if terminal::stdin_is_terminal() {
         let password = prompt("Password: ").await?;
         if prompt("Repeat the password: ").await? != password {
             return Err(Failure::error("the passwords differ; nothing was changed"));

@@ -49,7 +49,7 @@ pub(crate) fn or_none<T, E>(
 }
 
 /// Returns a parser that maps a fixed set of keywords to values.
-fn words<T: Clone + Send + Sync + 'static>(
+fn keyword_parser<T: Clone + Send + Sync + 'static>(
     table: &'static [(&'static str, T)],
 ) -> impl TypedValueParser<Value = T> {
     PossibleValuesParser::new(table.iter().map(|(word, _)| *word)).try_map(move |got| {
@@ -62,7 +62,7 @@ fn words<T: Clone + Send + Sync + 'static>(
 }
 
 pub(crate) fn availability() -> impl TypedValueParser<Value = Availability> {
-    words(&[
+    keyword_parser(&[
         ("active", Availability::Active),
         ("pause", Availability::Pause),
         ("drain", Availability::Drain),
@@ -70,16 +70,16 @@ pub(crate) fn availability() -> impl TypedValueParser<Value = Availability> {
 }
 
 pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
-    words(&[("worker", Role::Worker), ("manager", Role::Manager)])
+    keyword_parser(&[("worker", Role::Worker), ("manager", Role::Manager)])
 }
 
 /// Parses the desired number of managers. With 0, users promote and demote managers themselves.
 pub(crate) fn manager_count() -> impl TypedValueParser<Value = u8> {
-    words(&[("0", 0_u8), ("1", 1), ("3", 3), ("5", 5), ("7", 7)])
+    keyword_parser(&[("0", 0_u8), ("1", 1), ("3", 3), ("5", 5), ("7", 7)])
 }
 
 pub(crate) fn container_role() -> impl TypedValueParser<Value = ContainerRole> {
-    words(&[
+    keyword_parser(&[
         ("init", ContainerRole::Init),
         ("sidecar", ContainerRole::Sidecar),
         ("peer", ContainerRole::Peer),
@@ -87,22 +87,22 @@ pub(crate) fn container_role() -> impl TypedValueParser<Value = ContainerRole> {
 }
 
 pub(crate) fn rebalance() -> impl TypedValueParser<Value = Rebalance> {
-    words(&[("auto", Rebalance::Auto), ("off", Rebalance::Off)])
+    keyword_parser(&[("auto", Rebalance::Auto), ("off", Rebalance::Off)])
 }
 
 pub(crate) fn update_order() -> impl TypedValueParser<Value = UpdateOrder> {
-    words(&[
+    keyword_parser(&[
         ("stop-first", UpdateOrder::StopFirst),
         ("start-first", UpdateOrder::StartFirst),
     ])
 }
 
 pub(crate) fn strategy() -> impl TypedValueParser<Value = Strategy> {
-    words(&[("spread", Strategy::Spread), ("binpack", Strategy::Binpack)])
+    keyword_parser(&[("spread", Strategy::Spread), ("binpack", Strategy::Binpack)])
 }
 
 pub(crate) fn update_failure_action() -> impl TypedValueParser<Value = FailureAction> {
-    words(&[
+    keyword_parser(&[
         ("pause", FailureAction::Pause),
         ("continue", FailureAction::Continue),
         ("rollback", FailureAction::Rollback),
@@ -110,14 +110,14 @@ pub(crate) fn update_failure_action() -> impl TypedValueParser<Value = FailureAc
 }
 
 pub(crate) fn rollback_failure_action() -> impl TypedValueParser<Value = FailureAction> {
-    words(&[
+    keyword_parser(&[
         ("pause", FailureAction::Pause),
         ("continue", FailureAction::Continue),
     ])
 }
 
 pub(crate) fn restart_condition() -> impl TypedValueParser<Value = RestartCondition> {
-    words(&[
+    keyword_parser(&[
         ("none", RestartCondition::None),
         ("on-failure", RestartCondition::OnFailure),
         ("any", RestartCondition::Any),
@@ -125,11 +125,11 @@ pub(crate) fn restart_condition() -> impl TypedValueParser<Value = RestartCondit
 }
 
 pub(crate) fn endpoint_mode() -> impl TypedValueParser<Value = EndpointMode> {
-    words(&[("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)])
+    keyword_parser(&[("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)])
 }
 
 pub(crate) fn concurrency() -> impl TypedValueParser<Value = Concurrency> {
-    words(&[
+    keyword_parser(&[
         ("allow", Concurrency::Allow),
         ("forbid", Concurrency::Forbid),
         ("replace", Concurrency::Replace),
@@ -137,11 +137,11 @@ pub(crate) fn concurrency() -> impl TypedValueParser<Value = Concurrency> {
 }
 
 pub(crate) fn step_unit() -> impl TypedValueParser<Value = StepUnit> {
-    words(&[("tasks", StepUnit::Tasks), ("requests", StepUnit::Requests)])
+    keyword_parser(&[("tasks", StepUnit::Tasks), ("requests", StepUnit::Requests)])
 }
 
 pub(crate) fn webhook_format() -> impl TypedValueParser<Value = WebhookFormat> {
-    words(&[
+    keyword_parser(&[
         ("json", WebhookFormat::Json),
         ("slack", WebhookFormat::Slack),
         ("discord", WebhookFormat::Discord),

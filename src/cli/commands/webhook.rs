@@ -137,13 +137,13 @@ async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
     let webhooks: Vec<Webhook> = context.list(&PATH, &args.filters).await?;
     let now = context.now();
     let rows: Vec<Data> = webhooks.iter().map(|it| row(it, now)).collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)
 }
 
 fn row(webhook: &Webhook, now: Timestamp) -> Data {
     let state = match webhook.trouble.as_str() {
         "" => "ok".to_owned(),
-        trouble => format!("failing: {trouble}"),
+        last_error => format!("failing: {last_error}"),
     };
     let created = format!("{} ago", age::in_words(now - webhook.created_at));
     let signed = if webhook.signed { "yes" } else { "no" };
@@ -179,8 +179,8 @@ async fn test(context: &Context, name: &str) -> Result<(), Failure> {
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     match tested.trouble.as_str() {
         "" => context.print(&format!("test event delivered to {name}\n")),
-        trouble => Err(Failure::error(format!(
-            "cannot deliver the test event to {name}: {trouble}"
+        last_error => Err(Failure::error(format!(
+            "cannot deliver the test event to {name}: {last_error}"
         ))),
     }
 }

@@ -68,9 +68,9 @@ impl Context {
     pub(crate) async fn list<T: DeserializeOwned>(
         &self,
         path: &[&str],
-        wanted: &[(String, String)],
+        filter_pairs: &[(String, String)],
     ) -> Result<Vec<T>, Failure> {
-        let filters = filters(wanted);
+        let filters = filters(filter_pairs);
         let query: Vec<(&str, &str)> = filters
             .as_deref()
             .map(|filters| ("filters", filters))
@@ -168,7 +168,7 @@ pub(crate) struct ListArgs {
 }
 
 impl ListArgs {
-    pub(crate) fn wanted(&self) -> ListOptions<'_> {
+    pub(crate) fn list_options(&self) -> ListOptions<'_> {
         ListOptions {
             format: self.format.as_deref(),
             quiet: self.quiet,

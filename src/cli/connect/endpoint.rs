@@ -48,8 +48,8 @@ impl FromStr for Host {
 /// Creates a client for the endpoint that the global options select.
 pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failure> {
     let (host, files) = match (&global.context, &global.host) {
-        (Some(name), _) => named(name)?,
-        (None, Some(host)) => (host.clone(), certificates()),
+        (Some(name), _) => read_docker_context(name)?,
+        (None, Some(host)) => (host.clone(), certificate_dir()),
         (None, None) => return Ok(Client::new(&global.socket(), request_id)),
     };
     let (host, port) = match host {
@@ -74,7 +74,7 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
 }
 
 /// Returns the certificate directory, which is the same as for Docker's client.
-fn certificates() -> PathBuf {
+fn certificate_dir() -> PathBuf {
     env::var_os("DOCKER_CERT_PATH").map_or_else(docker_config_dir, PathBuf::from)
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn context_id(name: &str) -> String {
 }
 
 /// Reads a Docker context. Returns its endpoint and its certificate directory.
-fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
+fn read_docker_context(name: &str) -> Result<(Host, PathBuf), Failure> {
     let id = context_id(name);
     let contexts = docker_config_dir().join("contexts");
     let path = contexts.join("meta").join(&id).join("meta.json");
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!("unix:///run/s".parse(), Ok(Host::Socket("/run/s".into())));
         assert_eq!("tcp://10.0.0.1:2376".parse(), manager("10.0.0.1", 2376));
         assert_eq!("tcp://[fd00::1]:2376".parse(), manager("fd00::1", 2376));
-        for wrong in [
+        for invalid in [
             "/run/s",
             "unix://",
             "tcp://a",
@@ -152,10 +152,10 @@ mod tests {
             "ssh://a",
             "tcp://a:b",
         ] {
-            let error = wrong.parse::<Host>().unwrap_err();
+            let error = invalid.parse::<Host>().unwrap_err();
             assert!(
                 error.contains("expected unix://PATH or tcp://"),
-                "{wrong}: {error}"
+                "{invalid}: {error}"
             );
         }
     }

@@ -56,7 +56,7 @@ impl std::fmt::Debug for Entry {
 /// Returns the credentials for an image's registry, encoded for the `X-Registry-Auth` header. Fails
 /// if there are none.
 pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
-    known_for_image(image).await?.ok_or_else(|| {
+    find_for_image(image).await?.ok_or_else(|| {
         let host = registry(image);
         Failure::error(format!(
             "{} has no credentials for {host}",
@@ -74,7 +74,7 @@ fn path() -> PathBuf {
 }
 
 /// Like `for_image`, but returns `None` if there are no credentials.
-pub(crate) async fn known_for_image(image: &str) -> Result<Option<String>, Failure> {
+pub(crate) async fn find_for_image(image: &str) -> Result<Option<String>, Failure> {
     let config = read(&path())?;
     let host = registry(image);
     let server = server(host);

@@ -27,7 +27,7 @@ struct Selected {
 }
 
 impl Scope {
-    /// Selects `wanted`, or else the only namespace in which a remote client has a role.
+    /// Selects `requested`, or else the only namespace in which a remote client has a role.
     pub(crate) async fn select(client: &Client, requested: Option<&str>) -> Result<Self, Failure> {
         let name = match requested.filter(|name| !name.is_empty()) {
             Some(name) => name.to_owned(),
@@ -46,11 +46,11 @@ impl Scope {
             }
         };
         let path = target(&["swarmr", "v1", "namespaces"], &[]);
-        Self::among(&name, &client.get::<Vec<Namespace>>(&path).await?)
+        Self::from_namespaces(&name, &client.get::<Vec<Namespace>>(&path).await?)
     }
 
     /// A mistyped namespace must fail, because its prefix would be a valid name in `default`.
-    pub(crate) fn among(name: &str, all: &[Namespace]) -> Result<Self, Failure> {
+    pub(crate) fn from_namespaces(name: &str, all: &[Namespace]) -> Result<Self, Failure> {
         let mut specs = all.iter().map(|it| &it.spec);
         let namespaces = specs.clone().map(|spec| spec.name.clone()).collect();
         let spec = specs.find(|spec| spec.name == name).ok_or_else(|| {
@@ -87,22 +87,22 @@ impl Scope {
     }
 
     /// Returns the full name of an object that the command acts on, which must be in scope.
-    pub(crate) fn own(&self, name: &str) -> Result<String, Failure> {
+    pub(crate) fn qualify_checked(&self, name: &str) -> Result<String, Failure> {
         let name = self.qualify(name);
         if self.contains(&name) {
             Ok(name)
         } else {
-            Err(self.outside(&name))
+            Err(self.out_of_scope_error(&name))
         }
     }
 
-    /// Like [`Self::own`], for a stack. A stack may have the name of its namespace.
-    pub(crate) fn own_stack(&self, name: &str) -> Result<String, Failure> {
+    /// Like [`Self::qualify_checked`], for a stack. A stack may have the name of its namespace.
+    pub(crate) fn qualify_stack_checked(&self, name: &str) -> Result<String, Failure> {
         let name = namespace::qualify_stack(self.name().unwrap_or(DEFAULT), name);
         if self.contains_stack(&name) {
             Ok(name)
         } else {
-            Err(self.outside(&format!("{name}_")))
+            Err(self.out_of_scope_error(&format!("{name}_")))
         }
     }
 
@@ -110,7 +110,7 @@ impl Scope {
         self.contains(&format!("{name}_"))
     }
 
-    fn outside(&self, name: &str) -> Failure {
+    fn out_of_scope_error(&self, name: &str) -> Failure {
         let owner = self.0.as_ref().map_or(DEFAULT, |it| it.owner(name));
         let name = name.trim_end_matches('_');
         let selected = self.name().unwrap_or(DEFAULT);
@@ -155,7 +155,11 @@ impl Scope {
     }
 
     /// Keeps the objects that are in scope, and shortens their names.
-    pub(crate) fn narrow<T>(&self, objects: &mut Vec<T>, name: impl Fn(&mut T) -> &mut String) {
+    pub(crate) fn retain_and_shorten<T>(
+        &self,
+        objects: &mut Vec<T>,
+        name: impl Fn(&mut T) -> &mut String,
+    ) {
         if self.0.is_some() {
             objects.retain_mut(|object| self.contains(name(object)));
             self.shorten(objects.iter_mut().map(name));
@@ -172,13 +176,13 @@ impl Scope {
         self.0.as_ref().map_or(&[], |it| &it.shared_networks)
     }
 
-    /// Qualifies the references in `values`, as if they were at `place` in a spec.
-    pub(crate) fn qualify_in<T>(&self, values: &mut T, place: impl Fn(&mut ServiceSpec) -> &mut T) {
+    /// Qualifies the references in `values`, as if they were at `field` in a spec.
+    pub(crate) fn qualify_in<T>(&self, values: &mut T, field: impl Fn(&mut ServiceSpec) -> &mut T) {
         if let Some(namespace) = self.name() {
             let mut spec = ServiceSpec::default();
-            std::mem::swap(values, place(&mut spec));
+            std::mem::swap(values, field(&mut spec));
             spec.qualify_references(namespace, &[]);
-            std::mem::swap(values, place(&mut spec));
+            std::mem::swap(values, field(&mut spec));
         }
     }
 }
@@ -201,14 +205,14 @@ impl Context {
         if scope.name().is_none() || is_common(reference) {
             return Ok(reference.to_owned());
         }
-        let name = scope.own(reference)?;
+        let name = scope.qualify_checked(reference)?;
         let may_be_id = reference.bytes().all(|it| it.is_ascii_alphanumeric());
         if !may_be_id || (name != reference && self.name_of(kind, &name).await?.is_some()) {
             return Ok(name);
         }
         match self.name_of(kind, reference).await? {
             Some(found) if scope.contains(&found) || is_common(&found) => Ok(reference.to_owned()),
-            Some(found) if name == reference => Err(scope.outside(&found)),
+            Some(found) if name == reference => Err(scope.out_of_scope_error(&found)),
             _ => Ok(name),
         }
     }
@@ -267,7 +271,7 @@ impl Scope {
             {"Spec": {"Name": "other"}},
         ]);
         let all: Vec<Namespace> = serde_json::from_value(all).unwrap();
-        Self::among(name, &all).unwrap()
+        Self::from_namespaces(name, &all).unwrap()
     }
 }
 
@@ -278,7 +282,7 @@ mod tests {
     fn listed(scope: &Scope) -> String {
         let names = "web team_web TEAM_db team_team_x other_web shop_web default_web team";
         let mut names: Vec<String> = names.split(' ').map(str::to_owned).collect();
-        scope.narrow(&mut names, |name| name);
+        scope.retain_and_shorten(&mut names, |name| name);
         names.join(" ")
     }
 
@@ -305,15 +309,15 @@ mod tests {
     }
 
     #[test]
-    fn a_name_never_leads_into_another_namespace() {
+    fn name_never_resolves_to_another_namespace() {
         let team = Scope::example("team");
         let default = Scope::example("default");
-        assert_eq!(team.own("web").unwrap(), "team_web");
-        assert_eq!(team.own("team_web").unwrap(), "team_web");
-        assert_eq!(team.own("other_web").unwrap(), "team_other_web");
-        assert_eq!(default.own("shop_web").unwrap(), "shop_web");
+        assert_eq!(team.qualify_checked("web").unwrap(), "team_web");
+        assert_eq!(team.qualify_checked("team_web").unwrap(), "team_web");
+        assert_eq!(team.qualify_checked("other_web").unwrap(), "team_other_web");
+        assert_eq!(default.qualify_checked("shop_web").unwrap(), "shop_web");
         assert_eq!(
-            default.own("team_web").unwrap_err().message,
+            default.qualify_checked("team_web").unwrap_err().message,
             "team_web belongs to namespace team, not to default"
         );
     }
@@ -322,12 +326,15 @@ mod tests {
     fn stack_is_in_the_namespace_of_its_services() {
         let team = Scope::example("team");
         let default = Scope::example("default");
-        assert_eq!(team.own_stack("shop").unwrap(), "team_shop");
-        assert_eq!(team.own_stack("team").unwrap(), "team");
-        assert_eq!(team.own_stack("other").unwrap(), "team_other");
+        assert_eq!(team.qualify_stack_checked("shop").unwrap(), "team_shop");
+        assert_eq!(team.qualify_stack_checked("team").unwrap(), "team");
+        assert_eq!(team.qualify_stack_checked("other").unwrap(), "team_other");
         assert_eq!(team.short_stack("team_shop"), "shop");
         assert_eq!(team.short_stack("team_team"), "team_team");
-        assert_eq!(default.own_stack("shop").unwrap(), "shop");
-        assert_eq!(default.own_stack("team").unwrap_err().exit, Exit::NotFound);
+        assert_eq!(default.qualify_stack_checked("shop").unwrap(), "shop");
+        assert_eq!(
+            default.qualify_stack_checked("team").unwrap_err().exit,
+            Exit::NotFound
+        );
     }
 }

@@ -78,8 +78,8 @@ impl From<String> for Data {
 }
 
 impl From<bool> for Data {
-    fn from(truth: bool) -> Self {
-        Self::Bool(truth)
+    fn from(flag: bool) -> Self {
+        Self::Bool(flag)
     }
 }
 
@@ -110,7 +110,7 @@ impl Serialize for Data {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Null => serializer.serialize_unit(),
-            Self::Bool(truth) => serializer.serialize_bool(*truth),
+            Self::Bool(flag) => serializer.serialize_bool(*flag),
             Self::Number(number) => number.serialize(serializer),
             Self::Text(text) => serializer.serialize_str(text),
             Self::List(items) => {
@@ -150,8 +150,8 @@ impl<'de> Visitor<'de> for AnyValue {
         Ok(Data::Null)
     }
 
-    fn visit_bool<E>(self, truth: bool) -> Result<Data, E> {
-        Ok(Data::Bool(truth))
+    fn visit_bool<E>(self, flag: bool) -> Result<Data, E> {
+        Ok(Data::Bool(flag))
     }
 
     fn visit_i64<E>(self, number: i64) -> Result<Data, E> {

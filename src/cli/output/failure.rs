@@ -26,7 +26,7 @@ pub(crate) enum Exit {
     Unreachable,
     OutcomeUnknown,
     RolledBack,
-    CannotBePlaced,
+    Unschedulable,
     JobFailed,
     TimedOut,
     Interrupted,
@@ -46,7 +46,7 @@ impl Exit {
             Self::Unreachable => 6,
             Self::OutcomeUnknown => 7,
             Self::RolledBack => 8,
-            Self::CannotBePlaced => 9,
+            Self::Unschedulable => 9,
             Self::JobFailed => 10,
             Self::TimedOut => 124,
             Self::Interrupted => 130,
@@ -324,18 +324,18 @@ mod tests {
             (502, Some(ErrorCode::EngineUnreachable), Exit::Unreachable),
             (501, Some(ErrorCode::NotBuilt), Exit::Error),
         ];
-        for (status, code, want) in table {
+        for (status, code, expected) in table {
             let error = ClientError::Refused {
                 status: StatusCode::from_u16(status).unwrap(),
                 code,
                 message: "no".to_owned(),
             };
-            assert_eq!(Failure::from(error).exit, want, "{status} {code:?}");
+            assert_eq!(Failure::from(error).exit, expected, "{status} {code:?}");
         }
     }
 
     #[test]
-    fn a_broken_write_is_unknown_and_a_broken_read_is_not() {
+    fn interrupted_write_exits_with_outcome_unknown() {
         let broken = |may_have_happened| ClientError::Broken {
             socket: "/s".into(),
             may_have_happened,
@@ -357,15 +357,17 @@ mod tests {
 
     #[test]
     fn joined_failures_keep_the_code_they_share() {
-        let gone = |name: &str| Failure::new(Exit::NotFound, format!("service {name} not found"));
+        let not_found =
+            |name: &str| Failure::new(Exit::NotFound, format!("service {name} not found"));
         assert_eq!(Failure::join(vec![]), Ok(()));
-        let both = Failure::join(vec![gone("a"), gone("b")]).unwrap_err();
+        let both = Failure::join(vec![not_found("a"), not_found("b")]).unwrap_err();
         assert_eq!(both.exit, Exit::NotFound);
         assert_eq!(
             both.report(),
             "swarmr: service a not found\nswarmr: service b not found\n"
         );
-        let mixed = Failure::join(vec![gone("a"), Failure::new(Exit::Denied, "no")]).unwrap_err();
+        let mixed =
+            Failure::join(vec![not_found("a"), Failure::new(Exit::Denied, "no")]).unwrap_err();
         assert_eq!(mixed.exit, Exit::Error);
     }
 

@@ -87,7 +87,7 @@ mod tests {
         headings: &[("ID", "ID"), ("Name", "NAME"), ("Labels", "LABELS")],
     };
 
-    fn shown(format: Option<&str>, quiet: bool) -> SafeText {
+    fn render(format: Option<&str>, quiet: bool) -> SafeText {
         let rows = [("1", "web"), ("2", "db")].map(|(id, name)| {
             row([
                 ("Name", name.into()),
@@ -101,19 +101,19 @@ mod tests {
     #[test]
     fn every_format_option_is_supported() {
         assert_eq!(
-            shown(None, false),
+            render(None, false),
             "ID        NAME\n1         web\n2         db\n"
         );
-        assert_eq!(shown(Some("table"), true), "1\n2\n");
+        assert_eq!(render(Some("table"), true), "1\n2\n");
         assert_eq!(
-            shown(Some(r"table {{.Name}}\t{{json .ID}}"), false),
+            render(Some(r"table {{.Name}}\t{{json .ID}}"), false),
             "NAME      ID\nweb       \"1\"\ndb        \"2\"\n"
         );
         assert_eq!(
-            shown(Some("json"), false),
+            render(Some("json"), false),
             "{\"ID\":\"1\",\"Labels\":\"\",\"Name\":\"web\"}\n{\"ID\":\"2\",\"Labels\":\"\",\"Name\":\"db\"}\n"
         );
-        assert_eq!(shown(Some("{{.Name}}!"), true), "web!\ndb!\n");
+        assert_eq!(render(Some("{{.Name}}!"), true), "web!\ndb!\n");
     }
 
     #[test]
@@ -134,18 +134,18 @@ mod tests {
     #[test]
     fn tables_escape_values_and_json_does_not() {
         let rows = [row([("ID", "1\n".into()), ("Name", "a\tb\x1b".into())])];
-        let shown = |format, quiet| list(COLUMNS, &rows, ListOptions { format, quiet }).unwrap();
+        let render = |format, quiet| list(COLUMNS, &rows, ListOptions { format, quiet }).unwrap();
         assert_eq!(
-            shown(None, false),
+            render(None, false),
             "ID        NAME\n1\\n       a\\tb\\u{1b}\n"
         );
         assert_eq!(
-            shown(Some("table {{.Name}}"), false),
+            render(Some("table {{.Name}}"), false),
             "NAME\na\\tb\\u{1b}\n"
         );
-        assert_eq!(shown(None, true), "1\\n\n");
+        assert_eq!(render(None, true), "1\\n\n");
         assert_eq!(
-            shown(Some("json"), false),
+            render(Some("json"), false),
             "{\"ID\":\"1\\n\",\"Name\":\"a\\tb\\u001b\"}\n"
         );
     }

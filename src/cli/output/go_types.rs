@@ -374,7 +374,7 @@ fn time(text: &str) -> Value {
 pub(crate) fn untyped(data: &Data, missing: MissingKey) -> Value {
     match data {
         Data::Null => Value::Missing,
-        Data::Bool(truth) => (*truth).into(),
+        Data::Bool(flag) => (*flag).into(),
         Data::Number(number) => match number.as_i128() {
             Some(integer) => Value::Int(integer),
             None => Value::Float(number.as_f64().unwrap_or_default()),

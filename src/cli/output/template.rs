@@ -33,7 +33,7 @@ pub(crate) struct TemplateError(#[from] swarmr_template::Error);
 impl Template {
     /// Parses a template whose output goes to standard output.
     pub(crate) fn parse(text: &str) -> Result<Self, TemplateError> {
-        Self::parse_for(text, terminal::is_output())
+        Self::parse_for(text, terminal::stdout_is_terminal())
     }
 
     fn parse_for(text: &str, is_terminal: bool) -> Result<Self, TemplateError> {

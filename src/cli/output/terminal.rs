@@ -62,12 +62,12 @@ pub(crate) async fn prompt_hidden(question: &str) -> io::Result<Option<String>> 
 }
 
 /// Returns whether standard input is a terminal.
-pub(crate) fn is_input() -> bool {
+pub(crate) fn stdin_is_terminal() -> bool {
     io::stdin().is_terminal()
 }
 
 /// Returns whether standard output is a terminal.
-pub(crate) fn is_output() -> bool {
+pub(crate) fn stdout_is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn shows_bars() -> bool {
     let mut locales = locales.filter_map(|name| std::env::var(name).ok());
     let locale = locales.find(|locale| !locale.is_empty());
     let is_unicode = |locale: String| locale.to_lowercase().replace('-', "").contains("utf8");
-    is_output() && locale.is_some_and(is_unicode)
+    stdout_is_terminal() && locale.is_some_and(is_unicode)
 }
 
 /// Returns the terminal's size as (lines, columns).

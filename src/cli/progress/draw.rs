@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
-use super::decide::Line;
+use super::tracker::Line;
 use crate::output::escape_controls;
 
 const BAR_WIDTH: u64 = 50;
@@ -65,10 +65,10 @@ impl ProgressRenderer {
             ));
         }
         // Erase the leftover lines, and leave the cursor below the last current line.
-        let gone = self.painted.saturating_sub(lines.len());
-        if gone > 0 {
-            text.push_str(&"\r\x1b[K\n".repeat(gone));
-            text.push_str(&format!("\x1b[{gone}A"));
+        let stale_lines = self.painted.saturating_sub(lines.len());
+        if stale_lines > 0 {
+            text.push_str(&"\r\x1b[K\n".repeat(stale_lines));
+            text.push_str(&format!("\x1b[{stale_lines}A"));
         }
         self.painted = lines.len();
         text
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_shows_each_task_with_a_bar_in_its_place() {
+    fn live_mode_redraws_task_bars_in_place() {
         let mut renderer = renderer(Mode::Live);
         let lines = [
             line("overall progress", "0 out of 1 tasks", None),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_gets_each_change_once() {
+    fn plain_mode_prints_each_change_once() {
         let mut renderer = renderer(Mode::Plain);
         let first = [
             line("overall progress", "0 out of 1 tasks", None),

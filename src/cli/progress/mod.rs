@@ -1,11 +1,11 @@
 //! Waits for a service to converge and displays its progress.
 //!
-//! This module polls the daemon. `decide` turns snapshots and the time into lines and a verdict
+//! This module polls the daemon. `tracker` turns snapshots and the time into lines and a verdict
 //! without I/O, and `draw` displays the lines.
 
-mod decide;
 mod draw;
 mod snapshot;
+mod tracker;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,12 +20,12 @@ use tokio::time::Instant;
 
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
-pub(crate) use decide::Line;
 pub(crate) use draw::ProgressRenderer;
 pub(crate) use snapshot::task_error;
+pub(crate) use tracker::Line;
 
-use decide::{Snapshot, Tracker, Verdict};
 use snapshot::{paused_before, snapshot};
+use tracker::{Snapshot, Tracker, WaitStatus};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// How long polls may fail consecutively. A leader election takes far less time.
@@ -89,7 +89,7 @@ impl ProgressFlags {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Operation {
     /// Whether the user requested a rollback.
-    wants_rollback: bool,
+    rollback_requested: bool,
     /// The start time of the update that preceded this operation.
     before: Option<String>,
     /// The job run to wait for, or `None` for the latest.
@@ -103,7 +103,7 @@ pub(crate) struct Operation {
 impl Operation {
     pub(crate) const fn create() -> Self {
         Self {
-            wants_rollback: false,
+            rollback_requested: false,
             before: None,
             run: None,
             fails_on_crash_loop: false,
@@ -114,7 +114,7 @@ impl Operation {
     /// Waits for one run of a job.
     pub(crate) const fn run(number: u64) -> Self {
         Self {
-            wants_rollback: false,
+            rollback_requested: false,
             before: None,
             run: Some(number),
             fails_on_crash_loop: false,
@@ -126,7 +126,7 @@ impl Operation {
     /// for this one's.
     pub(crate) fn update(before: Option<UpdateStatus>) -> Self {
         Self {
-            wants_rollback: false,
+            rollback_requested: false,
             before: before.as_ref().map(update_start_time),
             run: None,
             fails_on_crash_loop: false,
@@ -136,7 +136,7 @@ impl Operation {
 
     pub(crate) fn rollback(before: Option<UpdateStatus>) -> Self {
         Self {
-            wants_rollback: true,
+            rollback_requested: true,
             ..Self::update(before)
         }
     }
@@ -176,10 +176,10 @@ pub(crate) async fn wait(
     if flags.is_detached() {
         return Ok(());
     }
-    let mut follower = Watcher {
+    let mut watcher = Watcher {
         context,
         service,
-        tracker: Tracker::new(operation.wants_rollback),
+        tracker: Tracker::new(operation.rollback_requested),
         operation,
         renderer: ProgressRenderer::new(flags.quiet),
         started: Instant::now(),
@@ -192,11 +192,11 @@ pub(crate) async fn wait(
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     loop {
-        if let Some(outcome) = follower.step().await? {
+        if let Some(outcome) = watcher.step().await? {
             return outcome;
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Err(follower.timeout_failure());
+            return Err(watcher.timeout_failure());
         }
         tokio::select! {
             () = tokio::time::sleep(POLL_PERIOD) => {}
@@ -246,11 +246,14 @@ impl Watcher<'_> {
         let mut view = self.tracker.evaluate(&snapshot, self.started.elapsed());
         let is_running =
             snapshot.settled.is_none() && snapshot.tasks.iter().any(|it| it.state == "running");
-        if view.verdict == Verdict::Converged && self.operation.awaits_completion && is_running {
-            view.verdict = Verdict::Waiting;
+        if view.wait_status == WaitStatus::Converged
+            && self.operation.awaits_completion
+            && is_running
+        {
+            view.wait_status = WaitStatus::Waiting;
         }
         self.renderer.paint(&view.lines);
-        if matches!(view.verdict, Verdict::Converged) {
+        if matches!(view.wait_status, WaitStatus::Converged) {
             // Warn about closed ports and images that could not be refreshed, even with --quiet.
             let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
             let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
@@ -258,18 +261,18 @@ impl Watcher<'_> {
                 self.context.say(warning);
             }
         }
-        Ok(match view.verdict {
-            Verdict::Waiting => {
+        Ok(match view.wait_status {
+            WaitStatus::Waiting => {
  let closed_port = || self.closed_port(&service, &snapshot);
  self.crash_loop(&snapshot).or_else(closed_port).map(Err)
 }
-            Verdict::Converged => Some(Ok(())),
+            WaitStatus::Converged => Some(Ok(())),
             // The requested step succeeded. The user decides whether to promote the update.
-            Verdict::AwaitsPromotion(message) => {
+            WaitStatus::AwaitsPromotion(message) => {
                 self.context.say(&format!("service {message}"));
                 Some(Ok(()))
             }
-            Verdict::Paused(message) => Some(Err(Failure::new(
+            WaitStatus::Paused(message) => Some(Err(Failure::new(
                 Exit::RolledBack,
                 format!("service update paused: {message}"),
             )
@@ -278,18 +281,18 @@ impl Watcher<'_> {
                  {service}\", or roll back with \"swarmr service rollback {service}\".",
                 service = self.service
             )))),
-            Verdict::RollbackPaused(message) => Some(Err(Failure::new(
+            WaitStatus::RollbackPaused(message) => Some(Err(Failure::new(
                 Exit::RolledBack,
                 format!("service rollback paused: {message}"),
             ))),
-            Verdict::RunEnded(message) => Some(Err(Failure::new(Exit::JobFailed, message).next(
+            WaitStatus::RunEnded(message) => Some(Err(Failure::new(Exit::JobFailed, message).next(
                 format!(
                     "\"swarmr service ps {service}\" shows the failed tasks, and \"swarmr service logs \
                      {service}\" their output. \"swarmr service run-now {service}\" runs the job again.",
                     service = self.service
                 ),
             ))),
-            Verdict::TaskFailed(error) => Some(Err(Failure::new(
+            WaitStatus::TaskFailed(error) => Some(Err(Failure::new(
                 Exit::JobFailed,
                 format!("a task has failed and its restart policy allows no further attempt: {error}"),
             )
@@ -297,7 +300,7 @@ impl Watcher<'_> {
                 "\"swarmr service ps {service}\" shows the task. Retry with \"swarmr service restart {service}\".",
                 service = self.service
             )))),
-            Verdict::RolledBack(message) => Some(Err(Failure::new(
+            WaitStatus::RolledBack(message) => Some(Err(Failure::new(
                 Exit::RolledBack,
                 format!("service rolled back: {message}"),
             )
@@ -347,11 +350,11 @@ impl Watcher<'_> {
     async fn snapshot(&self) -> Result<(Service, Snapshot), Failure> {
         let path = ["services", self.service];
         let service: Service = self.context.get(&path, &[("settled", "true")]).await?;
-        let mut wanted = vec![("service".to_owned(), service.id.to_string())];
+        let mut filter_pairs = vec![("service".to_owned(), service.id.to_string())];
         if paused_before(&service, &self.operation).is_none() {
-            wanted.push(("_up-to-date".to_owned(), "true".to_owned()));
+            filter_pairs.push(("_up-to-date".to_owned(), "true".to_owned()));
         }
-        let filters = filters(&wanted).unwrap_or_default();
+        let filters = filters(&filter_pairs).unwrap_or_default();
         let mut tasks: Vec<Task> = self
             .context
             .get(&["tasks"], &[("filters", &filters)])
@@ -359,7 +362,7 @@ impl Watcher<'_> {
         // The slots up to an ordered service's partition keep their old tasks, which count as done.
         if let Some(ordered) = service.spec.ordered().filter(|it| it.partition > 0) {
             let is_kept = |task: &Task| task.slot.is_some_and(|slot| slot <= ordered.partition);
-            let all: Vec<Task> = self.context.list(&["tasks"], &wanted[..1]).await?;
+            let all: Vec<Task> = self.context.list(&["tasks"], &filter_pairs[..1]).await?;
             tasks.retain(|task| !is_kept(task));
             tasks.extend(all.into_iter().filter(is_kept));
         }
@@ -369,9 +372,9 @@ impl Watcher<'_> {
     }
 
     fn timeout_failure(&self) -> Failure {
-        match self.tracker.unplaced() {
+        match self.tracker.unschedulable_reason() {
             Some(reason) => Failure::new(
-                Exit::CannotBePlaced,
+                Exit::Unschedulable,
                 format!("tasks cannot be scheduled: {reason}"),
             ),
             None => Failure::new(

@@ -7,7 +7,7 @@ use swarmr_api_types::service::{HoldReason, UpdateStatus};
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::Mode;
 
-use super::decide::{Goal, RunView, Snapshot, TaskView, Update};
+use super::tracker::{Goal, RunView, Snapshot, TaskView, Update};
 use super::{Operation, update_start_time};
 use crate::output::word;
 

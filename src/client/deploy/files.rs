@@ -81,7 +81,7 @@ pub(super) async fn ensure(
     kind: Kind,
     files: &[StackFile],
     services: &[ServiceSpec],
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, FileRef>, DeployError> {
     let volumes = services.iter().flat_map(ServiceSpec::task_volumes);
     let followed = volumes
@@ -89,7 +89,7 @@ pub(super) async fn ensure(
         .map(|file| &file.from);
     let followed = followed.filter(|from| from.kind == kind.file_kind());
     let followed: BTreeSet<&String> = followed.map(|from| &from.name).collect();
-    let mut placed = BTreeMap::new();
+    let mut file_refs = BTreeMap::new();
     for file in files {
         let named = filters(&[("name".to_owned(), file.name.clone())]).unwrap_or_default();
         let listed: Vec<ListedFile> = client
@@ -110,16 +110,16 @@ pub(super) async fn ensure(
                     name: file.name.clone(),
                 });
             }
-            None => create(client, kind, file, &file.name, journal).await?,
+            None => create(client, kind, file, &file.name, change_log).await?,
             Some((generation, listed)) => {
                 let next = (!followed.contains(&file.name))
                     .then(|| format!("{}.{}", file.name, generation + 1));
-                renew(client, kind, file, next, listed, journal).await?
+                renew(client, kind, file, next, listed, change_log).await?
             }
         };
-        placed.insert(file.name.clone(), object);
+        file_refs.insert(file.name.clone(), object);
     }
-    Ok(placed)
+    Ok(file_refs)
 }
 
 /// Returns the generation of `name`: 1 for `s_key`, 7 for `s_key.7`. Returns `None` if `name` is
@@ -154,10 +154,10 @@ async fn create(
     kind: Kind,
     file: &StackFile,
     name: &str,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
     let mut id = String::new();
-    if journal.begin(Verb::Create, &format!("{} {name}", kind.noun()), "")? {
+    if change_log.begin(Verb::Create, &format!("{} {name}", kind.noun()), "")? {
         let target = target(&[kind.path(), "create"], &[]);
         let created: Created = client.post(&target, &body(file, name)).await?;
         id = created.id;
@@ -176,7 +176,7 @@ async fn renew(
     file: &StackFile,
     next: Option<String>,
     listed: ListedFile,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<FileRef, DeployError> {
     let mut id = listed.id;
     let name = listed.spec.name;
@@ -184,8 +184,8 @@ async fn renew(
         Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
         // A secret's content cannot be read back, so it is compared by submitting it as an update,
         // which the daemon rejects if the content differs. A dry run cannot do that.
-        Kind::Secret if journal.mode == DeployMode::DryRun => {
-            journal.say(&format!(
+        Kind::Secret if change_log.mode == DeployMode::DryRun => {
+            change_log.say(&format!(
                 "secret {name}: a dry run cannot detect whether its content changed"
             ));
             true
@@ -206,9 +206,9 @@ async fn renew(
     };
     if !is_same {
         if let Some(next) = next {
-            return create(client, kind, file, &next, journal).await;
+            return create(client, kind, file, &next, change_log).await;
         }
-        if journal.begin(Verb::Update, &format!("{} {name}", kind.noun()), "content")? {
+        if change_log.begin(Verb::Update, &format!("{} {name}", kind.noun()), "content")? {
             let version = listed.version.index.to_string();
             let path = ["swarmr", "v1", kind.path(), &id, "renew"];
             let target = target(&path, &[("version", &version)]);
@@ -220,7 +220,7 @@ async fn renew(
         return Ok(FileRef { name, id });
     }
     if file.labels != listed.spec.labels
-        && journal.begin(Verb::Update, &format!("{} {name}", kind.noun()), "labels")?
+        && change_log.begin(Verb::Update, &format!("{} {name}", kind.noun()), "labels")?
     {
         let version = listed.version.index.to_string();
         let target = target(&[kind.path(), &id, "update"], &[("version", &version)]);
@@ -241,20 +241,20 @@ pub(super) fn resolve_all(
         resolve_references(&mut container.configs, Kind::Config, configs);
     }
     for reference in spec.value_refs_mut() {
-        let placed = match reference.kind {
+        let file_refs = match reference.kind {
             FileKind::Secret => secrets,
             FileKind::Config => configs,
         };
-        if let Some(file) = placed.get(&reference.name) {
+        if let Some(file) = file_refs.get(&reference.name) {
             reference.name.clone_from(&file.name);
         }
     }
 }
 
-fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
+fn resolve_references(references: &mut [Value], kind: Kind, file_refs: &BTreeMap<String, FileRef>) {
     let kind = kind.file_kind();
     for reference in references {
-        if let Some(object) = kind.name_in(reference).and_then(|name| placed.get(name)) {
+        if let Some(object) = kind.name_in(reference).and_then(|name| file_refs.get(name)) {
             kind.set_id(reference, &object.id);
             kind.set_name(reference, &object.name);
         }
@@ -294,14 +294,14 @@ mod tests {
     #[test]
     fn references_follow_the_newest_object() {
         let mut references = [json!({"ConfigID": "", "ConfigName": "s_a", "File": {"Name": "/a"}})];
-        let placed = FileRef {
+        let file_refs = FileRef {
             name: "s_a.2".to_owned(),
             id: "x".to_owned(),
         };
         resolve_references(
             &mut references,
             Kind::Config,
-            &[("s_a".to_owned(), placed)].into(),
+            &[("s_a".to_owned(), file_refs)].into(),
         );
         assert_eq!(
             references[0],

@@ -32,7 +32,7 @@ const PLATFORMS_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before the command reports that it is waiting for a registry.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
 
-/// Pins the images of `spec` to their digests and records their platforms. Warnings go to `say`. The
+/// Pins the images of `spec` to their digests and records their platforms. Warnings go to `notify`. The
 /// error explains why the main container's tag cannot be resolved.
 pub async fn pin(
     client: &Client,
@@ -44,7 +44,7 @@ pub async fn pin(
     pinned
 }
 
-/// Pins the images of the `Swarmr.Containers` that `wants` selects, and leaves only the platforms that
+/// Pins the images of the `Swarmr.Containers` that `should_pin` selects, and leaves only the platforms that
 /// they support too.
 async fn pin_others(
     client: &Client,
@@ -64,14 +64,18 @@ async fn pin_others(
         }
         let image = &mut container.container_spec.image;
         let shares_registry = image::registry(image) == image::registry(main);
-        let mut alone = ServiceSpec::default();
-        alone.task_template.container_spec.image.clone_from(image);
+        let mut single_image_spec = ServiceSpec::default();
+        single_image_spec
+            .task_template
+            .container_spec
+            .image
+            .clone_from(image);
         let client = if shares_registry { client } else { &anonymous };
-        if let Err(reason) = pin_main(client, &mut alone, &notify).await {
+        if let Err(reason) = pin_main(client, &mut single_image_spec, &notify).await {
             notify(&unpinned_warning(&reason));
         }
-        let supported = alone.task_template.placement().platforms;
-        *image = alone.task_template.container_spec.image;
+        let supported = single_image_spec.task_template.placement().platforms;
+        *image = single_image_spec.task_template.container_spec.image;
         let Some(placement) = spec.task_template.placement.as_mut() else {
             continue;
         };
@@ -152,28 +156,28 @@ pub fn unpinned_warning(reason: &str) -> String {
 /// Pins the images of `services` concurrently. Returns a client for each service name, which sends that service's
 /// registry credentials. `existing` holds the stack's deployed services.
 pub(super) async fn pin_all(
-    order: &DeployOptions<'_>,
+    options: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
-    journal: &ChangeLog<'_>,
+    change_log: &ChangeLog<'_>,
 ) -> BTreeMap<String, Client> {
     let each = services.iter_mut().enumerate();
-    let each = each.map(|(place, spec)| async move {
+    let each = each.map(|(index, spec)| async move {
         let previous = existing
             .iter()
             .find(|service| service.spec.name == spec.name);
-        let client = match order.logins.get(place).and_then(Option::as_ref) {
-            Some(login) => order.client.with_login(login),
-            None => order.client.clone(),
+        let client = match options.logins.get(index).and_then(Option::as_ref) {
+            Some(login) => options.client.with_login(login),
+            None => options.client.clone(),
         };
         let explicit = spec.task_template.placement.clone();
         let explicit = explicit.filter(|it| !it.platforms.is_empty());
-        if order.resolve.should_resolve(spec, previous) {
-            pin_member(&client, spec, previous, journal).await;
+        if options.resolve.should_resolve(spec, previous) {
+            pin_stack_service(&client, spec, previous, change_log).await;
         }
         let should_pin =
-            |container: &TaskContainer| order.resolve.should_resolve_other(container, previous);
-        pin_others(&client, spec, should_pin, |text| journal.say(text)).await;
+            |container: &TaskContainer| options.resolve.should_resolve_other(container, previous);
+        pin_others(&client, spec, should_pin, |text| change_log.say(text)).await;
         if explicit.is_some() {
             spec.task_template.placement = explicit;
         }
@@ -211,19 +215,19 @@ impl ResolvePolicy {
 }
 
 /// Pins the image of one service of a stack. `previous` is the currently deployed service.
-async fn pin_member(
+async fn pin_stack_service(
     client: &Client,
     spec: &mut ServiceSpec,
     previous: Option<&Service>,
-    journal: &ChangeLog<'_>,
+    change_log: &ChangeLog<'_>,
 ) {
     let name = spec.task_template.container_spec.image.clone();
     let written = spec.task_template.placement.clone();
     let previous = previous.map(|previous| &previous.spec.task_template);
-    if let Err(reason) = pin_main(client, spec, |text| journal.say(text)).await {
+    if let Err(reason) = pin_main(client, spec, |text| change_log.say(text)).await {
         let running = previous.map(|previous| previous.container_spec.image.as_str());
         let is_pinned = |image: &&str| image.starts_with(&format!("{name}@"));
-        journal.say(&match running.filter(is_pinned) {
+        change_log.say(&match running.filter(is_pinned) {
             Some(image) => format!("warning: {reason}; service {} keeps {image}", spec.name),
             None => unpinned_warning(&reason),
         });

@@ -69,21 +69,21 @@ pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>
 
 /// Deploys the stack. In a dry run, only reports the changes.
 pub async fn deploy(
-    order: &DeployOptions<'_>,
+    options: &DeployOptions<'_>,
     mut stack: Stack,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<Deployment, DeployError> {
-    let client = order.client;
+    let client = options.client;
     let existing = stack_services(client, &stack.name).await?;
 
-    let clients = images::pin_all(order, &mut stack.services, &existing, journal).await;
-    let networks = networks::ensure(client, &stack.networks, journal).await?;
+    let clients = images::pin_all(options, &mut stack.services, &existing, change_log).await;
+    let networks = networks::ensure(client, &stack.networks, change_log).await?;
     let secrets = files::ensure(
         client,
         Kind::Secret,
         &stack.secrets,
         &stack.services,
-        journal,
+        change_log,
     )
     .await?;
     let configs = files::ensure(
@@ -91,7 +91,7 @@ pub async fn deploy(
         Kind::Config,
         &stack.configs,
         &stack.services,
-        journal,
+        change_log,
     )
     .await?;
     for route in stack
@@ -103,30 +103,43 @@ pub async fn deploy(
     }
     let objects = StackObjects::of(client, &stack.name).await?;
     // New tasks start under their policies, and a service can take over a selector service's name.
-    objects::ensure(client, &stack.network_policies, &objects.policies, journal).await?;
-    if order.prunes {
+    objects::ensure(
+        client,
+        &stack.network_policies,
+        &objects.policies,
+        change_log,
+    )
+    .await?;
+    if options.prunes {
         objects::prune(
             client,
             &stack.selector_services,
             &objects.selectors,
-            journal,
+            change_log,
         )
         .await?;
     }
     order::volume_owners_first(&mut stack.services);
-    let is_gone =
+    let is_obsolete =
         |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
-    for service in existing.iter().filter(is_gone).filter(|_| !order.prunes) {
+    for service in existing
+        .iter()
+        .filter(is_obsolete)
+        .filter(|_| !options.prunes)
+    {
         let name = &service.spec.name;
         if let Some(owner) = joined_service(&stack, name) {
-            journal.say(&format!(
+            change_log.say(&format!(
                 "warning: service {name} is now a container of {owner}, but also still runs on its own: \
                  remove it, or deploy with --prune"
             ));
         }
     }
-    let gone = existing.iter().filter(is_gone).filter(|_| order.prunes);
-    let gone: Vec<Service> = gone.cloned().collect();
+    let obsolete = existing
+        .iter()
+        .filter(is_obsolete)
+        .filter(|_| options.prunes);
+    let obsolete: Vec<Service> = obsolete.cloned().collect();
     let mut specs = Vec::new();
     for mut spec in stack.services {
         let client = clients.get(&spec.name).unwrap_or(client);
@@ -134,27 +147,33 @@ pub async fn deploy(
         specs.push((spec, client));
     }
     // Those that hold a port are removed earlier.
-    let mut removed_last = gone.clone();
+    let mut removed_last = obsolete.clone();
     removed_last.retain(|old| !specs.iter().any(|(spec, _)| shares_a_port(&old.spec, spec)));
     let deployed = deploy_all(
         specs,
         &existing,
-        &gone,
+        &obsolete,
         &networks,
         Unchanged::RetryIfFailed,
-        journal,
+        change_log,
     )
     .await?;
-    remove_services(client, removed_last, None, journal).await?;
+    remove_services(client, removed_last, None, change_log).await?;
     objects::ensure(
         client,
         &stack.selector_services,
         &objects.selectors,
-        journal,
+        change_log,
     )
     .await?;
-    if order.prunes {
-        objects::prune(client, &stack.network_policies, &objects.policies, journal).await?;
+    if options.prunes {
+        objects::prune(
+            client,
+            &stack.network_policies,
+            &objects.policies,
+            change_log,
+        )
+        .await?;
     }
     let files = secrets.into_values().chain(configs.into_values());
     Ok(Deployment {

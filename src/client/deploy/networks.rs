@@ -15,7 +15,7 @@ use crate::{Client, target};
 pub(super) async fn ensure(
     client: &Client,
     networks: &[StackNetwork],
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, String>, DeployError> {
     let known: Vec<Network> = client.get(&target(&["networks"], &[])).await?;
     let mut names: BTreeMap<String, String> = known
@@ -30,7 +30,7 @@ pub(super) async fn ensure(
         match existing {
             Some(existing) => {
                 if let (false, Some(what)) = (network.external, difference(network, existing)) {
-                    journal.say(&format!(
+                    change_log.say(&format!(
                         "warning: network {name} already exists and is not updated, although its {what} setting \
                          differs from the Compose file; remove the stack to recreate it"
                     ));
@@ -43,7 +43,7 @@ pub(super) async fn ensure(
                 });
             }
             None => {
-                if journal.begin(Verb::Create, &format!("network {name}"), "")? {
+                if change_log.begin(Verb::Create, &format!("network {name}"), "")? {
                     let created: NetworkCreated = client
                         .post(&target(&["networks", "create"], &[]), &body(network))
                         .await?;

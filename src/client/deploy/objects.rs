@@ -109,7 +109,7 @@ pub(super) async fn ensure<S: NamedSpec>(
     client: &Client,
     desired: &[S],
     deployed: &[Deployed<S>],
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     for spec in desired {
         let kind = S::KIND.path();
@@ -130,7 +130,7 @@ pub(super) async fn ensure<S: NamedSpec>(
                 (Verb::Update, changed_fields(&old.spec, spec), target)
             }
         };
-        if journal.begin(verb, &format!("{} {name}", S::KIND.noun()), &detail)? {
+        if change_log.begin(verb, &format!("{} {name}", S::KIND.noun()), &detail)? {
             client.post_bytes(&target, spec).await?;
         }
     }
@@ -142,12 +142,12 @@ pub(super) async fn prune<S: NamedSpec>(
     client: &Client,
     desired: &[S],
     deployed: &[Deployed<S>],
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     for old in deployed {
         let name = old.spec.name();
         if desired.iter().all(|spec| spec.name() != name)
-            && journal.begin(Verb::Remove, &format!("{} {name}", S::KIND.noun()), "")?
+            && change_log.begin(Verb::Remove, &format!("{} {name}", S::KIND.noun()), "")?
         {
             let target = target(&["swarmr", "v1", S::KIND.path(), name], &[]);
             ignore_not_found(client.delete(&target).await)?;
@@ -173,9 +173,9 @@ fn changed_fields<S: Serialize>(old: &S, new: &S) -> String {
 pub async fn remove_stack_objects(
     client: &Client,
     stack: &str,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
-    restore_stack_objects(client, stack, &StackObjects::default(), journal).await
+    restore_stack_objects(client, stack, &StackObjects::default(), change_log).await
 }
 
 /// Returns a stack's selector services and network policies to the state in `previous`.
@@ -183,22 +183,22 @@ pub async fn restore_stack_objects(
     client: &Client,
     stack: &str,
     previous: &StackObjects,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
-    let now = StackObjects::of(client, stack).await?;
-    restore(client, &previous.selectors, &now.selectors, journal).await?;
-    restore(client, &previous.policies, &now.policies, journal).await
+    let current = StackObjects::of(client, stack).await?;
+    restore(client, &previous.selectors, &current.selectors, change_log).await?;
+    restore(client, &previous.policies, &current.policies, change_log).await
 }
 
 async fn restore<S: NamedSpec>(
     client: &Client,
     previous: &[Deployed<S>],
-    now: &[Deployed<S>],
-    journal: &mut ChangeLog<'_>,
+    current: &[Deployed<S>],
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     let desired: Vec<S> = previous.iter().map(|it| it.spec.clone()).collect();
-    ensure(client, &desired, now, journal).await?;
-    prune(client, &desired, now, journal).await
+    ensure(client, &desired, current, change_log).await?;
+    prune(client, &desired, current, change_log).await
 }
 
 #[cfg(test)]
@@ -231,7 +231,7 @@ mod tests {
                 ..NetworkPolicySpec::default()
             },
         };
-        let now = [
+        let current = [
             policy("same", None),
             policy("changed", None),
             policy("gone", None),
@@ -243,9 +243,9 @@ mod tests {
         ];
         let client = Client::new(Path::new("/nonexistent"), "");
         let lines = Lines::default();
-        let mut journal = ChangeLog::new(&lines, DeployMode::DryRun, false);
+        let mut change_log = ChangeLog::new(&lines, DeployMode::DryRun, false);
         let restored =
-            futures::FutureExt::now_or_never(restore(&client, &desired, &now, &mut journal));
+            futures::FutureExt::now_or_never(restore(&client, &desired, &current, &mut change_log));
         restored.unwrap().unwrap();
         assert_eq!(
             *lines.0.lock().unwrap(),

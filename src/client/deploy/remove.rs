@@ -17,9 +17,9 @@ pub async fn remove_object(
     kind: &str,
     id: &str,
     name: &str,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
-    if journal.begin(
+    if change_log.begin(
         Verb::Remove,
         &format!("{} {name}", kind.trim_end_matches('s')),
         "",
@@ -42,7 +42,7 @@ pub async fn remove_services(
     client: &Client,
     mut services: Vec<Service>,
     timeout: Option<Duration>,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     while !services.is_empty() {
         let (now, later) = split_removable(services);
@@ -50,7 +50,7 @@ pub async fn remove_services(
         let mut removed = BTreeSet::new();
         for service in now {
             let id = service.id.to_string();
-            if journal.begin(Verb::Remove, &format!("service {}", service.spec.name), "")? {
+            if change_log.begin(Verb::Remove, &format!("service {}", service.spec.name), "")? {
                 ignore_not_found(client.delete(&target(&["services", &id], &[])).await)?;
                 removed.insert(id);
             }

@@ -39,18 +39,18 @@ impl Handover {
     }
 
     /// Returns whether no other service has to give up a route before `spec` is deployed.
-    pub(super) fn is_free(&self, spec: &ServiceSpec) -> bool {
-        let wanted = spec.routes();
+    pub(super) fn has_no_conflicts(&self, spec: &ServiceSpec) -> bool {
+        let requested = spec.routes();
         let mut others = self.0.iter().filter(|(name, _)| **name != spec.name);
-        others.all(|(_, holder)| holder.conflicting_routes(&wanted).is_empty())
+        others.all(|(_, holder)| holder.conflicting_routes(&requested).is_empty())
     }
 
     /// Notes that `spec` is deployed next. Returns the routes to remove first, by service.
     pub(super) fn take_for(&mut self, spec: &ServiceSpec) -> Vec<(String, Vec<HttpRoute>)> {
         self.0.remove(&spec.name);
-        let wanted = spec.routes();
+        let requested = spec.routes();
         let taken = self.0.iter_mut().filter_map(|(name, holder)| {
-            let conflicting_routes = holder.conflicting_routes(&wanted);
+            let conflicting_routes = holder.conflicting_routes(&requested);
             holder
                 .current
                 .retain(|route| !conflicting_routes.contains(route));
@@ -61,10 +61,10 @@ impl Handover {
 }
 
 impl Holder {
-    /// Returns the current routes that conflict with `wanted`. If the desired routes conflict too,
+    /// Returns the current routes that conflict with `requested`. If the desired routes conflict too,
     /// the files are wrong, and the service keeps serving while the daemon reports the conflict.
-    fn conflicting_routes(&self, wanted: &[HttpRoute]) -> Vec<HttpRoute> {
-        let is_conflicting = |route: &&HttpRoute| wanted.iter().any(|it| conflict(it, route));
+    fn conflicting_routes(&self, requested: &[HttpRoute]) -> Vec<HttpRoute> {
+        let is_conflicting = |route: &&HttpRoute| requested.iter().any(|it| conflict(it, route));
         if self.desired.iter().any(|route| is_conflicting(&route)) {
             return Vec::new();
         }

@@ -45,7 +45,7 @@ pub async fn deploy_services(
     existing: &[Service],
     obsolete: &[Service],
     networks: &BTreeMap<String, String>,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, DeployError> {
     deploy_all(
         pending,
@@ -53,7 +53,7 @@ pub async fn deploy_services(
         obsolete,
         networks,
         Unchanged::Keep,
-        journal,
+        change_log,
     )
     .await
 }
@@ -72,7 +72,7 @@ pub(super) async fn deploy_all(
     obsolete: &[Service],
     networks: &BTreeMap<String, String>,
     unchanged: Unchanged,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, DeployError> {
     let by_name = |service: &Service| (service.spec.name.clone(), service.clone());
     let mut current: BTreeMap<String, Service> = existing.iter().map(by_name).collect();
@@ -81,23 +81,24 @@ pub(super) async fn deploy_all(
     let mut deployed = Vec::new();
     while !pending.is_empty() {
         let names: BTreeSet<&str> = pending.iter().map(|(spec, _)| spec.name.as_str()).collect();
-        let is_ready = |spec: &ServiceSpec| !follows_any(spec, &names, &current);
+        let is_ready = |spec: &ServiceSpec| !depends_on_pending(spec, &names, &current);
         let next = pending
             .iter()
-            .position(|(spec, _)| is_ready(spec) && handover.is_free(spec));
+            .position(|(spec, _)| is_ready(spec) && handover.has_no_conflicts(spec));
         let next = next.or_else(|| pending.iter().position(|(spec, _)| is_ready(spec)));
         let (spec, client) = pending.remove(next.unwrap_or(0));
         let port_holders = obsolete.iter().filter(|it| shares_a_port(&it.spec, &spec));
         let port_holders = port_holders.filter_map(|it| current.remove(&it.spec.name));
-        remove_services(client, port_holders.collect(), None, journal).await?;
+        remove_services(client, port_holders.collect(), None, change_log).await?;
         for (name, conflicting) in handover.take_for(&spec) {
             let Some(holder) = current.get_mut(&name) else {
                 continue;
             };
             let mut without = with_network_names(&holder.spec, networks);
             remove_routes(&mut without, &conflicting);
-            let updated = place(client, without.clone(), Some(holder), networks, journal).await?;
-            match journal.mode {
+            let updated =
+                place(client, without.clone(), Some(holder), networks, change_log).await?;
+            match change_log.mode {
                 DeployMode::DryRun => holder.spec = without.into(),
                 DeployMode::Apply => {
                     let service_status = holder.service_status;
@@ -107,19 +108,19 @@ pub(super) async fn deploy_all(
             }
         }
         let previous = current.get(&spec.name);
-        let changes = journal.changes;
-        let mut placed = place(client, spec, previous, networks, journal).await?;
-        if unchanged == Unchanged::RetryIfFailed && journal.changes == changes {
-            retry_if_failed(client, &mut placed, journal).await?;
+        let changes = change_log.changes;
+        let mut deployed_service = place(client, spec, previous, networks, change_log).await?;
+        if unchanged == Unchanged::RetryIfFailed && change_log.changes == changes {
+            retry_if_failed(client, &mut deployed_service, change_log).await?;
         }
-        deployed.push(placed);
+        deployed.push(deployed_service);
     }
     Ok(deployed)
 }
 
 /// Returns whether a service must be written after one of `pending`. Otherwise it would find the previous
 /// release of that dependency, or none, and go ahead. A first deployment needs no order.
-fn follows_any(
+fn depends_on_pending(
     spec: &ServiceSpec,
     pending: &BTreeSet<&str>,
     existing: &BTreeMap<String, Service>,
@@ -146,16 +147,16 @@ pub async fn place(
     spec: ServiceSpec,
     existing: Option<&Service>,
     networks: &BTreeMap<String, String>,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<DeployedService, DeployError> {
     let name = spec.name.clone();
     let what = format!("service {name}");
     let Some(existing) = existing else {
         let mut id = String::new();
-        if journal.begin(Verb::Create, &what, "")? {
+        if change_log.begin(Verb::Create, &what, "")? {
             let target = target(&["services", "create"], &[]);
             let created: Created = client.post(&target, &spec).await?;
-            warn(journal, &spec, &created.warnings);
+            warn(change_log, &spec, &created.warnings);
             id = created.id;
         }
         return Ok(DeployedService {
@@ -191,7 +192,7 @@ pub async fn place(
             deployed.is_converged = is_converged(existing);
             return Ok(deployed);
         }
-        if attempt == 1 && !journal.begin(Verb::Update, &what, &summarize_changes(&old, &new))? {
+        if attempt == 1 && !change_log.begin(Verb::Update, &what, &summarize_changes(&old, &new))? {
             break;
         }
         let version = service.meta.version.index.to_string();
@@ -201,7 +202,7 @@ pub async fn place(
         );
         match client.post::<_, ServiceUpdated>(&update, &new).await {
             Ok(updated) => {
-                warn(journal, &spec, &updated.warnings.unwrap_or_default());
+                warn(change_log, &spec, &updated.warnings.unwrap_or_default());
                 break;
             }
             Err(error) if error.is_stale() && attempt < ATTEMPTS => {
@@ -220,8 +221,8 @@ async fn apply_namespace_defaults(
     spec: &mut ServiceSpec,
 ) -> Result<(), DeployError> {
     let all: Vec<Namespace> = list(client, ObjectKind::Namespace).await?;
-    let own = all.iter().find(|it| has_prefix(&it.spec.name, &spec.name));
-    if let Some(namespace) = own.or_else(|| all.iter().find(|it| it.spec.name == DEFAULT)) {
+    let matching = all.iter().find(|it| has_prefix(&it.spec.name, &spec.name));
+    if let Some(namespace) = matching.or_else(|| all.iter().find(|it| it.spec.name == DEFAULT)) {
         namespace.spec.apply_defaults(spec);
     }
     Ok(())
@@ -250,7 +251,7 @@ fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
     differences(&old, &new).join(", ")
 }
 
-fn warn(journal: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
+fn warn(change_log: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
     // Skip validation warnings, which the Compose loader has already reported with their file and
     // line.
     let known: Vec<String> = validate::warnings(spec)
@@ -258,7 +259,7 @@ fn warn(journal: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
         .map(ToString::to_string)
         .collect();
     for warning in warnings.iter().filter(|it| !known.contains(it)) {
-        journal.say(&format!("warning: {}: {warning}", spec.name));
+        change_log.say(&format!("warning: {}: {warning}", spec.name));
     }
 }
 
@@ -319,7 +320,7 @@ fn with_network_names(spec: &ServiceSpec, networks: &BTreeMap<String, String>) -
 pub(super) async fn retry_if_failed(
     client: &Client,
     deployed: &mut DeployedService,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     let id = deployed.id.as_str();
     let service: Service = client
@@ -336,7 +337,7 @@ pub(super) async fn retry_if_failed(
         );
     let (request, detail) = if service.swarmr.stopped {
         let name = &deployed.name;
-        journal.say(&format!(
+        change_log.say(&format!(
             "warning: service {name} is stopped: start it with \"swarmr service start {name}\""
         ));
         return Ok(());
@@ -372,7 +373,7 @@ pub(super) async fn retry_if_failed(
         return Ok(());
     };
     deployed.is_converged = false;
-    if journal.begin(Verb::Update, &format!("service {}", deployed.name), detail)? {
+    if change_log.begin(Verb::Update, &format!("service {}", deployed.name), detail)? {
         client.post_empty(&request).await?;
     }
     Ok(())

@@ -32,7 +32,7 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         .into_iter()
         .collect();
     ContainerSpec {
-        image: tagged(image),
+        image: with_default_tag(image),
         labels: scope.with_stack_label(labels(scope, fields)),
         command: entrypoint(fields),
         args: fields.strings("command"),
@@ -80,7 +80,7 @@ fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
 }
 
 /// Adds `:latest` to an image without a tag or digest, as Docker's client does.
-fn tagged(image: String) -> String {
+fn with_default_tag(image: String) -> String {
     let last = image.rsplit('/').next().unwrap_or_default();
     if last.is_empty() || last.contains([':', '@']) {
         image
@@ -92,8 +92,8 @@ fn tagged(image: String) -> String {
 /// Reads the env files, then applies the service's `environment` on top.
 fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
-    let own = fields.pairs_or_names("environment");
-    let values = own
+    let explicit = fields.pairs_or_names("environment");
+    let values = explicit
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
     let values: BTreeMap<String, String> = values.collect();
@@ -120,7 +120,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         read(&path, bytes, &outer, &mut all, scope.findings);
         file.end();
     }
-    for (name, value) in own {
+    for (name, value) in explicit {
         // A name without a value is omitted if that variable is not set.
         let value = value.or_else(|| scope.variables.get(&name).map(str::to_owned));
         match value {

@@ -29,7 +29,8 @@ pub(super) fn mode(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Mode {
     ];
     let word = deploy.word("mode", &words).unwrap_or(ModeName::Replicated);
     let scale = service.number("scale", REPLICAS);
-    let replicas = preferred(deploy.number("replicas", REPLICAS), scale, "scale", service);
+    let replicas =
+        prefer_deploy_value(deploy.number("replicas", REPLICAS), scale, "scale", service);
     if replicas.is_some() && matches!(word, ModeName::Global | ModeName::GlobalJob) {
         deploy.error("\"replicas\" applies only to the modes replicated and replicated-job: a global service has one task \
          per node");
@@ -195,21 +196,22 @@ pub(super) fn resources(
             fields.end();
         }
     }
-    let cpus = preferred(cpus, service.amount("cpus", parse::cpus), "cpus", service);
-    let memory = preferred(
+    let cpus = prefer_deploy_value(cpus, service.amount("cpus", parse::cpus), "cpus", service);
+    let memory = prefer_deploy_value(
         memory,
         service.amount("mem_limit", memory_limit),
         "mem_limit",
         service,
     );
-    let max_pids = preferred(
+    let max_pids = prefer_deploy_value(
         max_pids,
         service.number("pids_limit", pids),
         "pids_limit",
         service,
     );
     let plain = service.amount("mem_reservation", parse::bytes);
-    reservations.memory_bytes = preferred(reserved, plain, "mem_reservation", service).unwrap_or(0);
+    reservations.memory_bytes =
+        prefer_deploy_value(reserved, plain, "mem_reservation", service).unwrap_or(0);
     // In Compose, -1 means no limit. A service spec uses 0 for that.
     let limits = Resources {
         nano_cpus: cpus.unwrap_or(0),
@@ -245,7 +247,7 @@ fn memory_limit(text: &str) -> Result<i64, parse::ParseError> {
 
 /// Returns the value from the `deploy` section, or else `plain`, the value of the equivalent
 /// service-level `key`. Warns if they conflict.
-fn preferred<T: PartialEq>(
+fn prefer_deploy_value<T: PartialEq>(
     deploy: Option<T>,
     plain: Option<T>,
     key: &str,

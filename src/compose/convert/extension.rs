@@ -185,7 +185,7 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
 
 /// Returns the names of the services in a dependency cycle, if there is one.
 pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Option<Vec<String>> {
-    let waits: BTreeMap<&str, Vec<&str>> = services
+    let graph: BTreeMap<&str, Vec<&str>> = services
         .map(|service| {
             let extension = service.swarmr.iter();
             let others =
@@ -196,7 +196,7 @@ pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Opti
     // A depth-first search without recursion, because a chain may be as long as the file.
     let mut done = BTreeSet::new();
     let mut on_stack = BTreeSet::new();
-    for (start, others) in &waits {
+    for (start, others) in &graph {
         let mut stack = vec![(*start, others.iter())];
         on_stack.insert(*start);
         while let Some((name, others)) = stack.last_mut() {
@@ -213,7 +213,7 @@ pub(super) fn cycle<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> Opti
                     .skip_while(|name| *name != next);
                 return Some(names.chain([next]).map(str::to_owned).collect());
             }
-            if let Some(others) = waits.get(next) {
+            if let Some(others) = graph.get(next) {
                 on_stack.insert(next);
                 stack.push((next, others.iter()));
             }
@@ -243,11 +243,11 @@ const TYPED: [&str; 5] = ["fs_group", "in_place", "preempt", "priority", "recrea
 fn parse_extension(scope: &Scope<'_>, service: &Fields<'_>, mut node: Node) -> Extension {
     let listed = node.take("routes");
     let mut json = to_api_json(&node, "");
-    let understood = expand_autoscale(&mut json)
+    let parsed = expand_autoscale(&mut json)
         .and_then(|()| expand_error_rate(&mut json))
         .map_err(|error| error.to_string())
         .and_then(|()| serde_json::from_value(json).map_err(|error| error.to_string()));
-    let mut extension = understood.unwrap_or_else(|error| {
+    let mut extension = parsed.unwrap_or_else(|error| {
         service.error(format!("x-swarmr: {error}"));
         Extension::default()
     });
@@ -259,8 +259,8 @@ fn parse_extension(scope: &Scope<'_>, service: &Fields<'_>, mut node: Node) -> E
 }
 
 /// Converts a maximum error rate that is written as a percentage.
-fn expand_error_rate(own: &mut Json) -> Result<(), ParseError> {
-    if let Some(rate) = own.pointer_mut("/Update/MaxErrorRate")
+fn expand_error_rate(extension: &mut Json) -> Result<(), ParseError> {
+    if let Some(rate) = extension.pointer_mut("/Update/MaxErrorRate")
         && let Some(text) = rate.as_str()
     {
         *rate = parse::error_rate(text)?.into();
@@ -269,8 +269,8 @@ fn expand_error_rate(own: &mut Json) -> Result<(), ParseError> {
 }
 
 /// Expands autoscaling settings and schedules that are written in command-line syntax.
-fn expand_autoscale(own: &mut Json) -> Result<(), ParseError> {
-    let Some(autoscale) = own.get_mut("Autoscale") else {
+fn expand_autoscale(extension: &mut Json) -> Result<(), ParseError> {
+    let Some(autoscale) = extension.get_mut("Autoscale") else {
         return Ok(());
     };
     if let Json::String(text) = autoscale {
@@ -339,9 +339,11 @@ mod tests {
 
     #[test]
     fn autoscaling_accepts_a_mapping_or_a_string() {
-        let read = |mut own: Json| -> Option<Autoscale> {
-            expand_autoscale(&mut own).unwrap();
-            serde_json::from_value::<Extension>(own).unwrap().autoscale
+        let read = |mut extension: Json| -> Option<Autoscale> {
+            expand_autoscale(&mut extension).unwrap();
+            serde_json::from_value::<Extension>(extension)
+                .unwrap()
+                .autoscale
         };
         let words = read(json!({"Autoscale": "min=2,max=20,cpu=60%"}));
         let keys = json!({"Min": 2, "Max": 20, "CpuPercent": 60});

@@ -13,7 +13,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     let at = fields.at().to_owned();
     let place = fields.place().clone();
     let external = fields.boolean("external").unwrap_or(false);
-    let own_name = fields.text("name");
+    let explicit_name = fields.text("name");
     let mut sources = Vec::new();
     if let Some(path) = fields.text("file") {
         let bytes = scope.file_set.file(&path, &place, &at, scope.findings);
@@ -30,7 +30,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
         sources.push(value.unwrap_or_default().as_bytes().to_vec());
     }
     let file = StackFile {
-        name: own_name.unwrap_or_else(|| {
+        name: explicit_name.unwrap_or_else(|| {
             if external {
                 name.to_owned()
             } else {
@@ -104,12 +104,12 @@ pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
         fields.peek("mode").map(|it| &it.value),
         Some(node::Value::Text { quoted: true, .. })
     );
-    let (mode, is_doubtful) = fields.parsed("mode", |text| {
+    let (mode, is_ambiguous) = fields.parsed("mode", |text| {
         let octal = is_string.then(|| mode(&format!("0{text}"))).flatten();
-        let wrong = || format!("expected an octal mode such as 0440, got {text:?}");
-        octal.or_else(|| mode(text)).ok_or_else(wrong)
+        let invalid = || format!("expected an octal mode such as 0440, got {text:?}");
+        octal.or_else(|| mode(text)).ok_or_else(invalid)
     })?;
-    if is_doubtful {
+    if is_ambiguous {
         fields.warn(format!(
             "a number without a leading zero is decimal: the mode is {mode:04o}"
         ));
@@ -121,7 +121,7 @@ pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
 /// octal. In YAML, octal numbers begin with `0` or `0o`.
 fn mode(text: &str) -> Option<(u32, bool)> {
     let octal = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
-    let (mode, is_doubtful) = match octal {
+    let (mode, is_ambiguous) = match octal {
         Some("") => (0, false),
         Some(digits) => (u32::from_str_radix(digits, 8).ok()?, false),
         None => {
@@ -134,7 +134,7 @@ fn mode(text: &str) -> Option<(u32, bool)> {
             (mode, looks_octal && !usual.contains(&mode))
         }
     };
-    (mode <= 0o7777).then_some((mode, is_doubtful))
+    (mode <= 0o7777).then_some((mode, is_ambiguous))
 }
 
 #[cfg(test)]

@@ -27,9 +27,9 @@ pub(super) fn definition(
     mut fields: Fields<'_>,
 ) -> VolumeDefinition {
     let external = fields.boolean("external").unwrap_or(false);
-    let own_name = fields.text("name");
+    let explicit_name = fields.text("name");
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
-    if own_name.is_none() && !external && !name.chars().all(is_allowed) {
+    if explicit_name.is_none() && !external && !name.chars().all(is_allowed) {
         fields.error("expected a name of letters, digits, '.', '_' and '-'");
     }
     if external {
@@ -41,7 +41,7 @@ pub(super) fn definition(
         ]);
     }
     let volume = VolumeDefinition {
-        name: own_name.unwrap_or_else(|| {
+        name: explicit_name.unwrap_or_else(|| {
             if external {
                 name.to_owned()
             } else {
@@ -104,19 +104,19 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     if mount.target.is_empty() {
         fields.error("\"target\" is required: the path inside the container");
     }
-    put(
+    set_option_if_some(
         &mut mount,
         MountOption::Consistency,
         fields.text("consistency"),
     );
     if let Some(mut bind) = fields.inner("bind") {
-        put(
+        set_option_if_some(
             &mut mount,
             MountOption::Propagation,
             bind.text("propagation"),
         );
         let creates_path = bind.boolean("create_host_path").filter(|it| *it);
-        put(&mut mount, MountOption::CreateMountpoint, creates_path);
+        set_option_if_some(&mut mount, MountOption::CreateMountpoint, creates_path);
         let recursive = [
             ("enabled", None),
             ("disabled", Some(MountOption::NonRecursive)),
@@ -131,12 +131,12 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         bind.end();
     }
     if let Some(mut volume) = fields.inner("volume") {
-        put(
+        set_option_if_some(
             &mut mount,
             MountOption::NoCopy,
             volume.boolean("nocopy").filter(|it| *it),
         );
-        put(
+        set_option_if_some(
             &mut mount,
             MountOption::VolumeSubpath,
             volume.text("subpath"),
@@ -148,17 +148,17 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         volume.end();
     }
     if let Some(mut tmpfs) = fields.inner("tmpfs") {
-        put(
+        set_option_if_some(
             &mut mount,
             MountOption::TmpfsSizeBytes,
             tmpfs.amount("size", parse::bytes),
         );
-        put(&mut mount, MountOption::TmpfsMode, file_mode(&mut tmpfs));
+        set_option_if_some(&mut mount, MountOption::TmpfsMode, file_mode(&mut tmpfs));
         check_mount_type(&tmpfs, kind, "tmpfs");
         tmpfs.end();
     }
     if let Some(mut image) = fields.inner("image") {
-        put(&mut mount, MountOption::ImageSubpath, image.text("subpath"));
+        set_option_if_some(&mut mount, MountOption::ImageSubpath, image.text("subpath"));
         check_mount_type(&image, kind, "image");
         image.end();
     }
@@ -181,7 +181,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         ));
     }
     if kind == "volume" && !mount.source.is_empty() {
-        named(scope, &fields, &mut mount);
+        resolve_named_volume(scope, &fields, &mut mount);
     }
     fields.end();
     if let Some(pin) = pin {
@@ -198,14 +198,14 @@ fn check_mount_type(fields: &Fields<'_>, kind: &str, own: &str) {
     }
 }
 
-fn put(mount: &mut Mount, option: MountOption, value: Option<impl Into<Value>>) {
+fn set_option_if_some(mount: &mut Mount, option: MountOption, value: Option<impl Into<Value>>) {
     if let Some(value) = value {
         mount.set_option(option, value);
     }
 }
 
 /// Resolves a named volume, which belongs to the stack or is external.
-fn named(scope: &Scope<'_>, fields: &Fields<'_>, mount: &mut Mount) {
+fn resolve_named_volume(scope: &Scope<'_>, fields: &Fields<'_>, mount: &mut Mount) {
     let Some(volume) = scope.volumes.get(&mount.source) else {
         fields.error(format!(
             "volume {:?} is not defined in the top-level \"volumes\": define it there, or start a path with \
@@ -221,7 +221,7 @@ fn named(scope: &Scope<'_>, fields: &Fields<'_>, mount: &mut Mount) {
     let mut labels = volume.labels.clone();
     labels.extend(mount.option_map(MountOption::VolumeLabels));
     mount.set_option(MountOption::VolumeLabels, Value::from_iter(labels));
-    put(mount, MountOption::DriverName, volume.driver.clone());
+    set_option_if_some(mount, MountOption::DriverName, volume.driver.clone());
     for (key, value) in &volume.driver_opts {
         mount.insert_option(MountOption::DriverOptions, key, value);
     }

@@ -16,7 +16,7 @@ const OVERLAY: &str = "overlay";
 /// One entry of the top-level `networks`.
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackNetwork {
     let external = fields.boolean("external").unwrap_or(false);
-    let own_name = fields.text("name");
+    let explicit_name = fields.text("name");
     let mut driver = fields.text("driver").unwrap_or_else(|| OVERLAY.to_owned());
     if driver == "bridge" {
         let message = "the bridge driver is limited to one host: using an overlay network instead";
@@ -25,7 +25,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     }
     let network = StackNetwork {
         spec: NetworkSpec {
-            name: own_name.unwrap_or_else(|| {
+            name: explicit_name.unwrap_or_else(|| {
                 if external {
                     name.to_owned()
                 } else {

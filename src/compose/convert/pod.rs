@@ -39,42 +39,44 @@ pub(super) fn take_keys<'a>(service: &mut Fields<'a>) -> Fields<'a> {
     service.split_off("x-swarmr", &KEYS)
 }
 
-/// Applies the keys in `own`, from [`take_keys`], and the service's hooks. `task_name` is the full
+/// Applies the keys in `swarmr_keys`, from [`take_keys`], and the service's hooks. `task_name` is the full
 /// name of the service in whose tasks the container runs. Returns the container's role, if it has one.
 pub(super) fn apply(
     scope: &Scope<'_>,
     spec: &mut ServiceSpec,
     task_name: &str,
     service: &mut Fields<'_>,
-    mut own: Fields<'_>,
+    mut swarmr_keys: Fields<'_>,
 ) -> Option<ContainerRole> {
-    let slot_volumes = own.parsed_each("slot_volumes", str::parse::<SlotVolume>);
+    let slot_volumes = swarmr_keys.parsed_each("slot_volumes", str::parse::<SlotVolume>);
     let mounts = &mut spec.task_template.container_spec.mounts;
     mounts.extend(slot_volumes.iter().map(|it| it.mount(task_name)));
 
     let extension = spec.swarmr.get_or_insert_default();
     let mut options = ContainerOptions {
-        startup_probe: own.parsed("startup_probe", str::parse),
-        readiness_probe: own.parsed("readiness_probe", str::parse),
-        liveness_probe: own.parsed("liveness_probe", str::parse),
+        startup_probe: swarmr_keys.parsed("startup_probe", str::parse),
+        readiness_probe: swarmr_keys.parsed("readiness_probe", str::parse),
+        liveness_probe: swarmr_keys.parsed("liveness_probe", str::parse),
         post_start: hooks(scope, service, "post_start"),
         pre_stop: hooks(scope, service, "pre_stop"),
-        ports: own.parsed_each("named_ports", str::parse),
+        ports: swarmr_keys.parsed_each("named_ports", str::parse),
         ..ContainerOptions::default()
     };
     for (key, kind) in [
         ("env_secrets", FileKind::Secret),
         ("env_configs", FileKind::Config),
     ] {
-        options.env_from.extend(own.parsed_each(key, |text| {
-            let mut source = EnvSource::parse(kind, text).map_err(|it| it.to_string())?;
-            resolve(scope, &mut source.from).map(|()| source)
-        }));
+        options
+            .env_from
+            .extend(swarmr_keys.parsed_each(key, |text| {
+                let mut source = EnvSource::parse(kind, text).map_err(|it| it.to_string())?;
+                resolve(scope, &mut source.from).map(|()| source)
+            }));
     }
-    for mount in own.parsed_each("scratch", str::parse::<ScratchMount>) {
+    for mount in swarmr_keys.parsed_each("scratch", str::parse::<ScratchMount>) {
         mount.add_to(&mut extension.task_volumes, &mut options);
     }
-    let directories = own.parsed_each("config_dirs", |text| {
+    let directories = swarmr_keys.parsed_each("config_dirs", |text| {
         let mut directory = text
             .parse::<ConfigDirectory>()
             .map_err(|it| it.to_string())?;
@@ -90,35 +92,36 @@ pub(super) fn apply(
     extension.container = (!is_default(&options)).then(|| Box::new(options));
     // A later mount of the same target replaces an earlier one.
     extension.remove_unused_task_volumes();
-    scheduling(extension, &mut own);
+    scheduling(extension, &mut swarmr_keys);
     for (key, instead) in [
         ("container", "keys such as readiness_probe"),
         ("containers", "a service with network_mode: service:NAME"),
         ("task_volumes", "scratch or config_dirs"),
     ] {
-        if own.take(key).is_some() {
-            own.error(format!("{key}: use {instead} instead"));
+        if swarmr_keys.take(key).is_some() {
+            swarmr_keys.error(format!("{key}: use {instead} instead"));
         }
     }
-    own.parsed("role", str::parse)
+    swarmr_keys.parsed("role", str::parse)
 }
 
-fn scheduling(extension: &mut Extension, own: &mut Fields<'_>) {
-    extension.tolerations = own.parsed_each("tolerations", str::parse);
+fn scheduling(extension: &mut Extension, swarmr_keys: &mut Fields<'_>) {
+    extension.tolerations = swarmr_keys.parsed_each("tolerations", str::parse);
     let budget = DisruptionBudget {
-        min_available: own.parsed("min_available", str::parse),
-        max_unavailable: own.parsed("max_unavailable", str::parse),
+        min_available: swarmr_keys.parsed("min_available", str::parse),
+        max_unavailable: swarmr_keys.parsed("max_unavailable", str::parse),
         ..DisruptionBudget::default()
     };
     if !is_default(&budget) && extension.disruption_budget.replace(budget).is_some() {
-        own.error("disruption_budget conflicts with min_available and max_unavailable: remove it");
+        swarmr_keys
+            .error("disruption_budget conflicts with min_available and max_unavailable: remove it");
     }
-    if own.peek("ordered").and_then(Node::as_map).is_none() {
-        extension.ordered = own
+    if swarmr_keys.peek("ordered").and_then(Node::as_map).is_none() {
+        extension.ordered = swarmr_keys
             .boolean("ordered")
             .filter(|it| *it)
             .map(|_| Ordered::default());
-    } else if let Some(mut fields) = own.inner("ordered") {
+    } else if let Some(mut fields) = swarmr_keys.inner("ordered") {
         extension.ordered = Some(Ordered {
             parallel_start: fields.boolean("parallel_start").unwrap_or(false),
             partition: fields.number("partition", "a slot number").unwrap_or(0),

@@ -90,8 +90,8 @@ fn port(mut fields: Fields<'_>) -> PortRequest {
         publish_mode: fields.word("mode", &modes).unwrap_or_default(),
     };
     let host_ip = fields.unless_empty("host_ip").parsed("host_ip", |text| {
-        let wrong = |_| format!("expected a node IP address, got {text:?}");
-        text.parse::<IpAddr>().map_err(wrong)
+        let invalid = |_| format!("expected a node IP address, got {text:?}");
+        text.parse::<IpAddr>().map_err(invalid)
     });
     let extension = PortExtension {
         host_ips: host_ip.into_iter().collect(),

@@ -65,7 +65,7 @@ pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], fin
 }
 
 /// A service of the file that has been converted, but not yet merged with others or validated.
-pub(super) struct Converted<'a> {
+pub(super) struct ConvertedService<'a> {
     /// Its name in the file.
     pub(super) name: String,
     pub(super) spec: ServiceSpec,
@@ -80,7 +80,7 @@ pub(super) fn service<'a>(
     name: &str,
     mut fields: Fields<'a>,
     used: &mut BTreeSet<String>,
-) -> Converted<'a> {
+) -> ConvertedService<'a> {
     let owner = scope.owners.get(name);
     let own_keys = pod::take_keys(&mut fields);
     let empty = Node::new(fields.place(), Value::Null);
@@ -131,7 +131,7 @@ pub(super) fn service<'a>(
         resources.end();
     }
     deploy.end();
-    Converted {
+    ConvertedService {
         name: name.to_owned(),
         spec,
         role,
@@ -139,7 +139,7 @@ pub(super) fn service<'a>(
     }
 }
 
-impl Converted<'_> {
+impl ConvertedService<'_> {
     /// Validates the service. `members` are the services that became its `Swarmr.Containers`, in that
     /// order. The problems of a container are reported where the file defines it.
     pub(super) fn finish(self, members: Vec<Self>) -> ServiceSpec {
@@ -150,11 +150,11 @@ impl Converted<'_> {
         };
         // Secrets and configs have no IDs until they are created, so validate a copy with placeholder
         // IDs.
-        let mut presumed = self.spec.clone();
-        presumed
+        let mut with_placeholder_files = self.spec.clone();
+        with_placeholder_files
             .container_specs_mut()
             .for_each(ContainerSpec::presume_files);
-        for problem in validate(&presumed) {
+        for problem in validate(&with_placeholder_files) {
             let Self { spec, fields, .. } = source(&problem);
             // A missing image has already been reported.
             if !(problem.field.ends_with(".Image")
@@ -163,8 +163,8 @@ impl Converted<'_> {
                 fields.error(problem.to_string());
             }
         }
-        for mistake in warnings(&presumed) {
-            source(&mistake).fields.warn(mistake.to_string());
+        for warning in warnings(&with_placeholder_files) {
+            source(&warning).fields.warn(warning.to_string());
         }
         members.into_iter().for_each(|member| member.fields.end());
         self.fields.end();
@@ -174,11 +174,11 @@ impl Converted<'_> {
 
 /// Applies the autoscaling labels, which Docker's own tools pass through.
 fn apply_autoscale_labels(spec: &mut ServiceSpec, deploy: &Fields<'_>) {
-    let own = spec.autoscale().cloned();
+    let explicit = spec.autoscale().cloned();
     if let Err(error) = spec.heed_autoscale_labels(&Labels::new()) {
         deploy.error(format!("labels: {error}"));
     }
-    if own.is_some() && spec.autoscale() != own.as_ref() {
+    if explicit.is_some() && spec.autoscale() != explicit.as_ref() {
         deploy.error(
             "labels: the autoscaling labels conflict with x-swarmr.autoscale: remove one of them",
         );

@@ -12,13 +12,16 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Placement;
 use swarmr_spec::{RestartPolicy, ServiceSpec};
 
-use super::service::Converted;
+use super::service::ConvertedService;
 use super::{IMAGE, Scope};
 
 /// Returns the specs of the stack's services, in which the members of each task are merged into its
 /// owner, and validates them.
-pub(super) fn merge<'a>(scope: &Scope<'_>, services: Vec<Converted<'a>>) -> Vec<ServiceSpec> {
-    let mut groups: BTreeMap<&str, Vec<Converted<'a>>> = BTreeMap::new();
+pub(super) fn merge<'a>(
+    scope: &Scope<'_>,
+    services: Vec<ConvertedService<'a>>,
+) -> Vec<ServiceSpec> {
+    let mut groups: BTreeMap<&str, Vec<ConvertedService<'a>>> = BTreeMap::new();
     let mut owners = Vec::new();
     for service in services {
         match scope.owners.get(&service.name) {
@@ -55,7 +58,7 @@ pub(super) fn merge<'a>(scope: &Scope<'_>, services: Vec<Converted<'a>>) -> Vec<
     finished.collect()
 }
 
-fn dependencies<'a>(service: &'a Converted<'_>) -> &'a [Dependency] {
+fn dependencies<'a>(service: &'a ConvertedService<'_>) -> &'a [Dependency] {
     service
         .spec
         .swarmr
@@ -67,12 +70,12 @@ fn dependencies<'a>(service: &'a Converted<'_>) -> &'a [Dependency] {
 /// member starts before the main container if that depends on it, directly or through other members.
 fn in_start_order<'a>(
     scope: &Scope<'_>,
-    owner: &Converted<'_>,
-    members: Vec<Converted<'a>>,
-) -> Vec<(Converted<'a>, ContainerRole)> {
+    owner: &ConvertedService<'_>,
+    members: Vec<ConvertedService<'a>>,
+) -> Vec<(ConvertedService<'a>, ContainerRole)> {
     let names = members.iter().map(|it| it.spec.name.as_str());
     let indexes: BTreeMap<&str, usize> = names.zip(0..).collect();
-    let needs = |service: &Converted<'_>| {
+    let needs = |service: &ConvertedService<'_>| {
         let awaited = dependencies(service).iter();
         Vec::from_iter(awaited.filter_map(|it| indexes.get(it.service.as_str()).copied()))
     };
@@ -132,8 +135,8 @@ fn in_start_order<'a>(
 /// Reports dependencies within a task that its start order cannot follow. `late` holds the full names of
 /// the main container and its peers.
 fn check_order(
-    owner: &Converted<'_>,
-    member: &Converted<'_>,
+    owner: &ConvertedService<'_>,
+    member: &ConvertedService<'_>,
     role: ContainerRole,
     late: &BTreeSet<String>,
 ) {
@@ -162,7 +165,11 @@ fn check_order(
 }
 
 /// Reports the settings of a member that apply to a whole service, unless its owner has the same.
-fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: ContainerRole) {
+fn check_task_settings(
+    owner: &ConvertedService<'_>,
+    member: &ConvertedService<'_>,
+    role: ContainerRole,
+) {
     fn conflicts<T: Default + PartialEq>(
         owner: &ServiceSpec,
         member: &ServiceSpec,
@@ -171,8 +178,8 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
         !is_default(&get(member)) && get(member) != get(owner)
     }
     let main = &owner.name;
-    let ours = &owner.spec;
-    let theirs = &member.spec;
+    let owner_spec = &owner.spec;
+    let member_spec = &member.spec;
     let is_single = |spec: &ServiceSpec| spec.replicas() == Some(1);
     let placement = |spec: &ServiceSpec| Placement {
         constraints: Vec::new(),
@@ -194,29 +201,31 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
     for (key, differs) in [
         (
             "deploy.mode and replicas",
-            conflicts(ours, theirs, |it| it.mode.clone())
-                && !(is_single(ours) && is_single(theirs)),
+            conflicts(owner_spec, member_spec, |it| it.mode.clone())
+                && !(is_single(owner_spec) && is_single(member_spec)),
         ),
         (
             "deploy.placement and platform",
-            conflicts(ours, theirs, placement),
+            conflicts(owner_spec, member_spec, placement),
         ),
         (
             "deploy.update_config",
-            conflicts(ours, theirs, |it| it.update_config.clone()),
+            conflicts(owner_spec, member_spec, |it| it.update_config.clone()),
         ),
         (
             "deploy.rollback_config",
-            conflicts(ours, theirs, |it| it.rollback_config.clone()),
+            conflicts(owner_spec, member_spec, |it| it.rollback_config.clone()),
         ),
         (
             "deploy.endpoint_mode",
-            conflicts(ours, theirs, |it| it.endpoint_spec.as_ref()?.mode),
+            conflicts(owner_spec, member_spec, |it| {
+                it.endpoint_spec.as_ref()?.mode
+            }),
         ),
-        ("devices and gpus", !is_default(&devices(theirs))),
+        ("devices and gpus", !is_default(&devices(member_spec))),
         (
             "the service-wide keys of x-swarmr",
-            conflicts(ours, theirs, rest),
+            conflicts(owner_spec, member_spec, rest),
         ),
     ] {
         if differs {
@@ -231,19 +240,21 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
     let always = RestartPolicy::default();
     let applied = match role {
         ContainerRole::Sidecar => &always,
-        _ => ours
+        _ => owner_spec
             .task_template
             .restart_policy
             .as_ref()
             .unwrap_or(&always),
     };
-    let written = restart(theirs.task_template.restart_policy.as_ref());
+    let written = restart(member_spec.task_template.restart_policy.as_ref());
     if role != ContainerRole::Init && written.is_some() && written != restart(Some(applied)) {
         member.fields.warn(format!(
             "the restart policy is ignored: sidecars always restart, and peers follow the policy of {main}"
         ));
     }
-    if conflicts(ours, theirs, |it| it.task_template.log_driver.clone()) {
+    if conflicts(owner_spec, member_spec, |it| {
+        it.task_template.log_driver.clone()
+    }) {
         member.fields.warn(format!(
             "logging: ignored, because that of {main} applies to the whole task"
         ));
@@ -251,10 +262,10 @@ fn check_task_settings(owner: &Converted<'_>, member: &Converted<'_>, role: Cont
 }
 
 /// Adds the settings of a member that can be combined with its owner's.
-fn add_task_settings(owner: &mut Converted<'_>, member: &Converted<'_>) {
+fn add_task_settings(owner: &mut ConvertedService<'_>, member: &ConvertedService<'_>) {
     let spec = &mut owner.spec;
-    let theirs = &member.spec;
-    for (key, value) in theirs.labels.iter().filter(|(key, _)| *key != IMAGE) {
+    let member_spec = &member.spec;
+    for (key, value) in member_spec.labels.iter().filter(|(key, _)| *key != IMAGE) {
         if spec
             .labels
             .entry(key.clone())
@@ -269,12 +280,12 @@ fn add_task_settings(owner: &mut Converted<'_>, member: &Converted<'_>) {
     }
     let template = &mut spec.task_template;
     let constraints = &mut template.placement.get_or_insert_default().constraints;
-    for constraint in theirs.task_template.constraints() {
+    for constraint in member_spec.task_template.constraints() {
         if !constraints.contains(constraint) {
             constraints.push(constraint.clone());
         }
     }
-    if let Some(grace) = theirs.task_template.container_spec.stop_grace_period {
+    if let Some(grace) = member_spec.task_template.container_spec.stop_grace_period {
         let main = &mut template.container_spec;
         main.stop_grace_period = Some(grace.max(main.stop_grace_period()));
     }
@@ -285,14 +296,16 @@ fn add_task_settings(owner: &mut Converted<'_>, member: &Converted<'_>) {
     {
         network
             .aliases
-            .extend([member.name.clone(), theirs.name.clone()]);
+            .extend([member.name.clone(), member_spec.name.clone()]);
     }
     let extension = spec.swarmr.get_or_insert_default();
-    extension.routes.extend_from_slice(theirs.listed_routes());
+    extension
+        .routes
+        .extend_from_slice(member_spec.listed_routes());
     extension.depends_on.extend_from_slice(dependencies(member));
 }
 
-fn add_container(spec: &mut ServiceSpec, member: &Converted<'_>, role: ContainerRole) {
+fn add_container(spec: &mut ServiceSpec, member: &ConvertedService<'_>, role: ContainerRole) {
     let container = member.spec.main_container();
     let extension = spec.swarmr.get_or_insert_default();
     let mut added = TaskContainer {
@@ -318,7 +331,7 @@ fn add_container(spec: &mut ServiceSpec, member: &Converted<'_>, role: Container
 }
 
 /// Makes each peer wait for the main container and the peers that it needs to be healthy.
-fn add_waits(spec: &mut ServiceSpec, members: &[(Converted<'_>, ContainerRole)]) {
+fn add_waits(spec: &mut ServiceSpec, members: &[(ConvertedService<'_>, ContainerRole)]) {
     let peers = members.iter().filter(|it| it.1 == ContainerRole::Peer);
     let peers = peers.map(|(member, _)| member);
     // By full service name, the name of its container.
@@ -335,14 +348,14 @@ fn add_waits(spec: &mut ServiceSpec, members: &[(Converted<'_>, ContainerRole)])
     }
 }
 
-/// Moves the mounts in `options` from the volumes in `own` to those of the task.
+/// Moves the mounts in `options` from the volumes in `member_volumes` to those of the task.
 fn share_volumes(
-    own: &[TaskVolume],
+    member_volumes: &[TaskVolume],
     volumes: &mut Vec<TaskVolume>,
     options: &mut ContainerOptions,
 ) {
     for mount in std::mem::take(&mut options.volume_mounts) {
-        let Some(volume) = own.iter().find(|it| it.name == mount.name) else {
+        let Some(volume) = member_volumes.iter().find(|it| it.name == mount.name) else {
             continue;
         };
         if volume.files.is_empty() {
@@ -365,7 +378,7 @@ fn share_volumes(
 
 /// Points dependencies on members at their owners, and removes those within the service's own task.
 fn redirect_dependencies(
-    service: &mut Converted<'_>,
+    service: &mut ConvertedService<'_>,
     moved: &BTreeMap<String, (String, ContainerRole)>,
 ) {
     let extension = service.spec.swarmr.get_or_insert_default();

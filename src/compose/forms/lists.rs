@@ -39,7 +39,9 @@ pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
             node.value = Value::Map(entries);
         }
         Value::Null => {}
-        Value::Text { .. } => wrong(node, at, "a map, or a list of NAME=VALUE", findings),
+        Value::Text { .. } => {
+            report_wrong_type(node, at, "a map, or a list of NAME=VALUE", findings)
+        }
     }
 }
 
@@ -72,7 +74,7 @@ pub(super) fn list_to_map(
             }
             node.value = Value::Map(entries);
         }
-        Value::Text { .. } => wrong(node, at, "a list of names, or a map", findings),
+        Value::Text { .. } => report_wrong_type(node, at, "a list of names, or a map", findings),
     }
 }
 
@@ -127,7 +129,7 @@ pub(super) fn hosts_to_list(node: &mut Node) {
     node.value = Value::List(lines);
 }
 
-fn wrong(node: &mut Node, at: &str, allowed: &str, findings: &Findings) {
+fn report_wrong_type(node: &mut Node, at: &str, allowed: &str, findings: &Findings) {
     findings.error(
         &node.place,
         at,

@@ -33,13 +33,13 @@ impl Folder {
         let home = path
             .strip_prefix('~')
             .filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        let whole = match (home, &self.home) {
+        let joined = match (home, &self.home) {
             (Some(rest), Some(home)) => format!("{home}{rest}"),
             _ if path.starts_with('/') => path.to_owned(),
             _ => format!("{}/{path}", self.path),
         };
         let mut parts: Vec<&str> = Vec::new();
-        for part in whole.split('/') {
+        for part in joined.split('/') {
             match part {
                 "" | "." => {}
                 ".." => drop(parts.pop()),

@@ -66,14 +66,14 @@ fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
 
 fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
     // Compose also accepts an empty address, and an IPv6 address without brackets.
-    let usual = match text.rsplitn(3, ':').collect::<Vec<_>>()[..] {
+    let normalized = match text.rsplitn(3, ':').collect::<Vec<_>>()[..] {
         [target, published, ""] => format!("{published}:{target}"),
         [target, published, address] if address.parse::<Ipv6Addr>().is_ok() => {
             format!("[{address}]:{published}:{target}")
         }
         _ => text.to_owned(),
     };
-    match parse::port(&usual) {
+    match parse::port(&normalized) {
         Ok(ports) => ports
             .0
             .iter()

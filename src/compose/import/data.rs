@@ -19,14 +19,17 @@ pub(super) fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
 /// name. Returns `None` if a volume is on several nodes, or if another service has different data
 /// under the same name.
 pub(super) fn bindings(
-    old: &Swarm,
+    docker_swarm: &Swarm,
     service: &Service,
     spec: &ServiceSpec,
 ) -> Option<Vec<(String, String)>> {
-    let own = locations(old, service, spec);
-    let others = old.services.iter().filter(|other| other.id != service.id);
+    let own = locations(docker_swarm, service, spec);
+    let others = docker_swarm
+        .services
+        .iter()
+        .filter(|other| other.id != service.id);
     let all: BTreeSet<_> = others
-        .flat_map(|it| locations(old, it, &it.spec))
+        .flat_map(|it| locations(docker_swarm, it, &it.spec))
         .chain(own.clone())
         .collect();
     let is_unique =
@@ -42,14 +45,14 @@ pub(super) fn bindings(
 /// Returns a slot number that has its own volume but exceeds the replica count. The imported
 /// service would not have that slot.
 pub(super) fn slot_beyond_replicas(
-    old: &Swarm,
+    docker_swarm: &Swarm,
     service: &Service,
     spec: &ServiceSpec,
 ) -> Option<u64> {
     let replicas = spec
         .replicas()
         .filter(|_| volumes(spec).any(|it| it.name_scope() == NameScope::Slot))?;
-    let current = tasks(old, service)
+    let current = tasks(docker_swarm, service)
         .into_iter()
         .filter(|task| task.is_there());
     current.map(|task| task.slot).find(|slot| *slot > replicas)
@@ -57,9 +60,13 @@ pub(super) fn slot_beyond_replicas(
 
 /// Returns the names of the local volumes of the service's tasks, with the host names of their
 /// nodes.
-fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(String, String)> {
+fn locations(
+    docker_swarm: &Swarm,
+    service: &Service,
+    spec: &ServiceSpec,
+) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();
-    for task in tasks(old, service) {
+    for task in tasks(docker_swarm, service) {
         let fields = TemplateFields {
             service_id: service.id.clone(),
             service_name: spec.name.clone(),
@@ -68,8 +75,9 @@ fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(St
             ..TemplateFields::default()
         };
         let names = volumes(spec).filter_map(|mount| expand(&mount.source, &fields).ok());
-        found
-            .extend(names.filter_map(|name| Some((name, old.hostname(&task.node_id)?.to_owned()))));
+        found.extend(
+            names.filter_map(|name| Some((name, docker_swarm.hostname(&task.node_id)?.to_owned()))),
+        );
     }
     found
 }
@@ -89,21 +97,21 @@ pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
 }
 
 /// Returns the service's current tasks, or its earlier ones if it has none.
-fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
-    let tasks = old
+fn tasks<'a>(docker_swarm: &'a Swarm, service: &Service) -> Vec<&'a Task> {
+    let tasks = docker_swarm
         .tasks
         .iter()
         .filter(|task| task.service_id == service.id);
-    let (there, ended): (Vec<_>, Vec<_>) = tasks.partition(|task| task.is_there());
-    if there.is_empty() { ended } else { there }
+    let (current, ended): (Vec<_>, Vec<_>) = tasks.partition(|task| task.is_there());
+    if current.is_empty() { ended } else { current }
 }
 
 /// Returns the host names of the nodes of the service's current tasks, or of its earlier tasks if
 /// it has none.
-pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
-    let nodes = tasks(old, service)
+pub(super) fn nodes<'a>(docker_swarm: &'a Swarm, service: &Service) -> Vec<&'a str> {
+    let nodes = tasks(docker_swarm, service)
         .into_iter()
-        .filter_map(|it| old.hostname(&it.node_id));
+        .filter_map(|it| docker_swarm.hostname(&it.node_id));
     nodes.collect::<BTreeSet<_>>().into_iter().collect()
 }
 

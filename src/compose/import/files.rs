@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note};
 use super::swarm::{File, Swarm};
 
-pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
-    let action = |config: &File| match find(&here.configs, config) {
+pub(super) fn configs(docker_swarm: &Swarm, destination: &Swarm) -> Vec<Item> {
+    let action = |config: &File| match find(&destination.configs, config) {
         Some(existing) if existing.spec.data == config.spec.data => {
             ImportAction::Stays(EXISTS.to_owned())
         }
@@ -21,16 +21,23 @@ pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
         fate: action(config),
         notes: Vec::new(),
     };
-    sorted(&old.configs).into_iter().map(item).collect()
+    sorted(&docker_swarm.configs)
+        .into_iter()
+        .map(item)
+        .collect()
 }
 
-pub(super) fn secrets(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Vec<Item> {
+pub(super) fn secrets(
+    docker_swarm: &Swarm,
+    destination: &Swarm,
+    import_options: &ImportOptions,
+) -> Vec<Item> {
     let item = |secret: &File| {
         let name = secret.spec.name.clone();
         let mut notes = Vec::new();
-        let fate = if find(&here.secrets, secret).is_some() {
+        let fate = if find(&destination.secrets, secret).is_some() {
             ImportAction::Stays(EXISTS.to_owned())
-        } else if settings.contents.contains(&name) {
+        } else if import_options.contents.contains(&name) {
             if let Some(driver) = driver(secret) {
                 notes.push(Note::Dropped(format!(
                     "secret driver {driver}: swarmr stores the current content itself"
@@ -52,7 +59,10 @@ pub(super) fn secrets(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Ve
             notes,
         }
     };
-    sorted(&old.secrets).into_iter().map(item).collect()
+    sorted(&docker_swarm.secrets)
+        .into_iter()
+        .map(item)
+        .collect()
 }
 
 fn driver(secret: &File) -> Option<&str> {
@@ -66,8 +76,8 @@ fn sorted(files: &[File]) -> Vec<&File> {
     files
 }
 
-fn find<'a>(here: &'a [File], file: &File) -> Option<&'a File> {
-    here.iter().find(|it| it.spec.name == file.spec.name)
+fn find<'a>(destination: &'a [File], file: &File) -> Option<&'a File> {
+    destination.iter().find(|it| it.spec.name == file.spec.name)
 }
 
 fn body(file: &File) -> Value {

@@ -13,7 +13,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::PublishMode;
 
 use super::data;
-use super::plan::listed;
+use super::plan::join_abbreviated;
 use super::swarm::{Service, Swarm};
 use crate::NAMESPACE;
 
@@ -36,14 +36,14 @@ pub struct Move {
 }
 
 /// Resolves service and stack names to service names. Fails for an unknown name.
-pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String> {
+pub fn chosen(docker_swarm: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String> {
     let mut chosen = BTreeSet::new();
     for name in names {
         let is_selected = |service: &&Service| {
             let spec = &service.spec;
             spec.name == *name || spec.labels.get(NAMESPACE) == Some(name)
         };
-        let services = old.services.iter().filter(is_selected);
+        let services = docker_swarm.services.iter().filter(is_selected);
         let before = chosen.len();
         let selected: Vec<String> = services.map(|it| it.spec.name.clone()).collect();
         let is_known = !selected.is_empty();
@@ -56,15 +56,15 @@ pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String>
 }
 
 /// Plans the moves in order. Services with data come first, because others usually depend on them.
-pub fn moves(old: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Vec<Move> {
-    let found = old.services.iter();
+pub fn moves(docker_swarm: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Vec<Move> {
+    let found = docker_swarm.services.iter();
     let found = found.filter(|it| services.contains(&it.spec.name) && !is_parked(&it.spec));
     let mut moves: Vec<Move> = found
         .map(|service| Move {
             service: service.spec.name.clone(),
             stops_first: reason_to_stop(&service.spec, is_alongside),
             ports: ports(service),
-            apart: apart(old, service, services),
+            apart: apart(docker_swarm, service, services),
         })
         .collect();
     moves.sort_by_key(|it| (it.stops_first.is_none(), it.service.clone()));
@@ -79,7 +79,7 @@ pub fn is_parked(spec: &ServiceSpec) -> bool {
 fn reason_to_stop(spec: &ServiceSpec, is_alongside: bool) -> Option<String> {
     let data = data::shared(spec);
     if !data.is_empty() {
-        return Some(format!("both would write to {}", listed(&data)));
+        return Some(format!("both would write to {}", join_abbreviated(&data)));
     }
     let mut ports = spec.ports().iter();
     let port = ports.find(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)?;
@@ -97,9 +97,9 @@ fn ports(service: &Service) -> Vec<u16> {
     ports.map(|port| port.published_port).collect()
 }
 
-fn apart(old: &Swarm, service: &Service, moved: &BTreeSet<String>) -> Vec<String> {
+fn apart(docker_swarm: &Swarm, service: &Service, moved: &BTreeSet<String>) -> Vec<String> {
     let is_shared = |id: &String| {
-        let mut networks = old.networks.iter();
+        let mut networks = docker_swarm.networks.iter();
         networks.any(|it| it.id == *id && it.scope == "swarm")
     };
     let networks = |service: &Service| -> BTreeSet<String> {
@@ -108,7 +108,7 @@ fn apart(old: &Swarm, service: &Service, moved: &BTreeSet<String>) -> Vec<String
         networks.filter(is_shared).collect()
     };
     let own = networks(service);
-    let others = old.services.iter().filter(|other| {
+    let others = docker_swarm.services.iter().filter(|other| {
         let name = &other.spec.name;
         let stays = !moved.contains(name) && !is_parked(&other.spec);
         stays && !networks(other).is_disjoint(&own)
@@ -121,8 +121,10 @@ impl Move {
     pub fn lines(&self) -> Vec<String> {
         let name = &self.service;
         let mut action = match &self.stops_first {
-            Some(why) => {
-                format!("> service {name}: stops in Docker Swarm, then starts here, because {why}")
+            Some(reason) => {
+                format!(
+                    "> service {name}: stops in Docker Swarm, then starts here, because {reason}"
+                )
             }
             None => format!("> service {name}: starts here, then stops in Docker Swarm"),
         };
@@ -130,12 +132,12 @@ impl Move {
             let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
             action = format!(
                 "{action}; its published ports move with it: {}",
-                listed(&ports)
+                join_abbreviated(&ports)
             );
         }
         let mut lines = vec![action];
         if !self.apart.is_empty() {
-            let apart = listed(&self.apart);
+            let apart = join_abbreviated(&self.apart);
             lines.push(format!(
                 "    note: name resolution stops working between it and these services, which stay in Docker Swarm: {apart}"
             ));
@@ -157,7 +159,7 @@ pub fn parked(spec: &Value) -> Option<Value> {
         return None;
     }
     let mut spec = spec.clone();
-    let was = if let Some(replicated) = spec["Mode"].get_mut("Replicated") {
+    let previous_scale = if let Some(replicated) = spec["Mode"].get_mut("Replicated") {
         let replicas = replicated["Replicas"].as_u64().unwrap_or(1);
         replicated["Replicas"] = json!(0);
         replicas.to_string()
@@ -174,22 +176,22 @@ pub fn parked(spec: &Value) -> Option<Value> {
     if spec["Labels"].is_null() {
         spec["Labels"] = json!({});
     }
-    spec["Labels"][MOVED_LABEL] = json!(was);
+    spec["Labels"][MOVED_LABEL] = json!(previous_scale);
     Some(spec)
 }
 
 /// Returns the spec that a service had before it was moved, or `None` if it was not moved.
 pub fn unparked(spec: &Value) -> Option<Value> {
     let mut spec = spec.clone();
-    let was = spec["Labels"].as_object_mut()?.remove(MOVED_LABEL)?;
-    let was = was.as_str().unwrap_or_default();
-    if was == GLOBAL {
+    let previous_scale = spec["Labels"].as_object_mut()?.remove(MOVED_LABEL)?;
+    let previous_scale = previous_scale.as_str().unwrap_or_default();
+    if previous_scale == GLOBAL {
         let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
         if let Some(constraints) = constraints.as_array_mut() {
             constraints.retain(|it| it != UNSATISFIABLE_CONSTRAINT);
         }
     } else {
-        spec["Mode"]["Replicated"]["Replicas"] = json!(was.parse::<u64>().unwrap_or(1));
+        spec["Mode"]["Replicated"]["Replicas"] = json!(previous_scale.parse::<u64>().unwrap_or(1));
     }
     Some(spec)
 }

@@ -6,44 +6,48 @@ use serde_json::{Value, json};
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::Subnet;
 
-use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, listed};
+use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, join_abbreviated};
 use super::swarm::{IpamConfig, Network, Swarm};
 
 const SWARM: &str = "swarm";
 const OVERLAY: &str = "overlay";
 /// The option in which Docker stores a network's VXLAN ID. Each cluster assigns its own.
-const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
+const VXLAN_ID_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 pub(super) fn items(
-    old: &Swarm,
-    here: &Swarm,
-    settings: &ImportOptions,
+    docker_swarm: &Swarm,
+    destination: &Swarm,
+    import_options: &ImportOptions,
     is_alongside: bool,
 ) -> Vec<Item> {
     let can_keep_subnet = |subnet: &str| -> Result<(), &'static str> {
         if is_alongside {
             return Err("which Docker Swarm uses on these hosts");
         }
-        if !settings.keeps_subnets && old.pools.is_from_default_pools(subnet) {
+        if !import_options.keeps_subnets && docker_swarm.pools.is_from_default_pools(subnet) {
             return Err("which is from Docker's default address pool (--keep-subnets keeps it)");
         }
-        match overlapping(subnet, here) {
+        match overlapping(subnet, destination) {
             Some(_) => Err("which overlaps a network of this cluster"),
             None => Ok(()),
         }
     };
-    let ours = |network: &&Network| network.scope == SWARM && !network.ingress;
-    let mut networks: Vec<&Network> = old.networks.iter().filter(ours).collect();
+    let is_user_network = |network: &&Network| network.scope == SWARM && !network.ingress;
+    let mut networks: Vec<&Network> = docker_swarm
+        .networks
+        .iter()
+        .filter(is_user_network)
+        .collect();
     networks.sort_by(|left, right| left.name.cmp(&right.name));
-    let there = |name: &str| {
-        let mut here = here.networks.iter().filter(ours);
-        here.any(|it| it.name == name)
+    let exists = |name: &str| {
+        let mut destination = destination.networks.iter().filter(is_user_network);
+        destination.any(|it| it.name == name)
     };
     let item = |network: &Network| {
         let mut notes = Vec::new();
-        let fate = match refusal(network) {
-            _ if there(&network.name) => ImportAction::Stays(EXISTS.to_owned()),
-            Some(why) => ImportAction::LeftOut(why),
+        let fate = match unsupported_reason(network) {
+            _ if exists(&network.name) => ImportAction::Stays(EXISTS.to_owned()),
+            Some(reason) => ImportAction::LeftOut(reason),
             None => ImportAction::Made(body(network, can_keep_subnet, &mut notes)),
         };
         Item {
@@ -56,7 +60,7 @@ pub(super) fn items(
     networks.into_iter().map(item).collect()
 }
 
-fn refusal(network: &Network) -> Option<String> {
+fn unsupported_reason(network: &Network) -> Option<String> {
     let driver = &network.driver;
     (driver != OVERLAY).then(|| {
         format!(
@@ -74,7 +78,7 @@ fn body(
     notes: &mut Vec<Note>,
 ) -> Value {
     let mut options = network.options.clone();
-    options.remove(NUMBER);
+    options.remove(VXLAN_ID_OPTION);
     match options.get_mut(NetworkSpec::ENCRYPTED) {
         // Docker encrypts if the option is present, whatever its value.
         Some(value) => *value = "true".to_owned(),
@@ -93,10 +97,10 @@ fn body(
     let config: Vec<Value> = config
         .filter_map(|config| match can_keep_subnet(&config.subnet) {
             Ok(()) => Some(subnet(config, notes)),
-            Err(why) => {
+            Err(reason) => {
                 let subnet = &config.subnet;
                 notes.push(Note::Dropped(format!(
-                    "the subnet {subnet}, {why}: swarmr chooses one"
+                    "the subnet {subnet}, {reason}: swarmr chooses one"
                 )));
                 None
             }
@@ -115,16 +119,16 @@ fn subnet(config: &IpamConfig, notes: &mut Vec<Note>) -> Value {
         let names: Vec<&String> = config.auxiliary_addresses.keys().collect();
         notes.push(Note::Dropped(format!(
             "the auxiliary addresses for {}: swarmr does not reserve addresses",
-            listed(&names)
+            join_abbreviated(&names)
         )));
     }
     json!({"Subnet": config.subnet, "Gateway": config.gateway, "IPRange": config.ip_range})
 }
 
 /// Returns the name and subnet of the first cluster network that overlaps `subnet`.
-fn overlapping<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
+fn overlapping<'a>(subnet: &str, destination: &'a Swarm) -> Option<(&'a str, &'a str)> {
     let subnet: Subnet = subnet.parse().ok()?;
-    let networks = here.networks.iter().filter(|it| it.scope == SWARM);
+    let networks = destination.networks.iter().filter(|it| it.scope == SWARM);
     let mut subnets = networks.flat_map(|network| {
         let configs = network.ipam.config.iter();
         configs.map(|config| (network.name.as_str(), config.subnet.as_str()))
@@ -136,14 +140,14 @@ fn overlapping<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> 
 }
 
 /// Describes a subnet overlap that prevents a shared engine from running tasks of both clusters.
-pub(super) fn overlap(old: &Swarm, here: &Swarm) -> Option<String> {
-    let networks = old.networks.iter().filter(|it| it.scope == SWARM);
+pub(super) fn overlap(docker_swarm: &Swarm, destination: &Swarm) -> Option<String> {
+    let networks = docker_swarm.networks.iter().filter(|it| it.scope == SWARM);
     let mut subnets = networks.flat_map(|network| {
         let configs = network.ipam.config.iter();
         configs.map(|config| (&network.name, &config.subnet))
     });
     subnets.find_map(|(name, subnet)| {
-        let (other, taken) = overlapping(subnet, here)?;
+        let (other, taken) = overlapping(subnet, destination)?;
         Some(format!(
             "subnet {taken} of network {other} overlaps {subnet} of Docker's network {name}, and an engine \
              can run tasks on only one of them"

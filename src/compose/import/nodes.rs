@@ -3,20 +3,20 @@
 use serde_json::json;
 use swarmr_spec::{Availability, NodeSpec};
 
-use super::plan::{EXISTS, ImportAction, Item, Kind, Note, listed};
+use super::plan::{EXISTS, ImportAction, Item, Kind, Note, join_abbreviated};
 use super::swarm::{Node, Swarm};
 
 /// Returns one item for each node that has labels or is not active, sorted by host name.
-pub(super) fn items(old: &Swarm, here: &Swarm) -> Vec<Item> {
-    let mut nodes: Vec<&Node> = old.nodes.iter().collect();
+pub(super) fn items(source: &Swarm, destination: &Swarm) -> Vec<Item> {
+    let mut nodes: Vec<&Node> = source.nodes.iter().collect();
     nodes.sort_by(|left, right| left.description.hostname.cmp(&right.description.hostname));
     nodes
         .into_iter()
-        .filter_map(|node| item(node, here))
+        .filter_map(|node| item(node, destination))
         .collect()
 }
 
-fn item(node: &Node, here: &Swarm) -> Option<Item> {
+fn item(node: &Node, destination: &Swarm) -> Option<Item> {
     let name = &node.description.hostname;
     let mut notes = Vec::new();
     let availability = node.spec.availability;
@@ -32,14 +32,14 @@ fn item(node: &Node, here: &Swarm) -> Option<Item> {
     Some(Item {
         kind: Kind::Node,
         name: name.clone(),
-        fate: fate(node, here, &mut notes),
+        fate: fate(node, destination, &mut notes),
         notes,
     })
 }
 
-fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> ImportAction {
+fn fate(node: &Node, destination: &Swarm, notes: &mut Vec<Note>) -> ImportAction {
     let name = &node.description.hostname;
-    let Some(existing) = here
+    let Some(existing) = destination
         .nodes
         .iter()
         .find(|it| it.description.hostname == *name)
@@ -48,22 +48,22 @@ fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> ImportAction {
             "the cluster has no node with that name yet: join it and import again".to_owned(),
         );
     };
-    let old = &node.spec.labels;
+    let source = &node.spec.labels;
     let now = &existing.spec.labels;
-    let others = old
+    let others = source
         .iter()
         .filter(|(key, value)| now.get(*key).is_some_and(|it| it != *value));
     let others: Vec<&String> = others.map(|(key, _)| key).collect();
     if !others.is_empty() {
         notes.push(Note::Dropped(format!(
             "{}: the node has different values here, which are kept",
-            listed(&others)
+            join_abbreviated(&others)
         )));
     }
-    if old.keys().all(|key| now.contains_key(key)) {
+    if source.keys().all(|key| now.contains_key(key)) {
         return ImportAction::Stays(EXISTS.to_owned());
     }
-    let mut labels = old.clone();
+    let mut labels = source.clone();
     labels.extend(now.clone());
     let spec = NodeSpec {
         labels,

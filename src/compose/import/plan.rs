@@ -78,20 +78,26 @@ pub enum Note {
     },
 }
 
-/// Plans how to import the objects of `old`, the Docker Swarm cluster, into `here`, the swarmr
+/// Plans how to import the objects of `docker_swarm`, the Docker Swarm cluster, into `destination`, the swarmr
 /// cluster. Existing objects are never changed, except that missing node labels are added.
-pub fn plan(old: &Swarm, here: &Swarm, settings: &ImportOptions) -> Plan {
-    let is_alongside = old.shares_machines(here);
-    let mut items = networks::items(old, here, settings, is_alongside);
-    items.extend(files::configs(old, here));
-    items.extend(files::secrets(old, here, settings));
-    items.extend(nodes::items(old, here));
-    let services = services::items(old, here, settings, is_alongside, &items);
+pub fn plan(docker_swarm: &Swarm, destination: &Swarm, import_options: &ImportOptions) -> Plan {
+    let is_alongside = docker_swarm.shares_machines(destination);
+    let mut items = networks::items(docker_swarm, destination, import_options, is_alongside);
+    items.extend(files::configs(docker_swarm, destination));
+    items.extend(files::secrets(docker_swarm, destination, import_options));
+    items.extend(nodes::items(docker_swarm, destination));
+    let services = services::items(
+        docker_swarm,
+        destination,
+        import_options,
+        is_alongside,
+        &items,
+    );
     items.extend(services);
     Plan {
         items,
         is_alongside,
-        overlap: networks::overlap(old, here).filter(|_| is_alongside),
+        overlap: networks::overlap(docker_swarm, destination).filter(|_| is_alongside),
     }
 }
 
@@ -99,17 +105,17 @@ impl Plan {
     /// Returns the secrets that services need and whose content is missing.
     pub fn lacking(&self) -> BTreeSet<&str> {
         let services = self.items.iter().filter(|it| it.kind == Kind::Service);
-        let lacking = services.filter_map(|it| match &it.fate {
+        let missing_secrets = services.filter_map(|it| match &it.fate {
             ImportAction::Lacks(secrets) => Some(secrets),
             _ => None,
         });
-        lacking.flatten().map(String::as_str).collect()
+        missing_secrets.flatten().map(String::as_str).collect()
     }
 
     /// Returns the number of objects to create.
     pub fn changes(&self) -> usize {
-        let made = |item: &&Item| matches!(item.fate, ImportAction::Made(_));
-        self.items.iter().filter(made).count()
+        let created = |item: &&Item| matches!(item.fate, ImportAction::Made(_));
+        self.items.iter().filter(created).count()
     }
 }
 
@@ -144,8 +150,8 @@ impl Item {
         let Self { kind, name, .. } = self;
         let action = match &self.fate {
             ImportAction::Made(_) => format!("+ {kind} {name}"),
-            ImportAction::Stays(why) => format!("= {kind} {name}: {why}"),
-            ImportAction::LeftOut(why) => format!("! {kind} {name} skipped: {why}"),
+            ImportAction::Stays(reason) => format!("= {kind} {name}: {reason}"),
+            ImportAction::LeftOut(reason) => format!("! {kind} {name} skipped: {reason}"),
             ImportAction::Lacks(secrets) => {
                 let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
                 let of = match kind {
@@ -190,7 +196,7 @@ impl fmt::Display for Plan {
 pub(super) const EXISTS: &str = "already exists";
 
 /// Joins names with commas, abbreviating a long list.
-pub(super) fn listed<T: AsRef<str>>(names: &[T]) -> String {
+pub(super) fn join_abbreviated<T: AsRef<str>>(names: &[T]) -> String {
     const MAX_LISTED: usize = 5;
     let first: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
     let first = first.join(", ");

@@ -12,7 +12,7 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
             .other
             .get("PluginSpec")
             .is_some_and(|it| !is_trivial(it));
-    let why = if is_plugin {
+    let reason = if is_plugin {
         "it is an engine plugin, and swarmr runs only containers: install it on each node with \"docker \
          plugin install\""
     } else if !matches!(runtime, "" | "container") {
@@ -26,5 +26,5 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
     } else {
         return None;
     };
-    Some(why.to_owned())
+    Some(reason.to_owned())
 }

@@ -12,16 +12,16 @@ use swarmr_spec::validate::validate;
 
 use super::data::{self, volumes};
 use super::moving::unparked_spec;
-use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, listed};
+use super::plan::{EXISTS, ImportAction, ImportOptions, Item, Kind, Note, join_abbreviated};
 use super::swarm::{Service, Swarm};
 use super::{networks, refusal};
 use crate::{filled, same};
 
 /// The context that all services share.
 struct ImportContext<'a> {
-    old: &'a Swarm,
-    here: &'a Swarm,
-    settings: &'a ImportOptions,
+    docker_swarm: &'a Swarm,
+    destination: &'a Swarm,
+    import_options: &'a ImportOptions,
     is_alongside: bool,
     /// The planned networks, secrets and configs.
     others: &'a [Item],
@@ -30,21 +30,21 @@ struct ImportContext<'a> {
 }
 
 pub(super) fn items(
-    old: &Swarm,
-    here: &Swarm,
-    settings: &ImportOptions,
+    docker_swarm: &Swarm,
+    destination: &Swarm,
+    import_options: &ImportOptions,
     is_alongside: bool,
     others: &[Item],
 ) -> Vec<Item> {
     let context = ImportContext {
-        old,
-        here,
-        settings,
+        docker_swarm,
+        destination,
+        import_options,
         is_alongside,
         others,
-        networks: [networks::names(old), networks::names(here)],
+        networks: [networks::names(docker_swarm), networks::names(destination)],
     };
-    let mut services: Vec<&Service> = old.services.iter().collect();
+    let mut services: Vec<&Service> = docker_swarm.services.iter().collect();
     services.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
     services.into_iter().map(|it| context.item(it)).collect()
 }
@@ -70,19 +70,20 @@ impl ImportContext<'_> {
             None => (service.spec.clone(), false),
         };
         let name = &original.name;
-        let existing = self.here.service(name);
+        let existing = self.destination.service(name);
         if was_moved && existing.is_some() {
             return ImportAction::Stays("already moved".to_owned());
         }
-        if let Some(why) = refusal::of(&original).or_else(|| self.missing_network_reason(&original))
+        if let Some(reason) =
+            refusal::of(&original).or_else(|| self.missing_network_reason(&original))
         {
-            return ImportAction::LeftOut(why);
+            return ImportAction::LeftOut(reason);
         }
         let spec = self.convert_service(service, original, notes);
         if let Some(existing) = existing {
             return ImportAction::Stays(self.describe_differences(&spec, &existing.spec));
         }
-        if spec.mode.is_job() && !self.settings.with_jobs {
+        if spec.mode.is_job() && !self.import_options.with_jobs {
             return ImportAction::LeftOut(
                 "it is a job, and creating it would run it; use --jobs to import it".to_owned(),
             );
@@ -92,7 +93,7 @@ impl ImportContext<'_> {
         if let Some(problem) = validate(&presumed).first() {
             return ImportAction::LeftOut(problem.to_string());
         }
-        let moved = &self.settings.moved;
+        let moved = &self.import_options.moved;
         let one_by_one = self.is_alongside || !moved.is_empty();
         if one_by_one && !spec.mode.is_job() && !moved.contains(&spec.name) {
             return ImportAction::Stays(format!(
@@ -100,9 +101,9 @@ impl ImportContext<'_> {
                 spec.name
             ));
         }
-        let lacking = self.lacking(&spec);
-        if !lacking.is_empty() {
-            return ImportAction::Lacks(lacking);
+        let missing_secrets = self.lacking(&spec);
+        if !missing_secrets.is_empty() {
+            return ImportAction::Lacks(missing_secrets);
         }
         match serde_json::to_value(&spec) {
             Ok(body) => ImportAction::Made(body),
@@ -119,7 +120,7 @@ impl ImportContext<'_> {
         notes: &mut Vec<Note>,
     ) -> ServiceSpec {
         spec.task_template.force_update = 0;
-        by_names(&mut spec, &self.networks[0]);
+        replace_ids_with_names(&mut spec, &self.networks[0]);
         self.constraints(&mut spec, notes);
         let endpoint = spec.endpoint_spec.iter_mut();
         for port in endpoint.flat_map(|it| &mut it.ports) {
@@ -156,7 +157,7 @@ impl ImportContext<'_> {
             if !key.trim().eq_ignore_ascii_case("node.id") {
                 continue;
             }
-            if let Some(hostname) = self.old.hostname(value.trim()) {
+            if let Some(hostname) = self.docker_swarm.hostname(value.trim()) {
                 let new = format!("node.hostname{operator}{hostname}");
                 notes.push(Note::Changed(format!(
                     "{constraint} becomes {new}: the node has a different ID here"
@@ -181,15 +182,15 @@ impl ImportContext<'_> {
         if volumes.is_empty() {
             return;
         }
-        let volumes = listed(&volumes);
+        let volumes = join_abbreviated(&volumes);
         if !self.is_alongside {
             notes.push(Note::Mind(format!(
                 "the data in volumes {volumes} stays on the old hosts: copy it before tasks start on other nodes"
             )));
             return;
         }
-        if let Some(bindings) = data::bindings(self.old, service, spec) {
-            if let Some(slot) = data::slot_beyond_replicas(self.old, service, spec) {
+        if let Some(bindings) = data::bindings(self.docker_swarm, service, spec) {
+            if let Some(slot) = data::slot_beyond_replicas(self.docker_swarm, service, spec) {
                 notes.push(Note::Mind(format!(
                     "it has a task in slot {slot}, but its slots here are numbered from 1 without gaps: that \
                      slot's volume is not mounted until you scale up or restore it under another name"
@@ -201,7 +202,7 @@ impl ImportContext<'_> {
                     .map(|(volume, node)| Note::Bound { volume, node }),
             );
         }
-        match data::nodes(self.old, service).as_slice() {
+        match data::nodes(self.docker_swarm, service).as_slice() {
             [] => {}
             // All the data is on one node, but cannot be expressed as bindings, for example because
             // another service has different data under the same volume name and a name has only one
@@ -221,7 +222,7 @@ impl ImportContext<'_> {
             }
             nodes => notes.push(Note::Mind(format!(
                 "its volumes {volumes} have data on each of {}: tasks prefer those nodes, and start empty on others",
-                listed(nodes)
+                join_abbreviated(nodes)
             ))),
         }
     }
@@ -230,14 +231,14 @@ impl ImportContext<'_> {
     fn describe_differences(&self, desired: &ServiceSpec, existing: &ServiceSpec) -> String {
         let mut existing = existing.clone();
         existing.task_template.force_update = 0;
-        by_names(&mut existing, &self.networks[1]);
+        replace_ids_with_names(&mut existing, &self.networks[1]);
         if same(desired, &existing) {
             return EXISTS.to_owned();
         }
         let differences = differences(&filled(&existing), &filled(desired));
         format!(
             "already exists and is not changed, although Docker's differs: {}",
-            listed(&differences)
+            join_abbreviated(&differences)
         )
     }
 
@@ -251,8 +252,8 @@ impl ImportContext<'_> {
             match item.map(|it| &it.fate) {
                 None if is_nodes_own(name) => None,
                 None => Some(format!("its network {name} is not a cluster network")),
-                Some(ImportAction::LeftOut(why)) => {
-                    Some(format!("its network {name} is skipped: {why}"))
+                Some(ImportAction::LeftOut(reason)) => {
+                    Some(format!("its network {name} is skipped: {reason}"))
                 }
                 Some(_) => None,
             }
@@ -280,7 +281,7 @@ impl ImportContext<'_> {
 }
 
 /// Replaces network IDs with names, sorts the networks, and clears secret and config IDs.
-fn by_names(spec: &mut ServiceSpec, names: &BTreeMap<&str, &str>) {
+fn replace_ids_with_names(spec: &mut ServiceSpec, names: &BTreeMap<&str, &str>) {
     let original = std::mem::take(&mut spec.networks);
     let networks = &mut spec.task_template.networks;
     if networks.is_empty() {

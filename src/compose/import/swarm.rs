@@ -223,11 +223,11 @@ impl Swarm {
     /// Returns whether a host is a node of both clusters. Nodes are matched by address, or by host
     /// name if Docker reports no routable address.
     pub fn shares_machines(&self, other: &Self) -> bool {
-        let is_usual = |addr: &str| !matches!(addr, "" | "0.0.0.0" | "127.0.0.1" | "::" | "::1");
+        let is_routable = |addr: &str| !matches!(addr, "" | "0.0.0.0" | "127.0.0.1" | "::" | "::1");
         self.nodes.iter().any(|node| {
             let mut others = other.nodes.iter();
             others.any(|it| {
-                if is_usual(&node.status.addr) {
+                if is_routable(&node.status.addr) {
                     it.status.addr == node.status.addr
                 } else {
                     it.description.hostname == node.description.hostname

@@ -111,7 +111,7 @@ impl Loader<'_> {
         }
         let mut fields = Fields::new(extends, at, self.findings);
         let reference = (fields.text("service")?, fields.text("file"));
-        fields.end_with_warnings();
+        fields.finish_with_warnings();
         Some(reference)
     }
 

@@ -32,16 +32,16 @@ impl Loader<'_> {
             .filter_map(|item| self.included(item, file, context));
         let mut layers: Vec<Node> = included.collect();
         self.warn_of_conflicts(&layers);
-        let mut whole = Node::new(&tree.place, Value::Null);
+        let mut merged = Node::new(&tree.place, Value::Null);
         let own = tree.as_map().into_iter().flatten();
         let order: BTreeMap<String, usize> = own.map(|it| it.key.clone()).zip(0..).collect();
         layers.reverse();
         layers.push(tree);
-        whole.value = merge(layers, FILE).map_or(Value::Null, |it| it.value);
-        if let Some(entries) = whole.as_map_mut() {
+        merged.value = merge(layers, FILE).map_or(Value::Null, |it| it.value);
+        if let Some(entries) = merged.as_map_mut() {
             entries.sort_by_key(|it| order.get(&it.key).copied().unwrap_or(usize::MAX));
         }
-        whole
+        merged
     }
 
     /// Loads the files of one `include` entry and returns their merged top-level sections.
@@ -59,7 +59,7 @@ impl Loader<'_> {
                 .collect::<Vec<_>>()
         });
         let directory = fields.text("project_directory");
-        fields.end_with_warnings();
+        fields.finish_with_warnings();
         let mut include_chain = context.include_chain.clone();
         include_chain.push(context.folder.absolute(file));
         let problem = if paths.is_empty() {

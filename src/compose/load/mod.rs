@@ -10,7 +10,7 @@ use crate::fields::{Fields, boolean};
 use crate::file_set::FileSet;
 use crate::finding::Findings;
 use crate::forms::{self, Folder};
-use crate::merge::{FILE, clean, merge};
+use crate::merge::{FILE, merge, remove_reset_keys};
 use crate::node::{Entry, Node, Place, Value, is_foreign_extension, path};
 use crate::variables::{Lookup, Variables};
 use crate::{dotenv, yaml};
@@ -83,7 +83,7 @@ pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Finding
         include_chain: Vec::new(),
     };
     let mut tree = loader.files(&request.files, &context, &command_line);
-    clean(&mut tree);
+    remove_reset_keys(&mut tree);
     let mut profiles = request.profiles.clone();
     if profiles.is_empty() {
         profiles.extend(variables.list("COMPOSE_PROFILES", ","));
@@ -234,7 +234,7 @@ impl<'a> Loader<'a> {
             self.findings,
         );
         if self.request.expands {
-            self.take_variables(&mut tree, &context.variables);
+            self.resolve_variable_references(&mut tree, &context.variables);
         }
         match tree.take("include") {
             Some(include) => self.include(tree, include, file, context),
@@ -245,7 +245,7 @@ impl<'a> Loader<'a> {
     /// Resolves the variables that a file references by name alone: `environment` entries without a
     /// value, and the `environment` source of secrets and configs. This is done per file, because
     /// an included file has its own variables.
-    fn take_variables(&self, tree: &mut Node, variables: &Lookup<'_>) {
+    fn resolve_variable_references(&self, tree: &mut Node, variables: &Lookup<'_>) {
         let services = tree.get_mut("services").and_then(Node::as_map_mut);
         for service in services.into_iter().flatten() {
             let environment = service.node.get_mut("environment");
@@ -323,13 +323,13 @@ fn remove_disabled_services(
             Value::Map(vec![Entry::new("profiles", own)]),
         );
         let own = Fields::new(own, path("services", &service.key), findings).strings("profiles");
-        let stays = own.is_empty()
+        let is_enabled = own.is_empty()
             || profiles.contains("*")
             || own.iter().any(|profile| profiles.contains(profile));
-        if !stays {
+        if !is_enabled {
             left_out.insert(service.key.clone());
         }
-        stays
+        is_enabled
     });
     for service in services {
         if let Some(dependencies) = service

@@ -84,7 +84,8 @@ fn inline(node: &Node) -> String {
 
 /// Leaves a scalar unquoted only if every YAML parser reads it as the same string.
 fn scalar(text: &str, is_text: bool) -> String {
-    let usual = |char: char| char.is_ascii_alphanumeric() || "_./-+=@%, $(){}^*~".contains(char);
+    let is_plain_char =
+        |char: char| char.is_ascii_alphanumeric() || "_./-+=@%, $(){}^*~".contains(char);
     let first = text.chars().next();
     let has_safe_start =
         first.is_some_and(|first| first.is_ascii_alphanumeric() || "_/.$".contains(first));
@@ -93,7 +94,7 @@ fn scalar(text: &str, is_text: bool) -> String {
         || text.ends_with([':', ' '])
         || (is_text && looks_like_another_type(text));
     let is_plain = has_safe_start
-        && text.chars().all(|char| usual(char) || char == ':')
+        && text.chars().all(|char| is_plain_char(char) || char == ':')
         && !has_special_syntax;
     if is_plain {
         return text.to_owned();

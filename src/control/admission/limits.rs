@@ -80,16 +80,16 @@ pub fn check_service_spec(
     spec: &ServiceSpec,
     stored: Option<&ServiceSpec>,
 ) -> Result<(), AdmissionError> {
-    let mut excess = Excess::default();
-    excess.document("Spec", spec, stored, SERVICE_SPEC_BYTES);
+    let mut violations = LimitViolations::default();
+    violations.document("Spec", spec, stored, SERVICE_SPEC_BYTES);
     let networks = |spec: &ServiceSpec| spec.networks().len() as u64;
-    excess.count(
+    violations.count(
         "TaskTemplate.Networks",
         (stored.map_or(0, networks), networks(spec)),
         (NETWORKS_PER_SERVICE, "networks per service"),
         "attach the service to fewer networks",
     );
-    require_none("service", excess.0)
+    require_none("service", violations.0)
 }
 
 /// Checks the spec of another kind of object. `stored` is the spec that it replaces.
@@ -98,9 +98,9 @@ pub fn check_spec<T: Serialize>(
     spec: &T,
     stored: Option<&T>,
 ) -> Result<(), AdmissionError> {
-    let mut excess = Excess::default();
-    excess.document("Spec", spec, stored, OTHER_SPEC_BYTES);
-    require_none(kind, excess.0)
+    let mut violations = LimitViolations::default();
+    violations.document("Spec", spec, stored, OTHER_SPEC_BYTES);
+    require_none(kind, violations.0)
 }
 
 /// Checks an operation against all limits.
@@ -232,9 +232,9 @@ fn check_object<T: Serialize>(
     (spec, stored): (&T, Option<&T>),
     (count, limit): (usize, u64),
 ) -> Result<(), AdmissionError> {
-    let mut excess = Excess::default();
-    excess.document("Spec", spec, stored, SMALL_SPEC_BYTES);
-    require_none(kind, excess.0)?;
+    let mut violations = LimitViolations::default();
+    violations.document("Spec", spec, stored, SMALL_SPEC_BYTES);
+    require_none(kind, violations.0)?;
     match stored {
         Some(_) => Ok(()),
         None => check_one_more(kind, count, (limit, &format!("{plural} per cluster"))),
@@ -272,8 +272,8 @@ fn check_totals(
     let before = state.total_footprint();
     let after = before.replacing(old, new);
     let nodes = state.nodes().len();
-    let mut excess = Excess::default();
-    excess.count(
+    let mut violations = LimitViolations::default();
+    violations.count(
         "Mode",
         (before.tasks(nodes), after.tasks(nodes)),
         (limits.tasks, "tasks per cluster"),
@@ -283,7 +283,7 @@ fn check_totals(
     let stored_steps = state
         .service(id)
         .map_or(0, |it| steps(old.tasks(nodes), &it.spec));
-    excess.count(
+    violations.count(
         "TaskTemplate.ContainerSpec",
         (stored_steps, steps(new.tasks(nodes), spec)),
         (
@@ -292,13 +292,13 @@ fn check_totals(
         ),
         "use fewer replicas, volumes or labels, or templates that only insert fields",
     );
-    excess.count(
+    violations.count(
         "EndpointSpec.Ports",
         (before.ports, after.ports),
         (limits.ports, "published ports per cluster"),
         "publish fewer ports, or remove another service",
     );
-    excess.count(
+    violations.count(
         "Spec",
         (before.records(nodes), after.records(nodes)),
         (
@@ -307,7 +307,7 @@ fn check_totals(
         ),
         "use fewer replicas, aliases or ports, or the host's network",
     );
-    excess.bytes(
+    violations.bytes(
         "Spec",
         (before.spec_bytes, after.spec_bytes),
         (limits.service_spec_bytes, "for all service specs together"),
@@ -326,13 +326,13 @@ fn check_totals(
             }
         }
         let routes = spec.routes().len() as u64;
-        excess.count(
+        violations.count(
             "Swarmr.Routes",
             (before.0, others.0 + routes),
             (limits.routes, "routes per cluster"),
             "use a wildcard host, or remove other routes",
         );
-        excess.count(
+        violations.count(
             "Swarmr.Routes",
             (before.1, others.1 + routes * new.tasks(nodes)),
             (
@@ -342,7 +342,7 @@ fn check_totals(
             "use fewer routes or replicas",
         );
     }
-    require_none("service", excess.0)
+    require_none("service", violations.0)
 }
 
 fn selector_routes(state: &State) -> u64 {
@@ -359,14 +359,14 @@ fn check_more_routes(
     let services = state.routed_services();
     let of_services: u64 = services.map(|it| it.spec.routes().len() as u64).sum();
     let before = of_services + selector_routes(state);
-    let mut excess = Excess::default();
-    excess.count(
+    let mut violations = LimitViolations::default();
+    violations.count(
         "Routes",
         (before, before + added),
         (limits.routes, "routes per cluster"),
         "use a wildcard host, or remove other routes",
     );
-    require_none("selector service", excess.0)
+    require_none("selector service", violations.0)
 }
 
 fn check_document(change: &DocumentChange) -> Result<(), AdmissionError> {
@@ -374,14 +374,14 @@ fn check_document(change: &DocumentChange) -> Result<(), AdmissionError> {
         .content
         .as_ref()
         .map_or(0, |it| it.body.expose().len());
-    let mut excess = Excess::default();
-    excess.bytes(
+    let mut violations = LimitViolations::default();
+    violations.bytes(
         &change.key.to_string(),
         (0, bytes as u64),
         (DOCUMENT_BYTES, "as JSON, including managedFields"),
         "split the object",
     );
-    require_none("object", excess.0)
+    require_none("object", violations.0)
 }
 
 /// Checks a new secret or config, or a new version of `former`.
@@ -423,34 +423,34 @@ fn check_file_bytes<S: FileSpec>(
     total: (u64, u64),
     limits: &ClusterLimits,
 ) -> Result<(), AdmissionError> {
-    let mut excess = Excess::default();
-    excess.bytes(
+    let mut violations = LimitViolations::default();
+    violations.bytes(
         field,
         total,
         (limits.file_bytes, "for all secrets and configs together"),
         "remove secrets or configs that are no longer used",
     );
-    require_none(S::KIND.word(), excess.0)
+    require_none(S::KIND.word(), violations.0)
 }
 
 fn check_labels<S: FileSpec>(spec: &S, stored: Option<&S>) -> Result<(), AdmissionError> {
-    let mut excess = Excess::default();
-    excess.document(
+    let mut violations = LimitViolations::default();
+    violations.document(
         "Labels",
         spec.labels(),
         stored.map(S::labels),
         OTHER_SPEC_BYTES,
     );
-    require_none(S::KIND.word(), excess.0)
+    require_none(S::KIND.word(), violations.0)
 }
 
 /// Limits an operation that has no JSON spec, by its size in the log.
 fn check_request_size(kind: &'static str, op: &Op) -> Result<(), AdmissionError> {
     let bytes = codec::encode(op).map_or(0, |it| it.len() as u64);
-    let mut excess = Excess::default();
+    let mut violations = LimitViolations::default();
     let limit = (OTHER_SPEC_BYTES, "for this kind of request");
-    excess.bytes("Request", (0, bytes), limit, "use shorter values");
-    require_none(kind, excess.0)
+    violations.bytes("Request", (0, bytes), limit, "use shorter values");
+    require_none(kind, violations.0)
 }
 
 fn check_one_more(
@@ -474,9 +474,9 @@ const OVERSIZE_GROWTH_BYTES: u64 = 4 << 10;
 /// The limits that a write exceeds. Each method takes the value before and after the write, and the
 /// limit with a description of what it applies to.
 #[derive(Default)]
-pub(super) struct Excess(pub(super) Vec<Problem>);
+pub(super) struct LimitViolations(pub(super) Vec<Problem>);
 
-impl Excess {
+impl LimitViolations {
     pub(super) fn document<T: Serialize>(
         &mut self,
         field: &str,

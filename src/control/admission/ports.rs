@@ -13,8 +13,8 @@ use super::{AdmissionError, require_none};
 /// between nodes.
 pub fn check_reserved(spec: &ServiceSpec, state: &State) -> Result<(), AdmissionError> {
     let ports = spec.ports().iter().enumerate();
-    let taken = ports.filter_map(|(place, port)| {
-        let field = || format!("EndpointSpec.Ports[{place}].PublishedPort");
+    let taken = ports.filter_map(|(index, port)| {
+        let field = || format!("EndpointSpec.Ports[{index}].PublishedPort");
         reserved(field, port.published_port, port.protocol, state)
     });
     let problems: Vec<Problem> = taken.collect();
@@ -27,8 +27,8 @@ pub(super) fn check_selector_service(
     state: &State,
 ) -> Result<(), AdmissionError> {
     let ports = spec.ports.iter().enumerate();
-    let taken = ports.filter_map(|(place, port)| {
-        let field = || format!("Ports[{place}].Published");
+    let taken = ports.filter_map(|(index, port)| {
+        let field = || format!("Ports[{index}].Published");
         reserved(field, port.published?, port.protocol, state)
     });
     require_none("selector service", taken.collect())

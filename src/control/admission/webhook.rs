@@ -43,8 +43,8 @@ pub(super) fn check_renewal(secret: &SecretSpec, state: &State) -> Result<(), Ad
     if let Some(user) =
         webhooks.find(|it| it.want.authorization_secret.as_ref() == Some(&secret.name))
     {
-        authorization(&secret.name, &secret.data).map_err(|why| {
-            AdmissionError::Refused(format!("{why}; webhook {} uses it", user.name))
+        authorization(&secret.name, &secret.data).map_err(|reason| {
+            AdmissionError::Refused(format!("{reason}; webhook {} uses it", user.name))
         })?;
     }
     Ok(())

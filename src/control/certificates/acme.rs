@@ -15,7 +15,7 @@ use swarmr_state::objects::routing::{AcmeAccount, CertificateChange, IssuedCerti
 use tokio::time::{sleep, timeout};
 
 use super::acme_http::AcmeHttp;
-use super::job::{Job, Stop};
+use super::job::{IssueError, Job};
 use super::proxies;
 use super::validity::Validity;
 
@@ -44,17 +44,17 @@ macro_rules! with_new_nonces {
     }};
 }
 
-pub(super) async fn obtain(job: &Job, routing: &Routing) -> Result<IssuedCertificate, Stop> {
+pub(super) async fn obtain(job: &Job, routing: &Routing) -> Result<IssuedCertificate, IssueError> {
     let http = AcmeHttp::new(routing)?;
     let client = Client { job, routing, http };
     let result = timeout(DEADLINE, client.obtain()).await;
     let result = result.unwrap_or_else(|_| Err(Error::Timeout(None).into()));
     result.map_err(|stop| match stop {
-        Stop::Failed { message, .. } => Stop::Failed {
+        IssueError::Failed { message, .. } => IssueError::Failed {
             message,
             retry_after: client.http.retry_after(),
         },
-        Stop::Superseded => Stop::Superseded,
+        IssueError::Superseded => IssueError::Superseded,
     })
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn revoke(job: &Job, routing: &Routing, certificate: &IssuedCer
             let http = AcmeHttp::new(routing)?;
             Client { job, routing, http }.revoke(certificate).await
         };
-        let Err(Stop::Failed { message, .. }) = attempt.await else {
+        let Err(IssueError::Failed { message, .. }) = attempt.await else {
             return;
         };
         let Some(delay) = delays.next() else {
@@ -98,7 +98,7 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    async fn obtain(&self) -> Result<IssuedCertificate, Stop> {
+    async fn obtain(&self) -> Result<IssuedCertificate, IssueError> {
         let state = self.job.control.local_state();
         let stored = state.route_certificate(&self.job.host);
         let previous = stored.and_then(|it| it.issued.as_ref());
@@ -111,9 +111,10 @@ impl Client<'_> {
         self.job.confirm().await?;
         let key = with_new_nonces!(order.finalize().await)?;
         let chain = with_new_nonces!(download(&mut order).await)?;
-        let unusable = |why: &str| format!("the ACME server issued an unusable certificate: {why}");
+        let unusable =
+            |reason: &str| format!("the ACME server issued an unusable certificate: {reason}");
         let checked = swarmr_proxy::check_certificate(&format!("{chain}\n{key}"), &self.job.host);
-        checked.map_err(|why| unusable(&why))?;
+        checked.map_err(|reason| unusable(&reason))?;
         let validity = Validity::from_pem(chain.as_bytes());
         let mut validity = validity.ok_or_else(|| unusable("it cannot be parsed"))?;
         let now = self.job.now();
@@ -134,7 +135,7 @@ impl Client<'_> {
     }
 
     /// `previous` is the certificate that the order replaces.
-    async fn new_order(&self, previous: Option<&IssuedCertificate>) -> Result<Order, Stop> {
+    async fn new_order(&self, previous: Option<&IssuedCertificate>) -> Result<Order, IssueError> {
         let account = self.account(None).await?;
         // Servers exempt a replacement from their rate limits. They refuse the claim if they do not
         // know the certificate, or if it has been replaced before.
@@ -172,7 +173,7 @@ impl Client<'_> {
 
     /// The account has just proved control of the host, which entitles it to revoke any of the
     /// host's certificates.
-    async fn revoke(&self, certificate: &IssuedCertificate) -> Result<(), Stop> {
+    async fn revoke(&self, certificate: &IssuedCertificate) -> Result<(), IssueError> {
         let certificate =
             leaf(certificate).ok_or(Error::Str("the certificate cannot be parsed"))?;
         let request = RevocationRequest {
@@ -185,7 +186,7 @@ impl Client<'_> {
 
     /// Returns the cluster's account with the directory, and registers one if necessary. `lost` is
     /// the ID of an account that the server no longer knows.
-    async fn account(&self, lost: Option<&str>) -> Result<Account, Stop> {
+    async fn account(&self, lost: Option<&str>) -> Result<Account, IssueError> {
         let _guard = self.job.account_lock.lock().await;
         let directory = self.routing.acme_directory();
         let email = &self.routing.acme_email;
@@ -250,7 +251,7 @@ impl Client<'_> {
     }
 
     /// Proves control of the host, and waits until the order can be finalized.
-    async fn validate(&self, order: &mut Order) -> Result<(), Stop> {
+    async fn validate(&self, order: &mut Order) -> Result<(), IssueError> {
         if let Some((token, answer)) = with_new_nonces!(challenge(order).await)? {
             let host = self.job.host.clone();
             let change = CertificateChange::SetChallenge {
@@ -341,7 +342,7 @@ fn is_problem(error: &Error, name: &str) -> bool {
     matches!(error, Error::Api(problem) if problem_type(problem) == name)
 }
 
-impl From<Error> for Stop {
+impl From<Error> for IssueError {
     fn from(error: Error) -> Self {
         Self::from(match error {
             Error::Api(problem) => format!(

@@ -33,7 +33,8 @@ impl AcmeHttp {
             .map(Roots::from_pem)
             .transpose();
         Ok(Self {
-            roots: roots.map_err(|why| anyhow!("cannot use the cluster's --acme-root: {why}"))?,
+            roots: roots
+                .map_err(|reason| anyhow!("cannot use the cluster's --acme-root: {reason}"))?,
             retry_after: Arc::default(),
         })
     }
@@ -88,6 +89,6 @@ impl HttpClient for AcmeHttp {
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
         let response = self.clone().send(request);
-        Box::pin(async { response.await.map_err(|why| Error::Other(why.into())) })
+        Box::pin(async { response.await.map_err(|reason| Error::Other(reason.into())) })
     }
 }

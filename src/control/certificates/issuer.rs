@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::job::{self, Job};
 use super::schedule::{self, DesiredCertificates, Provider, Schedule};
 use super::{proxies, renewal_info};
-use crate::daemon::{Control, leads};
+use crate::daemon::{Control, is_leader};
 
 /// Minimum time between two passes, however often the state changes.
 const PASS_INTERVAL: Duration = Duration::from_millis(200);
@@ -98,7 +98,7 @@ impl Issuer {
             return next.map_or(Duration::MAX, |at| (at - now).to_std());
         }
         let consensus = self.control.consensus();
-        if leads(&consensus, &self.control.standing()) {
+        if is_leader(&consensus, &self.control.standing()) {
             let known = self.term.filter(|(term, _)| *term == consensus.term);
             let (_, since) = *self
                 .term

@@ -30,7 +30,7 @@ pub(super) struct Job {
 }
 
 /// The reason why a job has no certificate.
-pub(super) enum Stop {
+pub(super) enum IssueError {
     Failed {
         message: String,
         /// The delay that the ACME server requested.
@@ -40,13 +40,13 @@ pub(super) enum Stop {
     Superseded,
 }
 
-impl From<anyhow::Error> for Stop {
+impl From<anyhow::Error> for IssueError {
     fn from(error: anyhow::Error) -> Self {
         error.to_string().into()
     }
 }
 
-impl From<String> for Stop {
+impl From<String> for IssueError {
     fn from(message: String) -> Self {
         Self::Failed {
             message,
@@ -72,7 +72,7 @@ impl Job {
                 self.store(change, expires).await;
                 self.revoke_if_compromised(&before).await;
             }
-            Err(Stop::Failed {
+            Err(IssueError::Failed {
                 message,
                 retry_after,
             }) => {
@@ -95,7 +95,7 @@ impl Job {
                 };
                 self.store(change, retry_at).await;
             }
-            Err(Stop::Superseded) => {}
+            Err(IssueError::Superseded) => {}
         }
     }
 
@@ -121,9 +121,9 @@ impl Job {
         }
     }
 
-    async fn issue(&self) -> Result<IssuedCertificate, Stop> {
+    async fn issue(&self) -> Result<IssuedCertificate, IssueError> {
         let state = self.confirm().await?;
-        let cluster = state.cluster().ok_or(Stop::Superseded)?;
+        let cluster = state.cluster().ok_or(IssueError::Superseded)?;
         if self.provider.source == CertificateSource::Acme {
             return acme::obtain(self, cluster.spec.routing()).await;
         }
@@ -136,14 +136,16 @@ impl Job {
         }
         let state = self.control.local_state();
         let Some(root) = state.route_authority() else {
-            return Err(created.err().map_or(Stop::Superseded, Stop::from));
+            return Err(created
+                .err()
+                .map_or(IssueError::Superseded, IssueError::from));
         };
         Ok(authority::issue(root, &self.host, self.now()).map_err(failed)?)
     }
 
     /// Checks that the attempt is still due, with a linearizable read. A new leader may not yet have
     /// applied the last certificate of its predecessor.
-    pub(super) async fn confirm(&self) -> Result<Arc<State>, Stop> {
+    pub(super) async fn confirm(&self) -> Result<Arc<State>, IssueError> {
         let state = match timeout(MANAGER_DEADLINE, self.control.read()).await {
             Ok(Ok(state)) => state,
             Ok(Err(error)) => {
@@ -151,7 +153,9 @@ impl Job {
             }
             Err(_) => return Err(timed_out().into()),
         };
-        self.is_due(&state).then_some(state).ok_or(Stop::Superseded)
+        self.is_due(&state)
+            .then_some(state)
+            .ok_or(IssueError::Superseded)
     }
 
     fn is_due(&self, state: &State) -> bool {

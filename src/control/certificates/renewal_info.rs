@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::acme_http::AcmeHttp;
 use super::validity::Validity;
 use super::{acme, job};
-use crate::daemon::{Control, leads};
+use crate::daemon::{Control, is_leader};
 
 /// Interval between searches for certificates whose information is due.
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub(super) async fn follow(control: Arc<dyn Control>) {
         .is_ok()
     {
         sleep(PASS_INTERVAL).await;
-        if !leads(&control.consensus(), &control.standing()) {
+        if !is_leader(&control.consensus(), &control.standing()) {
             continue;
         }
         let state = control.local_state();
@@ -82,7 +82,7 @@ async fn update(
 ) -> Duration {
     let host = stored.host.clone();
     let (window, delay) = match query(state, issued).await {
-        Ok(answer) => answer,
+        Ok(reply) => reply,
         Err(Error::Unsupported(_)) => return DEFAULT_DELAY,
         Err(error) => {
             tracing::warn!(host, %error, "cannot get the renewal information of a certificate");
@@ -121,7 +121,8 @@ async fn query(
         .ok_or("the cluster has no account")?;
     let identifier = acme::identifier(issued)
         .ok_or(Error::Unsupported("a certificate without a key identifier"))?;
-    let http = AcmeHttp::new(cluster.spec.routing()).map_err(|why| Error::Other(why.into()))?;
+    let http =
+        AcmeHttp::new(cluster.spec.routing()).map_err(|reason| Error::Other(reason.into()))?;
     let credentials = serde_json::from_slice(account.credentials.expose())?;
     let account = Account::builder_with_http(Box::new(http))
         .from_credentials(credentials)

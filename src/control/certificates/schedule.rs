@@ -219,7 +219,7 @@ mod tests {
         decide(state, &desired(state), at(seconds))
     }
 
-    fn waits(seconds: i64) -> Schedule {
+    fn idle_until(seconds: i64) -> Schedule {
         Schedule {
             next: Some(at(seconds)),
             ..Schedule::default()
@@ -252,7 +252,7 @@ mod tests {
             assert_eq!(schedule(&state, 0).issue, [HOST]);
             issue(&mut state, HOST, Acme, 0..lifetime);
             let due = lifetime / 3 * 2;
-            assert_eq!(schedule(&state, due - 1), waits(due));
+            assert_eq!(schedule(&state, due - 1), idle_until(due));
             assert_eq!(schedule(&state, due).issue, [HOST]);
         }
     }
@@ -271,7 +271,7 @@ mod tests {
         let mut times = vec![0];
         for attempt in 0..100 {
             let next = fail(&mut state, times[attempt], None);
-            assert_eq!(schedule(&state, next - 1), waits(next));
+            assert_eq!(schedule(&state, next - 1), idle_until(next));
             assert_eq!(schedule(&state, next).issue, [HOST]);
             times.push(next);
         }
@@ -306,7 +306,7 @@ mod tests {
             let mut state = routed();
             fail(&mut state, 0, Some(DAY));
             set_routing(&mut state, |it| it.access_log = true);
-            assert_eq!(schedule(&state, 1), waits(DAY));
+            assert_eq!(schedule(&state, 1), idle_until(DAY));
             edit(&mut state);
             assert_eq!(schedule(&state, 1).issue, [HOST]);
         }
@@ -317,7 +317,7 @@ mod tests {
         let mut state = routed();
         issue(&mut state, HOST, Acme, 0..90);
         set_routing(&mut state, |it| it.acme_email = Some("a@a.test".into()));
-        assert_eq!(schedule(&state, 1), waits(60));
+        assert_eq!(schedule(&state, 1), idle_until(60));
         set_routing(&mut state, |it| {
             it.acme_directory = Some("https://b.test/".into())
         });
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_ends_the_backoff_and_outranks_a_suggestion() {
+    fn requested_renewal_ends_backoff_and_overrides_suggested_time() {
         let mut state = routed();
         issue(&mut state, HOST, Acme, 0..90 * DAY);
         let renew = |state: &mut State, seconds, reason| {
@@ -342,13 +342,13 @@ mod tests {
             );
         };
         renew(&mut state, 10 * DAY, RenewalReason::Suggested);
-        assert_eq!(schedule(&state, 1), waits(10 * DAY));
+        assert_eq!(schedule(&state, 1), idle_until(10 * DAY));
         fail(&mut state, 1, Some(DAY));
         renew(&mut state, 2, RenewalReason::Requested);
         renew(&mut state, 20 * DAY, RenewalReason::Suggested);
         assert_eq!(schedule(&state, 2).issue, [HOST]);
         issue(&mut state, HOST, Acme, 0..90 * DAY);
-        assert_eq!(schedule(&state, 3), waits(60 * DAY));
+        assert_eq!(schedule(&state, 3), idle_until(60 * DAY));
     }
 
     #[test]
@@ -364,10 +364,10 @@ mod tests {
         let mut state = routed();
         issue(&mut state, HOST, Acme, 0..90);
         set_routes(&mut state, &[]);
-        assert_eq!(schedule(&state, 59), waits(60));
+        assert_eq!(schedule(&state, 59), idle_until(60));
         assert_eq!(schedule(&state, 60).remove, [HOST]);
         set_routes(&mut state, &["a.test=80,tls=acme"]);
-        assert_eq!(schedule(&state, 59), waits(60));
+        assert_eq!(schedule(&state, 59), idle_until(60));
     }
 
     #[test]

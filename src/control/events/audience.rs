@@ -17,7 +17,7 @@ pub fn visible<'a>(
     state: &State,
 ) -> Option<Cow<'a, Event>> {
     let attribute = |key: &str| event.actor.attributes.get(key).map(String::as_str);
-    let sees = |namespace: &str| roles.role_in(namespace).is_some();
+    let has_access = |namespace: &str| roles.role_in(namespace).is_some();
     let namespace = match (event.scope.as_str(), event.kind.as_str()) {
         ("swarm", "node") => return Some(Cow::Borrowed(event)),
         ("swarm", ALERT) => {
@@ -39,14 +39,14 @@ pub fn visible<'a>(
         }
         _ => return None,
     };
-    let mut shown = sees(namespace).then_some(Cow::Borrowed(event))?;
-    if attribute(PREEMPTED_BY).is_some_and(|by| !sees(state.namespace_of(by))) {
-        shown.to_mut().actor.attributes.remove(PREEMPTED_BY);
+    let mut visible_event = has_access(namespace).then_some(Cow::Borrowed(event))?;
+    if attribute(PREEMPTED_BY).is_some_and(|by| !has_access(state.namespace_of(by))) {
+        visible_event.to_mut().actor.attributes.remove(PREEMPTED_BY);
     }
     if event.kind == ALERT {
-        for text in shown.to_mut().actor.attributes.values_mut() {
+        for text in visible_event.to_mut().actor.attributes.values_mut() {
             *text = swarmr_access::conceal(text, roles, state);
         }
     }
-    Some(shown)
+    Some(visible_event)
 }

@@ -58,17 +58,18 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
             .filter_map(|it| of(it, now)),
     );
     let namespaces = state.changed_namespaces(previous);
-    events.extend(
-        namespaces.filter_map(|it| named(NAMESPACE, it, now, |it| (&it.spec.name, it.meta))),
-    );
+    events
+        .extend(namespaces.filter_map(|it| {
+            named_object_event(NAMESPACE, it, now, |it| (&it.spec.name, it.meta))
+        }));
     let selectors = state.changed_selector_services(previous);
-    events.extend(
-        selectors.filter_map(|it| named(SELECTOR_SERVICE, it, now, |it| (&it.spec.name, it.meta))),
-    );
+    events.extend(selectors.filter_map(|it| {
+        named_object_event(SELECTOR_SERVICE, it, now, |it| (&it.spec.name, it.meta))
+    }));
     let policies = state.changed_network_policies(previous);
-    events.extend(
-        policies.filter_map(|it| named(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))),
-    );
+    events.extend(policies.filter_map(|it| {
+        named_object_event(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))
+    }));
     for event in &mut events {
         let has_object = if event.action == "remove" {
             previous
@@ -101,7 +102,7 @@ fn add_namespace(event: &mut Event, state: &State) {
 }
 
 /// Like [`of`], for an object whose name is also its ID.
-fn named<T>(
+fn named_object_event<T>(
     kind: &str,
     (old, new): Difference<'_, T>,
     now: Timestamp,
@@ -178,7 +179,7 @@ fn alerts(previous: &State, state: &State) -> Vec<Event> {
 }
 
 /// An object that events are generated for.
-trait Observed: Named {
+trait EventSource: Named {
     fn kind(&self) -> &'static str;
     fn last_write(&self) -> (u64, Timestamp);
     /// Returns the attributes that an update changed, apart from the name.
@@ -187,7 +188,7 @@ trait Observed: Named {
 
 /// Returns the event for a changed object. Changes that do not increase the object's version
 /// produce no event.
-fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Event> {
+fn of<T: EventSource>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Event> {
     match (old, new) {
         (Some(old), None) => Some(event(&**old, "remove", now, Labels::new())),
         (None, Some(new)) => Some(event(&**new, "create", new.last_write().1, Labels::new())),
@@ -201,7 +202,7 @@ fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Even
     }
 }
 
-fn event<T: Observed>(object: &T, action: &str, at: Timestamp, mut attributes: Labels) -> Event {
+fn event<T: EventSource>(object: &T, action: &str, at: Timestamp, mut attributes: Labels) -> Event {
     attributes.insert("name".to_owned(), object.name_text().to_owned());
     new_event(object.kind(), action, object.id_text(), at, attributes)
 }
@@ -235,7 +236,7 @@ pub(super) fn add_if_changed(changes: &mut Labels, key: &str, old: &str, new: &s
     }
 }
 
-impl Observed for Node {
+impl EventSource for Node {
     fn kind(&self) -> &'static str {
         "node"
     }
@@ -270,7 +271,7 @@ impl Observed for Node {
     }
 }
 
-impl Observed for Service {
+impl EventSource for Service {
     fn kind(&self) -> &'static str {
         "service"
     }
@@ -319,7 +320,7 @@ impl Observed for Service {
     }
 }
 
-impl Observed for Network {
+impl EventSource for Network {
     fn kind(&self) -> &'static str {
         "network"
     }
@@ -331,7 +332,7 @@ impl Observed for Network {
     }
 }
 
-impl Observed for LocalNetwork {
+impl EventSource for LocalNetwork {
     fn kind(&self) -> &'static str {
         "network"
     }
@@ -343,7 +344,7 @@ impl Observed for LocalNetwork {
     }
 }
 
-impl<S: FileSpec> Observed for File<S> {
+impl<S: FileSpec> EventSource for File<S> {
     fn kind(&self) -> &'static str {
         S::KIND.word()
     }

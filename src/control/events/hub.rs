@@ -31,7 +31,7 @@ const SMALL_CHANGE_ENTRIES: u64 = 1024;
 /// A buffer of the latest events.
 #[derive(Debug, Default)]
 pub struct EventHub {
-    kept: Mutex<EventBuffers>,
+    buffered: Mutex<EventBuffers>,
     /// The sequence number of the next event.
     next: watch::Sender<u64>,
 }
@@ -62,29 +62,29 @@ pub struct Interest {
 
 impl EventHub {
     fn publish(&self, batch: Batch, steady: impl Fn(&Event) -> Timestamp) {
-        let mut kept = self.kept.lock();
+        let mut buffered = self.buffered.lock();
         let mut next = *self.next.borrow();
         if let Some(at) = batch.omitted_until {
             // The buffered events are older than the omitted ones, and would hide the gap.
-            kept.tasks.events.clear();
-            kept.tasks.dropped = Some((next, at));
+            buffered.tasks.events.clear();
+            buffered.tasks.dropped = Some((next, at));
             next += 1;
         }
         let mut objects = 0;
         for event in batch.events {
             objects += usize::from(event.kind != TASK);
             let buffer = if event.kind == TASK {
-                &mut kept.tasks
+                &mut buffered.tasks
             } else {
-                &mut kept.objects
+                &mut buffered.objects
             };
             let at = steady(&event);
             buffer.events.push_back((next, Arc::new(event), at));
             next += 1;
         }
-        kept.tasks.keep_latest(TASKS_KEPT);
+        buffered.tasks.keep_latest(TASKS_KEPT);
         if objects > 0 {
-            kept.objects.keep_latest(OBJECTS_KEPT.max(objects));
+            buffered.objects.keep_latest(OBJECTS_KEPT.max(objects));
         }
         // Readers rely on the number and the buffers changing together.
         self.next.send_replace(next);
@@ -92,8 +92,8 @@ impl EventHub {
 }
 
 impl Buffer {
-    fn keep_latest(&mut self, most: usize) {
-        let excess = self.events.len().saturating_sub(most);
+    fn keep_latest(&mut self, limit: usize) {
+        let excess = self.events.len().saturating_sub(limit);
         if let Some((number, event, _)) = self.events.drain(..excess).next_back() {
             self.dropped = Some((number, Timestamp(event.time_nano)));
         }
@@ -103,11 +103,11 @@ impl Buffer {
 impl EventBuffers {
     /// Returns the buffered events from sequence number `number` on, in order.
     fn since(&self, number: u64) -> VecDeque<SequencedEvent> {
-        let wanted = |Buffer { events, .. }: &Buffer| {
+        let unread = |Buffer { events, .. }: &Buffer| {
             let first = events.partition_point(|(it, ..)| *it < number);
             events.range(first..).cloned().collect::<Vec<_>>()
         };
-        let mut found = [wanted(&self.objects), wanted(&self.tasks)].concat();
+        let mut found = [unread(&self.objects), unread(&self.tasks)].concat();
         found.sort_unstable_by_key(|(number, ..)| *number);
         found.into()
     }
@@ -167,10 +167,10 @@ impl Reader {
 
     /// Fetches the new events. Returns the time of the newest one of interest that was missed.
     fn refill(&mut self) -> Option<Timestamp> {
-        let kept = self.hub.kept.lock();
+        let buffered = self.hub.buffered.lock();
         let first = std::mem::replace(&mut self.next, *self.hub.next.borrow());
-        self.read = kept.since(first);
-        kept.dropped_since(first, self.interest?)
+        self.read = buffered.since(first);
+        buffered.dropped_since(first, self.interest?)
     }
 
     /// Returns the next event without waiting.
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_reader_misses_nothing_that_is_kept() {
+    fn slow_reader_receives_all_buffered_events() {
         let hub = Arc::new(EventHub::default());
         let mut reader = Reader::new(hub.clone(), false);
         publish(&hub, vec![event("service", 0)]);
@@ -338,10 +338,10 @@ mod tests {
         let tasks = TASKS_KEPT as i64 + 10;
         publish(&hub, (1..=tasks).map(|time| event(TASK, time)).collect());
         publish(&hub, vec![event("service", tasks + 1)]);
-        let kept: Vec<i64> = (11..=tasks + 1).collect();
-        assert_eq!(times(&mut reader), [&[0], &kept[..]].concat());
-        assert_eq!(times(&mut late), kept);
-        assert_eq!(times(&mut Reader::new(hub, true)).len(), kept.len() + 1);
+        let buffered: Vec<i64> = (11..=tasks + 1).collect();
+        assert_eq!(times(&mut reader), [&[0], &buffered[..]].concat());
+        assert_eq!(times(&mut late), buffered);
+        assert_eq!(times(&mut Reader::new(hub, true)).len(), buffered.len() + 1);
     }
 
     #[test]

@@ -24,14 +24,14 @@ enum TaskChange<'a> {
     Preempt,
 }
 
-/// Returns the latest `most` events of the tasks that differ between two states.
-pub(super) fn between(previous: &State, state: &State, most: usize) -> Batch {
+/// Returns the latest `limit` events of the tasks that differ between two states.
+pub(super) fn between(previous: &State, state: &State, limit: usize) -> Batch {
     let mut changed = Vec::new();
     for difference in state.changed_tasks(previous) {
         collect(difference, state.clock(), &mut changed);
     }
     changed.sort_by_key(|(at, ..)| *at);
-    let too_many = changed.len().saturating_sub(most);
+    let too_many = changed.len().saturating_sub(limit);
     let omitted_until = changed[..too_many].last().map(|(at, ..)| *at);
     let latest = changed.into_iter().skip(too_many);
     let event = |(at, change, task): (_, _, &Task)| {

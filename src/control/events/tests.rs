@@ -134,7 +134,7 @@ fn readiness_and_restarts_in_place_are_events() {
 }
 
 #[test]
-fn a_preemption_names_its_cause_only_to_those_who_see_it() {
+fn preemption_event_hides_services_of_other_namespaces() {
     let (mut state, task) = with_task();
     apply(&mut state, report(task, 1, (true, 0)));
     let create = create_service(&state, "urgent", &[]);
@@ -143,8 +143,11 @@ fn a_preemption_names_its_cause_only_to_those_who_see_it() {
     let events = step(&mut state, Op::Plan(vec![Change::Preempt { task, by }]));
     let event = events.iter().find(|it| it.action == "preempt").unwrap();
     assert_eq!(event.actor.attributes["preemptedBy"], "urgent");
-    let shown = visible(event, &viewer_of("team"), &state).unwrap();
-    assert!(!format!("{shown:?}").contains("urgent"), "{shown:?}");
+    let visible_event = visible(event, &viewer_of("team"), &state).unwrap();
+    assert!(
+        !format!("{visible_event:?}").contains("urgent"),
+        "{visible_event:?}"
+    );
 }
 
 #[test]
@@ -173,7 +176,7 @@ fn an_event_keeps_its_namespace_when_that_is_removed() {
 }
 
 #[test]
-fn only_the_containers_of_tasks_have_an_audience() {
+fn only_task_container_events_are_visible_to_namespace_roles() {
     let (state, task) = with_task();
     let event = |kind: &str, name: &str| -> Value {
         json!({"Type": kind, "Action": "start", "scope": "local", "Actor": {"Attributes": {

@@ -152,12 +152,12 @@ pub fn collect_election_timeout(timeout: std::time::Duration, page: &mut Page) {
 
 /// Adds the metrics of this manager.
 pub fn collect_manager(
-    here: NodeId,
+    local_node: NodeId,
     consensus: &Consensus,
     manager: &ManagerMetrics,
     page: &mut Page,
 ) {
-    let is_leader = consensus.leader == Some(here);
+    let is_leader = consensus.leader == Some(local_node);
     page.add(RAFT_LEADER, &[], u8::from(is_leader));
     page.add(RAFT_TERM, &[], consensus.term);
     let unreachable = consensus.unreachable.len();

@@ -11,13 +11,13 @@ use swarmr_state::State;
 
 pub(super) fn collect(state: &State, page: &mut Page) {
     for stored in state.namespaces().filter(|_| state.has_namespaces()) {
-        let shown = namespace::render(stored, state);
-        let name = shown.spec.name.as_str();
+        let rendered = namespace::render(stored, state);
+        let name = rendered.spec.name.as_str();
         for &QuotaUsage {
             resource,
             used,
             limit,
-        } in &shown.usage
+        } in &rendered.usage
         {
             let in_base_unit = |amount: i64| match resource {
                 QuotaResource::Cpu | QuotaResource::LimitCpu => amount as f64 / 1e9,
@@ -29,9 +29,9 @@ pub(super) fn collect(state: &State, page: &mut Page) {
                 page.add(NAMESPACE_QUOTA, &[name, &label], in_base_unit(limit));
             }
         }
-        page.add(NAMESPACE_SHARE, &[name], shown.dominant_share);
-        page.add(NAMESPACE_WEIGHT, &[name], shown.spec.weight());
-        page.add(NAMESPACE_TASKS_WAITING, &[name], shown.waiting_tasks);
+        page.add(NAMESPACE_SHARE, &[name], rendered.dominant_share);
+        page.add(NAMESPACE_WEIGHT, &[name], rendered.spec.weight());
+        page.add(NAMESPACE_TASKS_WAITING, &[name], rendered.waiting_tasks);
     }
     for selector in state.selector_services() {
         let assigned = state.assigned_selector(selector);

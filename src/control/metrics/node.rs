@@ -38,15 +38,15 @@ fn collect_network(network: &datapath::Stats, page: &mut Page) {
     for (part, count) in &network.mended {
         page.add(NETWORK_MENDED, &[&part.to_string()], count);
     }
-    if let Some(answered) = network.answered {
-        for (answer, count) in [
-            ("found", answered.found),
-            ("empty", answered.empty),
-            ("not_found", answered.not_found),
-            ("refused", answered.refused),
-            ("forwarded", answered.forwarded),
+    if let Some(dns_stats) = network.answered {
+        for (outcome, count) in [
+            ("found", dns_stats.found),
+            ("empty", dns_stats.empty),
+            ("not_found", dns_stats.not_found),
+            ("refused", dns_stats.refused),
+            ("forwarded", dns_stats.forwarded),
         ] {
-            page.add(DNS_QUESTIONS, &[answer], count);
+            page.add(DNS_QUESTIONS, &[outcome], count);
         }
     }
     if let Some(drops) = &network.policy_drops {
@@ -73,19 +73,19 @@ fn collect_gossip(gossip: GossipMetrics, page: &mut Page) {
 
 fn collect_load(load: &NodeLoad, page: &mut Page) {
     let usage = &load.usage;
-    let mut known = |metric: Metric, labels: &[&str], value: Option<u64>| {
+    let mut add_if_known = |metric: Metric, labels: &[&str], value: Option<u64>| {
         if let Some(value) = value {
             page.add(metric, labels, value);
         }
     };
-    known(NODE_CORES, &[], load.cores_total);
-    known(NODE_MEMORY, &[], load.memory_total_bytes);
-    known(NODE_MEMORY_USED, &[], usage.memory_bytes);
-    known(NODE_TRAFFIC, &["received"], usage.received_bytes_per_s);
-    known(NODE_TRAFFIC, &["sent"], usage.sent_bytes_per_s);
+    add_if_known(NODE_CORES, &[], load.cores_total);
+    add_if_known(NODE_MEMORY, &[], load.memory_total_bytes);
+    add_if_known(NODE_MEMORY_USED, &[], usage.memory_bytes);
+    add_if_known(NODE_TRAFFIC, &["received"], usage.received_bytes_per_s);
+    add_if_known(NODE_TRAFFIC, &["sent"], usage.sent_bytes_per_s);
     for (disk, load) in [("engine", load.engine_disk), ("state", load.state_disk)] {
-        known(NODE_DISK, &[disk], load.map(|it| it.total_bytes));
-        known(NODE_DISK_USED, &[disk], load.map(|it| it.used_bytes));
+        add_if_known(NODE_DISK, &[disk], load.map(|it| it.total_bytes));
+        add_if_known(NODE_DISK_USED, &[disk], load.map(|it| it.used_bytes));
     }
     if let Some(cores) = usage.cores {
         page.add(NODE_CORES_USED, &[], cores);

@@ -33,7 +33,7 @@ use crate::certificates::testing;
 use crate::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
 use crate::status::status_report;
 
-const HERE: NodeId = NodeId::from_bits(1);
+const LOCAL_NODE: NodeId = NodeId::from_bits(1);
 const WEB: ServiceId = ServiceId::from_bits(7);
 
 /// Two nodes, one of them down, and a service whose only task is pending.
@@ -180,14 +180,14 @@ fn page() -> String {
     let sample_metrics = sample_metrics();
     let consensus = Consensus {
         term: 3,
-        leader: Some(HERE),
-        voters: vec![HERE],
+        leader: Some(LOCAL_NODE),
+        voters: vec![LOCAL_NODE],
         last_log_index: 12,
         applied_index: 12,
         ..Consensus::default()
     };
     let node_state = LocalNodeState::Member {
-        node: HERE,
+        node: LOCAL_NODE,
         cluster: ClusterId::from_bits(1),
         role: Role::Manager,
         addr: String::new(),
@@ -198,7 +198,7 @@ fn page() -> String {
     node::collect(&sample_metrics, false, &mut page);
     cluster::collect(&state, &report, &mut page);
     cluster::collect_manager(
-        HERE,
+        LOCAL_NODE,
         &consensus,
         &sample_metrics.manager.unwrap(),
         &mut page,
@@ -426,12 +426,12 @@ fn metrics_page_matches_golden_file() {
 fn every_declared_metric_is_exported() {
     let text = page() + &route_page() + &namespace_page() + &condition_page();
     // Only the server counts requests, and the test state has no rollout.
-    let elsewhere = [
+    let not_covered = [
         "swarmr_api_requests_total",
         "swarmr_api_request_seconds",
         "swarmr_rollouts",
     ];
-    for metric in METRICS.iter().filter(|it| !elsewhere.contains(&it.name)) {
+    for metric in METRICS.iter().filter(|it| !not_covered.contains(&it.name)) {
         let line = format!("# TYPE {} ", metric.name);
         assert!(text.contains(&line), "{} is never exported", metric.name);
     }

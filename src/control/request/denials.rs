@@ -20,7 +20,7 @@ use super::RequestContext;
 use crate::daemon::Control;
 
 /// Capacity of the queue. Further denials are dropped.
-pub(crate) const QUEUE: usize = 64;
+pub(crate) const QUEUE_CAPACITY: usize = 64;
 /// Maximum length of a recorded request or reason.
 const MAX_CHARACTERS: usize = 300;
 /// Maximum number of denials in one proposal.

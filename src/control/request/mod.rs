@@ -134,8 +134,8 @@ impl RequestContext {
 
     /// Returns the origin for the audit log. Leases and Events are written too often to have one.
     fn origin(&self, op: &Op, write: &IdempotentWrite) -> Option<Origin> {
-        let here = self.here().filter(|_| op.is_audited());
-        here.map(|here| write.origin(&self.caller, here))
+        let local_node = self.here().filter(|_| op.is_audited());
+        local_node.map(|local_node| write.origin(&self.caller, local_node))
     }
 
     async fn commit(

@@ -20,7 +20,7 @@ impl RequestContext {
         let prefix = format!("{namespace}_");
         for node in state.nodes().filter(|node| has_unreported_volumes(node)) {
             let node_name = &node.description.hostname;
-            let why = match self.control.volumes_of(node.id).await {
+            let reason = match self.control.volumes_of(node.id).await {
                 Ok(volumes) => {
                     let mut names = volumes.iter().map(|it| &it.name);
                     let Some(volume) =
@@ -38,7 +38,7 @@ impl RequestContext {
                 ),
             };
             return Err(Rejected::Conflict {
-                problem: format!("namespace {namespace} cannot be created, because {why}"),
+                problem: format!("namespace {namespace} cannot be created, because {reason}"),
             });
         }
         Ok(())

@@ -43,7 +43,9 @@ impl RequestContext {
 
     async fn commit_as(&self, caller: Caller, op: Op) -> Result<(), WriteError> {
         let write = self.new_write(None);
-        let origin = self.here().map(|here| write.origin(&caller, here));
+        let origin = self
+            .here()
+            .map(|local_node| write.origin(&caller, local_node));
         self.commit(op, origin, &write).await.map(drop)
     }
 }

@@ -29,10 +29,10 @@ struct Restricted {
 impl RestrictedStates {
     fn get(&self, unrestricted: &Arc<State>, namespaces: &NamespaceRoles) -> Arc<State> {
         let unrestricted_ref = Arc::downgrade(unrestricted);
-        let is_wanted = |it: &&Restricted| {
+        let is_match = |it: &&Restricted| {
             it.unrestricted.ptr_eq(&unrestricted_ref) && it.namespaces == *namespaces
         };
-        if let Some(found) = self.0.lock().iter().find(is_wanted) {
+        if let Some(found) = self.0.lock().iter().find(is_match) {
             return found.state.clone();
         }
         let state = Arc::new(compute::in_place(|| unrestricted.restricted_to(namespaces)));

@@ -40,22 +40,22 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
 }
 
 /// Returns the renewal problem that a worker reports about itself.
-pub(crate) fn local_renewal_problem(why: &str) -> StatusProblem {
+pub(crate) fn local_renewal_problem(reason: &str) -> StatusProblem {
     StatusProblem {
-        what: format!("this node cannot renew its certificate: {why}"),
+        what: format!("this node cannot renew its certificate: {reason}"),
         next: "fix the cause; renewal is retried automatically".to_owned(),
     }
 }
 
 /// Describes why a node has not renewed a certificate that is due.
-fn trouble(node: &str, expires_at: Timestamp, now: Timestamp, why: &str) -> StatusProblem {
+fn trouble(node: &str, expires_at: Timestamp, now: Timestamp, reason: &str) -> StatusProblem {
     let end = if expires_at <= now {
         format!("expired at {}", expires_at.whole_seconds())
     } else {
         format!("expires at {}", expires_at.whole_seconds())
     };
     StatusProblem {
-        what: format!("node {node} cannot renew its certificate, which {end}: {why}"),
+        what: format!("node {node} cannot renew its certificate, which {end}: {reason}"),
         next: format!(
             "fix the cause; renewal is retried automatically. Without a valid certificate, {node} cannot reconnect \
              to the cluster"
@@ -73,7 +73,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
         "root CA rotation: {} of {all} nodes have a new certificate",
         all - waiting.len()
     ));
-    let stay = "to keep the old root: swarmr ca --abort";
+    let abort_hint = "to keep the old root: swarmr ca --abort";
     let down = waiting.iter().filter(|node| node.is_down());
     for node in down.take(MAX_LISTED) {
         let name = name(node);
@@ -84,7 +84,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
                 "the root CA rotation of cluster {} is blocked: node {name} is down and has only the old root",
                 cluster.id
             ),
-            format!("start {name}; if it is permanently lost: swarmr node rm {name}; {stay}"),
+            format!("start {name}; if it is permanently lost: swarmr node rm {name}; {abort_hint}"),
         );
     }
     // Nodes of older releases never report which certificate they have.
@@ -100,7 +100,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
                 "the root CA rotation of cluster {} is blocked: swarmr on node {name} is too old to support it",
                 cluster.id
             ),
-            format!("upgrade swarmr on {name}; {stay}"),
+            format!("upgrade swarmr on {name}; {abort_hint}"),
         );
     }
 }

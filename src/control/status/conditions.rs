@@ -11,19 +11,19 @@ use super::alerts::{CLOCK_OFF, DISK_FULL};
 use super::name;
 
 pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut StatusReport) {
-    if let Some(why) = state.no_room() {
+    if let Some(reason) = state.no_room() {
         let problem = StatusProblem {
-            what: why.to_string(),
+            what: reason.to_string(),
             next: "free up disk space, or move the manager role to other nodes: swarmr node promote, swarmr node demote".to_owned(),
         };
         report.alert(DISK_FULL, ("", None), &problem.what, &problem.next);
         report.problems.insert(0, problem);
     }
     let leader = consensus.leader.and_then(|id| state.node(id));
-    let blamed = leader.filter(|_| is_leader_clock_skewed(state));
+    let skewed_leader = leader.filter(|_| is_leader_clock_skewed(state));
     for node in state.nodes().filter(|node| !node.is_down()) {
         let condition = &node.description.condition;
-        let clock = condition.clock_ahead.filter(|_| blamed.is_none());
+        let clock = condition.clock_ahead.filter(|_| skewed_leader.is_none());
         let name = name(node);
         for HostProblem { kind, what, next } in
             clock.map(clock_skew).into_iter().chain(others(node))
@@ -37,7 +37,7 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
             report.problem(kind, (name, None), what, next.to_owned());
         }
     }
-    if let Some(leader) = blamed {
+    if let Some(leader) = skewed_leader {
         let name = name(leader);
         let what = format!("the clocks of most nodes differ from that of the leader {name}");
         let next = "check the leader's clock first; job schedules and certificates depend on it";

@@ -79,11 +79,11 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     }
     // Only a worker adds its own renewal failure, because a manager's report already covers all
     // nodes.
-    let trouble = context.control.certificate_trouble();
-    if let Some(why) = trouble.filter(|_| report.role == Role::Worker.to_string()) {
+    let renewal_error = context.control.certificate_trouble();
+    if let Some(reason) = renewal_error.filter(|_| report.role == Role::Worker.to_string()) {
         report
             .problems
-            .push(certificates::local_renewal_problem(&why));
+            .push(certificates::local_renewal_problem(&reason));
     }
     report
 }
@@ -95,7 +95,7 @@ pub fn status_report(
     node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    let report = examine(state, consensus, node_state, now);
+    let report = evaluate_cluster(state, consensus, node_state, now);
     StatusReport {
         at: now,
         alerts: alerts::standing(state, &report.alerts),
@@ -104,7 +104,7 @@ pub fn status_report(
 }
 
 /// Like `status_report`, but with every alert that would fire if nothing changed.
-pub(crate) fn examine(
+pub(crate) fn evaluate_cluster(
     state: &State,
     consensus: &Consensus,
     node_state: &LocalNodeState,

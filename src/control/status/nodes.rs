@@ -16,12 +16,12 @@ use super::{MAX_PROBLEMS, name, name_of, reachable_voters};
 
 pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
     for node in state.nodes() {
-        let silent = consensus.unreachable.contains(&node.id);
+        let is_unreachable = consensus.unreachable.contains(&node.id);
         let described = StatusNode {
             id: node.id.to_string(),
             hostname: name(node).to_owned(),
             addr: node.addr.clone(),
-            state: match (silent, node.status.state) {
+            state: match (is_unreachable, node.status.state) {
                 (false, _) if node.goes_down() => "going down",
                 _ if node.is_expected_back(report.at) => "shut down",
                 (true, _) => "unreachable",
@@ -168,7 +168,9 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         let blocked: Vec<_> = state
             .tasks_on(node.id)
             .filter_map(|task| match task.waiting.as_deref() {
-                Some(Waiting::Leaving(stay)) if is_blocked(task, stay, state) => Some(stay),
+                Some(Waiting::Leaving(blocker)) if is_blocked(task, blocker, state) => {
+                    Some(blocker)
+                }
                 _ => None,
             })
             .collect();
@@ -178,7 +180,7 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
         let name = name(node);
         let count = blocked.len();
         let tasks = if count == 1 { "task" } else { "tasks" };
-        let remedy = match first {
+        let suggestion = match first {
             DrainBlocker::Budget { .. } => {
                 "make more tasks of that service ready, relax its disruption budget"
             }
@@ -188,7 +190,9 @@ pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
             DRAIN_BLOCKED,
             (name, None),
             format!("node {name} is not drained: {count} {tasks} left: {first}"),
-            format!("{remedy}, or stop the remaining tasks with swarmr node drain --force {name}"),
+            format!(
+                "{suggestion}, or stop the remaining tasks with swarmr node drain --force {name}"
+            ),
         );
     }
 }

@@ -49,8 +49,8 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
         tasks.filter(|task| task.desired == DesiredState::Running && !task.has_ended())
     };
     let missing = missing_references(state, &service.spec);
-    let lacks_files = !missing.is_empty() && live().next().is_some();
-    if lacks_files {
+    let has_missing_references = !missing.is_empty() && live().next().is_some();
+    if has_missing_references {
         let what = format!(
             "new tasks of {name} cannot start without {}",
             Vec::from_iter(missing).join(", ")
@@ -64,7 +64,7 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
     let mut findings: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     for task in live().filter(|task| task.detail().is_some()) {
         // The last report of a node that is down says nothing about the present.
-        let is_explained = lacks_files && task.status.state < TaskState::Running;
+        let is_explained = has_missing_references && task.status.state < TaskState::Running;
         if state.is_on_live_node(task)
             && !is_explained
             && let Some((kind, reason)) = finding(task, report.at)

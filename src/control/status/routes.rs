@@ -15,7 +15,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let mut expired = Vec::new();
     for (host, source) in state.certificate_hosts() {
         let info = certificates::describe(state, &host, &source, now);
-        let next = remedy(&host, &source);
+        let next = suggested_fix(&host, &source);
         if let Some(error) = &info.error {
             let verb = if info.not_after.is_some() {
                 "renew"
@@ -57,7 +57,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
 }
 
-fn remedy(host: &str, source: &CertificateSource) -> String {
+fn suggested_fix(host: &str, source: &CertificateSource) -> String {
     match source {
         CertificateSource::Acme => format!(
             "check that {host} resolves to this cluster's nodes and that the ACME server can reach them on \

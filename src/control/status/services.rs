@@ -19,7 +19,7 @@ use super::alerts::{
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
     if let Some(job) = &service.job {
         describe_job(state, service, job, report);
-        return stuck_tasks(state, service, report);
+        return describe_stuck_tasks(state, service, report);
     }
     let counts = service::status(service, state);
     let running = counts.running_tasks;
@@ -52,7 +52,7 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     if let Some(rollout) = rollout {
         describe_hold(service, rollout, report);
     }
-    stuck_tasks(state, service, report);
+    describe_stuck_tasks(state, service, report);
 }
 
 /// Reports the tasks that have failed and are not restarted, and returns their number.
@@ -65,7 +65,7 @@ fn describe_final_failures(state: &State, service: &Service, report: &mut Status
             1 => format!("1 task of {name} has failed and is"),
             count => format!("{count} tasks of {name} have failed and are"),
         };
-        let remedy = match service.spec.workload() {
+        let suggestion = match service.spec.workload() {
             Some(_) => "delete the pod with kubectl".to_owned(),
             None => format!("run it again with swarmr service update --force {name}, or remove it"),
         };
@@ -73,7 +73,7 @@ fn describe_final_failures(state: &State, service: &Service, report: &mut Status
             TASKS_FAILED,
             (name, Some(last.status.applied_at)),
             format!("{tasks} not restarted: {}", last.status.err),
-            format!("swarmr service logs {name} shows the output; {remedy}"),
+            format!("swarmr service logs {name} shows the output; {suggestion}"),
         );
     }
     failed.len() as u64
@@ -145,12 +145,12 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
 }
 
 /// Reports why a service's tasks are pending or failing, once per reason.
-fn stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
+fn describe_stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
     let mut reasons: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     let deadline = service.spec.update_policy().progress_deadline;
     for task in state.tasks_of(service.id) {
         let overdue = || Some((TASKS_PENDING, overdue(task, deadline?, report.at)?));
-        if let Some((kind, reason)) = stuck(task).or_else(overdue) {
+        if let Some((kind, reason)) = stuck_reason(task).or_else(overdue) {
             reasons.entry(reason).or_insert((kind, 0)).1 += 1;
         }
     }
@@ -198,7 +198,7 @@ fn overdue(task: &Task, deadline: Nanos, now: Timestamp) -> Option<String> {
     }
 }
 
-fn stuck(task: &Task) -> Option<(&'static Kind, String)> {
+fn stuck_reason(task: &Task) -> Option<(&'static Kind, String)> {
     if !task.is_wanted() {
         return None;
     }

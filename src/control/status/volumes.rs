@@ -193,9 +193,9 @@ fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
 /// Warns about volume copies left on a node that a replica moved away from. Replicas that share a
 /// volume name have a separate copy on each node, so a replica that moves loses access to its data.
 fn describe_left_behind(state: &State, service: &Service, report: &mut StatusReport) {
-    let wanted = || state.tasks_of(service.id).filter(|task| task.is_wanted());
-    let occupied: BTreeSet<NodeId> = wanted().filter_map(|task| task.node).collect();
-    let placed: BTreeSet<_> = wanted()
+    let desired_tasks = || state.tasks_of(service.id).filter(|task| task.is_wanted());
+    let occupied: BTreeSet<NodeId> = desired_tasks().filter_map(|task| task.node).collect();
+    let scheduled_slots: BTreeSet<_> = desired_tasks()
         .filter(|it| it.node.is_some())
         .map(|it| it.slot)
         .collect();
@@ -203,7 +203,7 @@ fn describe_left_behind(state: &State, service: &Service, report: &mut StatusRep
     let earlier = state
         .tasks_of(service.id)
         .filter(|task| !task.is_wanted() && task.running_since.is_some());
-    for task in earlier.filter(|task| placed.contains(&task.slot)) {
+    for task in earlier.filter(|task| scheduled_slots.contains(&task.slot)) {
         let Some(node) = task.node.filter(|node| !occupied.contains(node)) else {
             continue;
         };

@@ -69,12 +69,14 @@ pub(super) fn add_cluster_warnings(
 }
 
 fn warn_of_failures(state: &State, service: &Service, report: &mut StatusReport) {
-    let (most, lately) = FLAPPING;
-    let since = report.at + Nanos(-lately.0);
+    let (threshold, window) = FLAPPING;
+    let since = report.at + Nanos(-window.0);
     let tasks = || state.tasks_of(service.id);
     let failed = tasks().filter(|task| task.has_failed() && task.status.applied_at >= since);
     let count = failed.count();
-    if count >= most && count * TASKS_PER_FAILURE >= tasks().filter(|it| it.is_wanted()).count() {
+    if count >= threshold
+        && count * TASKS_PER_FAILURE >= tasks().filter(|it| it.is_wanted()).count()
+    {
         let name = service.name();
         let what = format!("{count} tasks of {name} have failed within 10 minutes");
         let next = format!(

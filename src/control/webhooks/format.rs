@@ -112,8 +112,8 @@ impl Message {
             '>' => text.push_str("&gt;"),
             c => text.push(c),
         };
-        let title = fit(&self.title, TITLE_BYTES_MAX, escape);
-        let text = fit(&self.text, TEXT_BYTES_MAX, escape);
+        let title = escape_and_truncate(&self.title, TITLE_BYTES_MAX, escape);
+        let text = escape_and_truncate(&self.text, TEXT_BYTES_MAX, escape);
         // Only an attachment can have a colour.
         json!({
             "text": title,
@@ -141,8 +141,8 @@ impl Message {
         json!({
             "allowed_mentions": {"parse": []},
             "embeds": [{
-                "title": fit(&self.title, TITLE_BYTES_MAX, escape),
-                "description": fit(&self.text, TEXT_BYTES_MAX, escape),
+                "title": escape_and_truncate(&self.title, TITLE_BYTES_MAX, escape),
+                "description": escape_and_truncate(&self.text, TEXT_BYTES_MAX, escape),
                 "color": self.style.color,
                 "timestamp": self.at,
             }],
@@ -151,7 +151,7 @@ impl Message {
 
     fn ntfy(&self) -> (HeaderMap, Vec<u8>) {
         let verbatim = |c: char, text: &mut String| text.push(c);
-        let mut title = fit(&self.title, TITLE_BYTES_MAX, verbatim);
+        let mut title = escape_and_truncate(&self.title, TITLE_BYTES_MAX, verbatim);
         // ntfy decodes headers according to RFC 2047, so text that looks encoded is encoded too.
         if !title.is_ascii() || title.contains("=?") {
             title = format!("=?UTF-8?B?{}?=", STANDARD.encode(title));
@@ -170,13 +170,13 @@ impl Message {
         }
         (
             headers,
-            fit(&self.text, TEXT_BYTES_MAX, verbatim).into_bytes(),
+            escape_and_truncate(&self.text, TEXT_BYTES_MAX, verbatim).into_bytes(),
         )
     }
 }
 
 /// Escapes `text`, and shortens the result to `bytes_max` without splitting an escape sequence.
-fn fit(text: &str, bytes_max: usize, escape: impl Fn(char, &mut String)) -> String {
+fn escape_and_truncate(text: &str, bytes_max: usize, escape: impl Fn(char, &mut String)) -> String {
     let mut escaped = String::new();
     let mut cut = 0;
     for character in text.chars() {

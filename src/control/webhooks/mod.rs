@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use self::delivery::Delivery;
 pub use self::delivery::DeliveryError;
 use self::worker::DeliveryWorker;
-use crate::daemon::leads;
+use crate::daemon::is_leader;
 use crate::request::RequestContext;
 
 /// Interval for checking the leadership and the set of webhooks.
@@ -52,7 +52,7 @@ async fn deliver(context: &RequestContext) {
             }
         }
         let state = control.local_state();
-        if leads(&control.consensus(), &control.standing()) {
+        if is_leader(&control.consensus(), &control.standing()) {
             reconcile_workers(context, &state, &mut workers)
         } else {
             workers.clear()

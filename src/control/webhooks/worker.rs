@@ -29,7 +29,7 @@ const EVENT_AGE_MAX: Nanos = Nanos::from_secs(24 * 3600);
 /// window may be delivered twice after a leader change.
 const RESUME_TOLERANCE: Nanos = Nanos::from_secs(2);
 /// Number of client error responses after which an event is dropped.
-const REFUSALS_MAX: u32 = 5;
+const PERMANENT_ERRORS_MAX: u32 = 5;
 /// Maximum length of a failure message, in bytes. All managers store the message, and a TLS error
 /// may quote thousands of host names from the receiver's certificate.
 const ERROR_BYTES_MAX: usize = 500;
@@ -80,29 +80,29 @@ impl DeliveryWorker {
 
 impl DeliveryLoop {
     async fn run(self, mut reader: Reader) {
-        while let Some((moment, at)) = reader.next_batch().await {
-            let shown = Timestamp(moment.first().map_or(0, |event| event.time_nano));
+        while let Some((batch, at)) = reader.next_batch().await {
+            let event_time = Timestamp(batch.first().map_or(0, |event| event.time_nano));
             let previous = self.webhook.progress.until;
             // `at` and `former` are steady times. After the clock was set back, a new event may be
             // dated before the webhook's creation.
-            let is_older = shown <= self.webhook.meta.created_at && at <= previous;
+            let is_older = event_time <= self.webhook.meta.created_at && at <= previous;
             if is_older || at + RESUME_TOLERANCE <= previous {
                 continue;
             }
             let kinds = &self.webhook.want.events;
-            let wanted = moment.iter().filter(|event| kinds.contains(&event.kind));
-            let wanted: Vec<&Arc<Event>> = wanted.collect();
-            let mut given_up = None;
-            for event in &wanted {
-                given_up = self.deliver(event, at).await;
+            let subscribed = batch.iter().filter(|event| kinds.contains(&event.kind));
+            let subscribed: Vec<&Arc<Event>> = subscribed.collect();
+            let mut drop_reason = None;
+            for event in &subscribed {
+                drop_reason = self.deliver(event, at).await;
             }
             // Advance the progress only for events that the webhook subscribes to, because all
             // managers persist each progress update.
-            if !wanted.is_empty() {
+            if !subscribed.is_empty() {
                 self.progress.send_modify(|progress| {
                     progress.until = progress.until.max(at);
                     // The error of a dropped event remains until another event is delivered.
-                    progress.trouble = given_up.unwrap_or_default();
+                    progress.trouble = drop_reason.unwrap_or_default();
                 });
             }
         }
@@ -114,7 +114,7 @@ impl DeliveryLoop {
         let Webhook { name, want, .. } = &*self.webhook;
         let delivery = Delivery::new(name, want.format, event);
         let mut pause = RETRY.0;
-        let mut refusals = 0;
+        let mut permanent_errors = 0;
         loop {
             let now = self.control.now();
             let error = delivery
@@ -129,10 +129,10 @@ impl DeliveryLoop {
                 trouble,
                 "webhook delivery failed"
             );
-            refusals += u32::from(is_refusal(&error));
+            permanent_errors += u32::from(is_permanent_error(&error));
             let state = self.control.local_state();
             let age = self.control.cluster_time(&state) - state.to_cluster_time(at);
-            if refusals == REFUSALS_MAX || age > EVENT_AGE_MAX {
+            if permanent_errors == PERMANENT_ERRORS_MAX || age > EVENT_AGE_MAX {
                 tracing::warn!(
                     webhook = name,
                     id = delivery.id,
@@ -142,9 +142,9 @@ impl DeliveryLoop {
                 return Some(trouble);
             }
             self.progress.send_if_modified(|progress| {
-                let is_news = progress.trouble != trouble;
+                let has_changed = progress.trouble != trouble;
                 progress.trouble = trouble;
-                is_news
+                has_changed
             });
             sleep(delay_after(&error, pause)).await;
             pause = (pause * 2).min(RETRY.1);
@@ -161,7 +161,7 @@ fn delay_after(error: &DeliveryError, backoff: Duration) -> Duration {
 }
 
 /// Returns whether a retry would most likely fail in the same way.
-fn is_refusal(error: &DeliveryError) -> bool {
+fn is_permanent_error(error: &DeliveryError) -> bool {
     let transient = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
     matches!(error, DeliveryError::Post(PostError::Refused(status)) if status.is_client_error() && !transient.contains(status))
 }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_throttled_delivery_waits_as_long_as_the_receiver_asks() {
+    async fn throttled_delivery_honours_retry_after() {
         for (head, seconds) in [
             ("429 Slow\r\nRetry-After: 30", 30),
             ("503 Busy\r\nRetry-After: 999999", 3600),
@@ -209,14 +209,14 @@ mod tests {
         ] {
             let error = error_after(head).await;
             assert!(error.to_string().contains(&head[..3]), "{error}");
-            assert!(!is_refusal(&error), "{error}");
+            assert!(!is_permanent_error(&error), "{error}");
             assert_eq!(
                 delay_after(&error, Duration::from_secs(2)).as_secs(),
                 seconds,
                 "{head}"
             );
         }
-        assert!(is_refusal(
+        assert!(is_permanent_error(
             &error_after("404 Gone\r\nRetry-After: 30").await
         ));
     }

@@ -47,14 +47,14 @@ const MANAGER_START_TIMEOUT: std::time::Duration = std::time::Duration::from_mil
 impl Daemon {
     /// Makes the tasks and sockets that `work` creates belong to the node's runtime instead of the
     /// caller's. Needed by everything that starts the node or may dial a connection for Raft.
-    fn on_node<F: Future>(&self, work: F) -> TokioContext<F> {
+    fn in_node_runtime<F: Future>(&self, work: F) -> TokioContext<F> {
         TokioContext::new(work, self.runtime.clone())
     }
 
     /// Returns the running node, or an error if this host is not in a cluster.
-    fn here(&self) -> Result<Arc<Node>, String> {
-        let here = self.node.borrow().clone();
-        here.ok_or_else(|| Unavailable::NotInCluster.to_string())
+    fn local_node(&self) -> Result<Arc<Node>, String> {
+        let local_node = self.node.borrow().clone();
+        local_node.ok_or_else(|| Unavailable::NotInCluster.to_string())
     }
 
     fn manager(&self) -> Result<Arc<Manager>, Unavailable> {
@@ -137,7 +137,7 @@ impl Control for Daemon {
 
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
         let manager = self.wait_for_manager().await?;
-        self.on_node(manager.store().read()).await
+        self.in_node_runtime(manager.store().read()).await
     }
 
     fn lag(&self) -> Lag {
@@ -164,12 +164,14 @@ impl Control for Daemon {
     async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let is_about_lock = matches!(op, Op::UpdateCluster { .. });
         let manager = self.wait_for_manager().await?;
-        let reply = self.on_node(manager.store().propose(op, origin)).await?;
+        let reply = self
+            .in_node_runtime(manager.store().propose(op, origin))
+            .await?;
         // If the update enabled autolock, lock this manager's keys before replying, because the
         // client may power this host off right afterwards.
         if is_about_lock
             && let Some(node) = self.node.borrow().clone()
-            && let Err(error) = node.follow_lock()
+            && let Err(error) = node.sync_autolock()
         {
             tracing::error!(
                 error = format!("{error:#}"),
@@ -182,22 +184,22 @@ impl Control for Daemon {
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
         let is_member = self.node.borrow().is_some();
         if request.force_new_cluster && is_member {
-            self.on_node(self.recover_cluster(&request)).await
+            self.in_node_runtime(self.recover_cluster(&request)).await
         } else {
-            self.on_node(self.init_cluster(request)).await
+            self.in_node_runtime(self.init_cluster(request)).await
         }
     }
 
     async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError> {
-        self.on_node(self.join_cluster(request)).await
+        self.in_node_runtime(self.join_cluster(request)).await
     }
 
     async fn leave(&self, force: bool) -> Result<(), LifecycleError> {
-        self.on_node(self.leave_cluster(force)).await
+        self.in_node_runtime(self.leave_cluster(force)).await
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError> {
-        self.on_node(self.restore_cluster(request)).await
+        self.in_node_runtime(self.restore_cluster(request)).await
     }
 
     fn has_lost_state(&self) -> bool {
@@ -205,11 +207,12 @@ impl Control for Daemon {
     }
 
     async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError> {
-        self.on_node(self.unlock_cluster(key)).await
+        self.in_node_runtime(self.unlock_cluster(key)).await
     }
 
     async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
-        self.on_node(self.manager()?.store().hand_over(to)).await
+        self.in_node_runtime(self.manager()?.store().hand_over(to))
+            .await
     }
 
     fn fresh_token(&self) -> Result<String, Unavailable> {
@@ -255,8 +258,8 @@ impl Control for Daemon {
     }
 
     async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String> {
-        let here = self.here()?;
-        nodes::examine(&here, node, addr, mend).await
+        let local_node = self.local_node()?;
+        nodes::examine(&local_node, node, addr, mend).await
     }
 
     fn is_alongside_swarm(&self) -> bool {
@@ -264,11 +267,11 @@ impl Control for Daemon {
     }
 
     fn assignment(&self) -> Option<Arc<Assignment>> {
-        self.here().ok()?.agent.assignment()
+        self.local_node().ok()?.agent.assignment()
     }
 
     fn standalone(&self) -> Option<Arc<dyn StandaloneControl>> {
-        let node = self.here().ok()?;
+        let node = self.local_node().ok()?;
         Some(Arc::new(Attachments {
             tracker: node.agent.standalone().clone(),
             managers: node.manager_client(),
@@ -276,13 +279,13 @@ impl Control for Daemon {
     }
 
     async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String> {
-        let here = self.here()?;
-        nodes::images(&here, node, addr).await
+        let local_node = self.local_node()?;
+        nodes::images(&local_node, node, addr).await
     }
 
     async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
-        match self.here() {
-            Ok(here) => here.agent.image_holders(reference).await,
+        match self.local_node() {
+            Ok(local_node) => local_node.agent.image_holders(reference).await,
             Err(_) => Vec::new(),
         }
     }
@@ -293,13 +296,13 @@ impl Control for Daemon {
         addr: &str,
         paths: Vec<String>,
     ) -> Result<Vec<String>, String> {
-        let here = self.here()?;
-        nodes::missing_paths(&here, node, addr, paths).await
+        let local_node = self.local_node()?;
+        nodes::missing_paths(&local_node, node, addr, paths).await
     }
 
     async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String> {
-        let here = self.here()?;
-        nodes::remove_image(&here, node, addr, image).await
+        let local_node = self.local_node()?;
+        nodes::remove_image(&local_node, node, addr, image).await
     }
 
     async fn prune_images(
@@ -307,8 +310,8 @@ impl Control for Daemon {
         node: &swarmr_state::Node,
         dry_run: bool,
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
-        let here = self.here().map_err(NodeRequestError::new)?;
-        nodes::prune_images(&here, node, dry_run).await
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        nodes::prune_images(&local_node, node, dry_run).await
     }
 
     async fn retained_logs(
@@ -316,8 +319,8 @@ impl Control for Daemon {
         node: &swarmr_state::Node,
         filter: LogFilter,
     ) -> Result<Vec<RetainedLog>, NodeRequestError> {
-        let here = self.here().map_err(NodeRequestError::new)?;
-        nodes::retained_logs(&here, node, filter).await
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        nodes::retained_logs(&local_node, node, filter).await
     }
 
     async fn retained_log_part(
@@ -326,31 +329,31 @@ impl Control for Daemon {
         container: String,
         number: u32,
     ) -> Result<Bytes, NodeRequestError> {
-        let here = self.here().map_err(NodeRequestError::new)?;
-        nodes::retained_log_part(&here, node, container, number).await
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        nodes::retained_log_part(&local_node, node, container, number).await
     }
 
     async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {
-        let here = self.here()?;
-        nodes::volumes_of(&here, &self.local_state(), node).await
+        let local_node = self.local_node()?;
+        nodes::volumes_of(&local_node, &self.local_state(), node).await
     }
 
     async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
-        let here = self.here()?;
-        nodes::remove_volume(&here, &self.local_state(), node, name).await
+        let local_node = self.local_node()?;
+        nodes::remove_volume(&local_node, &self.local_state(), node, name).await
     }
 
     async fn volume_deletion(&self, node: NodeId, request: DeletionRequest) -> Result<(), String> {
-        let here = self.here()?;
-        nodes::volume_deletion(&here, &self.local_state(), node, request).await
+        let local_node = self.local_node()?;
+        nodes::volume_deletion(&local_node, &self.local_state(), node, request).await
     }
 
     fn managed_volumes(&self) -> BTreeSet<String> {
-        let Ok(here) = self.here() else {
+        let Ok(local_node) = self.local_node() else {
             return BTreeSet::new();
         };
-        let assigned = here.agent.volume_service().assigned_names();
-        let volumes = here.agent.describe().volumes.into_iter().flatten();
+        let assigned = local_node.agent.volume_service().assigned_names();
+        let volumes = local_node.agent.describe().volumes.into_iter().flatten();
         // After a restore of the cluster, a copy can have a record although the state does not know it.
         volumes
             .filter(|it| it.record.is_some() || assigned.contains(&it.name))
@@ -359,8 +362,9 @@ impl Control for Daemon {
     }
 
     fn protected_volumes(&self) -> BTreeMap<String, String> {
-        let here = self.here();
-        here.map(|node| node.agent.volume_service().protected())
+        let local_node = self.local_node();
+        local_node
+            .map(|node| node.agent.volume_service().protected())
             .unwrap_or_default()
     }
 
@@ -369,8 +373,8 @@ impl Control for Daemon {
     }
 
     async fn reach_volumes(&self, node: NodeId) -> Result<Pipe, String> {
-        let here = self.here()?;
-        nodes::reach_volumes(&here, &self.local_state(), node).await
+        let local_node = self.local_node()?;
+        nodes::reach_volumes(&local_node, &self.local_state(), node).await
     }
 
     async fn loads(&self, nodes: &[NodeId]) -> Result<Loads, Unavailable> {
@@ -392,15 +396,15 @@ impl Control for Daemon {
         &self,
         node: NodeId,
         addr: &str,
-        want: HistoryQuery,
+        query: HistoryQuery,
     ) -> Result<LoadHistory, String> {
-        let here = self.here()?;
-        nodes::load_history(&here, node, addr, want).await
+        let local_node = self.local_node()?;
+        nodes::load_history(&local_node, node, addr, query).await
     }
 
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String> {
-        let here = self.here()?;
-        engines::open(&here.pool, node, addr).await
+        let local_node = self.local_node()?;
+        engines::open(&local_node.pool, node, addr).await
     }
 
     fn autopilot(&self, state: &State) -> Option<String> {
@@ -409,8 +413,8 @@ impl Control for Daemon {
             nodes: consensus.voters,
             leader: consensus.leader,
         };
-        let outlook = swarmr_plan::choose_managers(state, &voters, self.cluster_time(state));
-        outlook.map(|outlook| outlook.to_string())
+        let decision = swarmr_plan::choose_managers(state, &voters, self.cluster_time(state));
+        decision.map(|decision| decision.to_string())
     }
 
     fn failing_loops(&self) -> Vec<FailingLoop> {

@@ -38,16 +38,16 @@ const VOLUMES_TIMEOUT: Duration = Duration::from_secs(6);
 const REMOVE_VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) async fn examine(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
     mend: bool,
 ) -> Result<DriftReport, String> {
-    if node == here.id {
-        return Ok(here.agent.examine(mend).await);
+    if node == local_node.id {
+        return Ok(local_node.agent.examine(mend).await);
     }
     match ask(
-        here,
+        local_node,
         node,
         addr,
         &ControlRequest::Examine { mend },
@@ -61,30 +61,42 @@ pub(super) async fn examine(
 }
 
 pub(super) async fn images(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
 ) -> Result<Vec<HeldImage>, String> {
-    if node == here.id {
-        return here.agent.images().await.map_err(|error| error.to_string());
+    if node == local_node.id {
+        return local_node
+            .agent
+            .images()
+            .await
+            .map_err(|error| error.to_string());
     }
-    match ask(here, node, addr, &ControlRequest::Images, IMAGES_TIMEOUT).await? {
+    match ask(
+        local_node,
+        node,
+        addr,
+        &ControlRequest::Images,
+        IMAGES_TIMEOUT,
+    )
+    .await?
+    {
         ControlResponse::Images(images) => Ok(images),
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn missing_paths(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
     paths: Vec<String>,
 ) -> Result<Vec<String>, String> {
-    if node == here.id {
-        return Ok(here.agent.missing_paths(paths).await);
+    if node == local_node.id {
+        return Ok(local_node.agent.missing_paths(paths).await);
     }
     match ask(
-        here,
+        local_node,
         node,
         addr,
         &ControlRequest::Missing { paths },
@@ -98,38 +110,46 @@ pub(super) async fn missing_paths(
 }
 
 pub(super) async fn remove_image(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
     image: &str,
 ) -> Result<(), String> {
-    if node == here.id {
-        let removed = here.agent.remove_image(image).await;
+    if node == local_node.id {
+        let removed = local_node.agent.remove_image(image).await;
         return removed.map_err(|error| error.to_string());
     }
     let control_request = ControlRequest::RemoveImage {
         image: image.to_owned(),
     };
-    match ask(here, node, addr, &control_request, REMOVE_IMAGE_TIMEOUT).await? {
+    match ask(
+        local_node,
+        node,
+        addr,
+        &control_request,
+        REMOVE_IMAGE_TIMEOUT,
+    )
+    .await?
+    {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn prune_images(
-    here: &Node,
+    local_node: &Node,
     node: &ClusterNode,
     dry_run: bool,
 ) -> Result<Vec<HeldImage>, NodeRequestError> {
-    if node.id == here.id {
-        return here
+    if node.id == local_node.id {
+        return local_node
             .agent
             .prune_images(dry_run)
             .await
             .map_err(NodeRequestError::new);
     }
     match request(
-        here,
+        local_node,
         node,
         &ControlRequest::PruneImages { dry_run },
         PRUNE_IMAGES_TIMEOUT,
@@ -142,19 +162,19 @@ pub(super) async fn prune_images(
 }
 
 pub(super) async fn retained_logs(
-    here: &Node,
+    local_node: &Node,
     node: &ClusterNode,
     filter: LogFilter,
 ) -> Result<Vec<RetainedLog>, NodeRequestError> {
-    if node.id == here.id {
-        return here
+    if node.id == local_node.id {
+        return local_node
             .agent
             .retained_logs(filter)
             .await
             .map_err(NodeRequestError::new);
     }
     match request(
-        here,
+        local_node,
         node,
         &ControlRequest::RetainedLogs(filter),
         LIST_LOGS_TIMEOUT,
@@ -167,24 +187,24 @@ pub(super) async fn retained_logs(
 }
 
 pub(super) async fn retained_log_part(
-    here: &Node,
+    local_node: &Node,
     node: &ClusterNode,
     container: String,
     number: u32,
 ) -> Result<Bytes, NodeRequestError> {
-    if node.id == here.id {
-        let part = here.agent.retained_log_part(container, number).await;
+    if node.id == local_node.id {
+        let part = local_node.agent.retained_log_part(container, number).await;
         return part.map_err(NodeRequestError::new);
     }
     let control_request = ControlRequest::RetainedLogPart { container, number };
-    match request(here, node, &control_request, READ_LOG_TIMEOUT).await? {
+    match request(local_node, node, &control_request, READ_LOG_TIMEOUT).await? {
         ControlResponse::RetainedLogPart(frames) => Ok(frames),
         other => Err(NodeRequestError::new(unexpected(&other))),
     }
 }
 
 async fn request(
-    here: &Node,
+    local_node: &Node,
     node: &ClusterNode,
     control_request: &ControlRequest,
     time_limit: Duration,
@@ -192,91 +212,103 @@ async fn request(
     if !node.responds() {
         return Err(NodeRequestError::new("it is unreachable"));
     }
-    let response = ask(here, node.id, &node.addr, control_request, time_limit).await;
+    let response = ask(local_node, node.id, &node.addr, control_request, time_limit).await;
     response.map_err(NodeRequestError::new)
 }
 
 pub(super) async fn volumes_of(
-    here: &Node,
+    local_node: &Node,
     state: &State,
     node: NodeId,
 ) -> Result<Vec<HeldVolume>, String> {
-    if node == here.id {
-        return match tokio::time::timeout(VOLUMES_TIMEOUT, here.agent.volumes()).await {
+    if node == local_node.id {
+        return match tokio::time::timeout(VOLUMES_TIMEOUT, local_node.agent.volumes()).await {
             Ok(listed) => listed.map_err(|error| error.to_string()),
             Err(_) => Err(format!("no response within {VOLUMES_TIMEOUT:?}")),
         };
     }
     let addr = address_of(state, node)?;
-    match ask(here, node, &addr, &ControlRequest::Volumes, VOLUMES_TIMEOUT).await? {
+    match ask(
+        local_node,
+        node,
+        &addr,
+        &ControlRequest::Volumes,
+        VOLUMES_TIMEOUT,
+    )
+    .await?
+    {
         ControlResponse::Volumes(volumes) => Ok(volumes),
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn remove_volume(
-    here: &Node,
+    local_node: &Node,
     state: &State,
     node: NodeId,
     name: &str,
 ) -> Result<(), String> {
-    if node == here.id {
-        let removed = here.agent.remove_volume(name).await;
+    if node == local_node.id {
+        let removed = local_node.agent.remove_volume(name).await;
         return removed.map_err(|error| error.to_string());
     }
     let addr = address_of(state, node)?;
     let name = name.to_owned();
     let request = ControlRequest::RemoveVolume { name };
-    match ask(here, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
+    match ask(local_node, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn volume_deletion(
-    here: &Node,
+    local_node: &Node,
     state: &State,
     node: NodeId,
     request: DeletionRequest,
 ) -> Result<(), String> {
-    if node == here.id {
-        let handled = here.agent.volume_service().handle_deletion(request).await;
+    if node == local_node.id {
+        let handled = local_node
+            .agent
+            .volume_service()
+            .handle_deletion(request)
+            .await;
         return handled.map_err(|error| error.to_string());
     }
     let addr = address_of(state, node)?;
     let request = ControlRequest::VolumeDeletion(request);
-    match ask(here, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
+    match ask(local_node, node, &addr, &request, REMOVE_VOLUME_TIMEOUT).await? {
         ControlResponse::Done => Ok(()),
         other => Err(unexpected(&other)),
     }
 }
 
 pub(super) async fn reach_volumes(
-    here: &Node,
+    local_node: &Node,
     state: &State,
     node: NodeId,
 ) -> Result<Pipe, String> {
-    if node == here.id {
+    if node == local_node.id {
         let (ours, theirs) = tokio::io::duplex(4 * ARCHIVE_CHUNK_BYTES);
-        let volumes = here.agent.volume_service().clone();
+        let volumes = local_node.agent.volume_service().clone();
         tokio::spawn(volumes.serve_archive(Box::new(theirs)));
         return Ok(Box::new(ours));
     }
     let addr = address_of(state, node)?;
-    engines::open_protocol(&here.pool, node, &addr, ARCHIVE).await
+    engines::open_protocol(&local_node.pool, node, &addr, ARCHIVE).await
 }
 
 pub(super) async fn load_history(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
     query: HistoryQuery,
 ) -> Result<LoadHistory, String> {
-    if node == here.id {
-        return Ok(here.agent.load_history(query));
+    if node == local_node.id {
+        return Ok(local_node.agent.load_history(query));
     }
     let fetch = async {
-        let endpoint = engines::open(&here.pool, node, addr).await?;
+        let endpoint = engines::open(&local_node.pool, node, addr).await?;
         load_history_of(endpoint, query).await
     };
     let response = tokio::time::timeout(LOAD_HISTORY_TIMEOUT, fetch).await;
@@ -290,14 +322,14 @@ fn address_of(state: &State, node: NodeId) -> Result<String, String> {
 
 /// Sends a control request to another node. A refusal is returned as an error.
 async fn ask(
-    here: &Node,
+    local_node: &Node,
     node: NodeId,
     addr: &str,
     control_request: &ControlRequest,
     time_limit: Duration,
 ) -> Result<ControlResponse, String> {
-    match peers::ask(&here.pool, node, addr, control_request, time_limit).await {
-        Ok(ControlResponse::Refused(why)) => Err(why),
+    match peers::ask(&local_node.pool, node, addr, control_request, time_limit).await {
+        Ok(ControlResponse::Refused(reason)) => Err(reason),
         Ok(response) => Ok(response),
         Err(error) => Err(error.to_string()),
     }

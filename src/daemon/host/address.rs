@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_address_others_could_dial_is_advertised() {
+    fn single_routable_address_is_advertised() {
         let listen_on = listen("", &host_interfaces()).unwrap();
         assert_eq!(listen_on.to_string(), "0.0.0.0:2377");
         assert_eq!(

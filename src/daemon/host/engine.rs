@@ -178,9 +178,9 @@ impl Engine {
     /// Returns the node description for creating or joining a cluster.
     pub(crate) async fn describe(&self) -> anyhow::Result<NodeDescription> {
         let described = self.runtime.describe().await.map_err(|error| {
-            let place = self.socket.as_ref().map_or_else(|| "fake".to_owned(), |socket| socket.display().to_string());
+            let address = self.socket.as_ref().map_or_else(|| "fake".to_owned(), |socket| socket.display().to_string());
             anyhow!(
-                "the container engine at {place} is not responding: {error}. Install or start Docker 20.10 or \
+                "the container engine at {address} is not responding: {error}. Install or start Docker 20.10 or \
                  newer, or set --engine unix://PATH; run swarmr check to list missing requirements"
             )
         })?;

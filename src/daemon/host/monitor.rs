@@ -52,7 +52,7 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     let (sender, receiver) = watch::channel(Arc::new(read(&tables)?));
     tokio::spawn(exit_on_panic(async move {
         let mut reread_at = Instant::now() + REREAD_INTERVAL;
-        let mut budget = Budget(Instant::now());
+        let mut budget = TokenBucket(Instant::now());
         while !sender.is_closed() {
             tokio::select! {
                 () = monitor.changed() => {
@@ -93,9 +93,9 @@ fn is_urgent(before: &Host, after: &Host) -> bool {
 }
 
 /// A token bucket, stored as the time at which it is full again.
-struct Budget(Instant);
+struct TokenBucket(Instant);
 
-impl Budget {
+impl TokenBucket {
     fn spend(&mut self, now: Instant) -> bool {
         let full_at = self.0.max(now) + ROUTES_INTERVAL;
         let is_allowed = full_at <= now + ROUTES_INTERVAL * ROUTES_BURST;
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn route_changes_are_limited_after_a_burst() {
         let now = Instant::now();
-        let mut budget = Budget(now);
+        let mut budget = TokenBucket(now);
         let mut allowed = |at| (0..100).filter(|_| budget.spend(at)).count();
         assert_eq!((allowed(now), allowed(now + ROUTES_INTERVAL)), (20, 1));
     }

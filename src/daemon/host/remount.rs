@@ -49,20 +49,24 @@ struct MountPoint {
     is_writable: bool,
 }
 
-/// Remounts the current socket in every container that mounts the daemon's API socket (`own`) or a
+/// Remounts the current socket in every container that mounts the daemon's API socket (`own_socket`) or a
 /// task socket.
-pub(crate) async fn run(engine: PathBuf, own: PathBuf, sockets: Arc<TaskSockets>) {
+pub(crate) async fn run(engine: PathBuf, own_socket: PathBuf, sockets: Arc<TaskSockets>) {
     let engine = Client::new(&engine, "remount");
     for delay in [Duration::ZERO, SETTLE] {
         sleep(delay).await;
-        while let Err(error) = repair_all(&engine, &own, &sockets).await {
+        while let Err(error) = repair_all(&engine, &own_socket, &sockets).await {
             tracing::debug!(%error, "cannot repair mounted sockets yet; retrying");
             sleep(RETRY).await;
         }
     }
 }
 
-async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Result<(), ClientError> {
+async fn repair_all(
+    engine: &Client,
+    own_socket: &Path,
+    sockets: &TaskSockets,
+) -> Result<(), ClientError> {
     let containers: Vec<Container> = engine.get(&target(&["containers", "json"], &[])).await?;
     for container in containers {
         let mounts = container.mounts.iter().flatten();
@@ -76,7 +80,7 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
                     }
                     mount.source.as_path()
                 }
-                None if may_be_alias(&mount.source, own) => own,
+                None if may_be_alias(&mount.source, own_socket) => own_socket,
                 None => continue,
             };
             // If the container was removed meanwhile, this request fails, and the retry no longer
@@ -106,8 +110,9 @@ async fn repair_all(engine: &Client, own: &Path, sockets: &TaskSockets) -> Resul
 }
 
 /// Returns whether `source` may be a link to the daemon's socket, judging by its file name alone.
-fn may_be_alias(source: &Path, own: &Path) -> bool {
-    source.file_name() == own.file_name() || source.extension().is_some_and(|it| it == "sock")
+fn may_be_alias(source: &Path, own_socket: &Path) -> bool {
+    source.file_name() == own_socket.file_name()
+        || source.extension().is_some_and(|it| it == "sock")
 }
 
 /// Runs [`replace`] on a dedicated thread. The thread cannot be reused, because it stays in the

@@ -35,11 +35,11 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
         let is_clone = of.is_some();
         if let Some(of) = of {
             daemon.stop_as_clone(&of).await;
-            let told = tokio::select! {
+            let reported = tokio::select! {
                 () = stop.cancelled() => return,
-                told = daemon.report_clone() => told,
+                reported = daemon.report_clone() => reported,
             };
-            if let Err(error) = told {
+            if let Err(error) = reported {
                 tracing::debug!(
                     error = format!("{error:#}"),
                     "cannot report this clone to the managers"
@@ -63,7 +63,7 @@ impl Daemon {
     /// Stops this clone's node and removes its containers, because the original node runs those
     /// tasks.
     async fn stop_as_clone(&self, of: &str) {
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
             return;
         };

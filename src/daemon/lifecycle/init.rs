@@ -32,9 +32,9 @@ impl Daemon {
         &self,
         mut request: InitRequest,
     ) -> Result<NodeId, LifecycleError> {
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         self.ensure_not_member()?;
-        let place = ResolvedAddresses::find(
+        let addresses = ResolvedAddresses::find(
             &request.listen_addr,
             &request.advertise_addr,
             &request.data_path_addr,
@@ -48,10 +48,10 @@ impl Daemon {
         let lifetime = lifetime.unwrap_or(USUAL_LIFE);
         let (authority, identity) =
             create_ca_and_identity(cluster, id, lifetime).map_err(failed)?;
-        let settings = place.settings(id, FIRST_RAFT_ID);
+        let settings = addresses.settings(id, FIRST_RAFT_ID);
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let endpoint = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
+        let endpoint = bind(|| Endpoint::bind(addresses.listen, credentials.clone())).await?;
         let description = self.engine.describe().await.map_err(failed)?;
         self.reset_state(ClusterVersion::NEWEST)?;
         let token = || Token::generate(authority.digest()).to_string();
@@ -87,16 +87,16 @@ impl Daemon {
                 id,
                 role: Role::Manager,
                 availability: request.availability,
-                addr: place.advertise.to_string(),
-                data_path_addr: place.data_path_addr,
+                addr: addresses.advertise.to_string(),
+                data_path_addr: addresses.data_path_addr,
                 description,
             },
             first_raft_id: FIRST_RAFT_ID,
         };
-        let made = self
+        let started = self
             .start_cluster(endpoint, Arc::new(identity), settings, Some(init))
             .await;
-        match made {
+        match started {
             Ok(node) => {
                 self.node.send_replace(Some(node));
                 self.wait_until_ready(id).await;
@@ -134,7 +134,7 @@ impl Daemon {
         let node = self
             .start_node(endpoint, identity.clone(), settings.clone())
             .await?;
-        let made = match (node.manager(), init) {
+        let started = match (node.manager(), init) {
             (Some(manager), Some(init)) => manager
                 .initialize(&advertise, init)
                 .await
@@ -144,12 +144,12 @@ impl Daemon {
         };
         // Save the identity and settings only once the cluster exists, because a restart resumes
         // from them.
-        let kept = made.and_then(|()| {
+        let saved = started.and_then(|()| {
             self.disk.save_identity(&identity)?;
             self.disk.save_settings(&settings)?;
-            node.follow_lock()
+            node.sync_autolock()
         });
-        if let Err(error) = kept {
+        if let Err(error) = saved {
             node.stop(STOP_DEADLINE).await;
             return Err(error);
         }

@@ -41,7 +41,7 @@ impl Daemon {
         &self,
         request: JoinRequest,
     ) -> Result<NodeId, LifecycleError> {
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         let member = self.node.borrow().clone();
         if let Some(node) = member {
             return rejoin(&node, &request).await;
@@ -141,8 +141,8 @@ impl Daemon {
                 return Err(error);
             }
         };
-        let kept = self.disk.save_identity(&identity);
-        if let Err(error) = kept.and_then(|()| node.set_managers(managers)) {
+        let saved = self.disk.save_identity(&identity);
+        if let Err(error) = saved.and_then(|()| node.set_managers(managers)) {
             node.stop(STOP_DEADLINE).await;
             return Err(failed(error));
         }
@@ -180,9 +180,9 @@ async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleE
     }
     let remote = remote(&request.remote_addrs)?;
     let renewed = certificate::renew_under_root(node, &identity, *token.digest(), &remote).await;
-    renewed.map(|()| node.id).map_err(|why| {
+    renewed.map(|()| node.id).map_err(|reason| {
         LifecycleError::Denied(format!(
-            "{} Rejoining through {remote} failed: {why}",
+            "{} Rejoining through {remote} failed: {reason}",
             LifecycleError::AlreadyMember
         ))
     })
@@ -259,8 +259,8 @@ async fn request_admission(
     remote: &str,
     admit: &AdmitRequest,
 ) -> Result<Vec<ManagerAddr>, LifecycleError> {
-    let unreachable = |why: String| {
-        LifecycleError::Unreachable(format!("{remote} could not admit this node: {why}"))
+    let unreachable = |reason: String| {
+        LifecycleError::Unreachable(format!("{remote} could not admit this node: {reason}"))
     };
     let connection = endpoint
         .connect_any_manager(remote, ADMIT, JOIN_DEADLINE)
@@ -277,25 +277,25 @@ async fn request_admission(
     .map_err(|error| unreachable(in_words(&error)))?;
     match codec::decode::<AdmitReply>(&reply).map_err(failed)? {
         AdmitReply::Admitted { managers } => Ok(managers),
-        AdmitReply::Unreachable(why) => Err(LifecycleError::Unreachable(why)),
-        AdmitReply::Refused(why) => Err(LifecycleError::Denied(why)),
+        AdmitReply::Unreachable(reason) => Err(LifecycleError::Unreachable(reason)),
+        AdmitReply::Refused(reason) => Err(LifecycleError::Denied(reason)),
     }
 }
 
-/// Checks the clock skew. `there` is the time at which the manager signed this node's certificate.
-fn compare_clocks(here: Timestamp, remote_time: Timestamp) -> anyhow::Result<()> {
-    let here = here.whole_seconds();
+/// Checks the clock skew. `remote_time` is the time at which the manager signed this node's certificate.
+fn compare_clocks(local: Timestamp, remote_time: Timestamp) -> anyhow::Result<()> {
+    let local = local.whole_seconds();
     let remote_time = remote_time.whole_seconds();
-    let (length, word) = if here > remote_time {
-        (here - remote_time, "ahead of")
+    let (length, word) = if local > remote_time {
+        (local - remote_time, "ahead of")
     } else {
-        (remote_time - here, "behind")
+        (remote_time - local, "behind")
     };
     if length <= CLOCK_SKEW_MAX {
         return Ok(());
     }
     Err(anyhow!(
-        "this host's clock is {length} {word} the manager's (local: {here}, manager: {remote_time}). Certificates and \
+        "this host's clock is {length} {word} the manager's (local: {local}, manager: {remote_time}). Certificates and \
          schedules depend on it: synchronize it, for example with chrony or systemd-timesyncd, and join again"
     ))
 }
@@ -356,29 +356,29 @@ mod tests {
     #[test]
     fn large_clock_skew_is_reported_with_both_times() {
         let remote_time: Timestamp = "2026-11-23T12:00:00Z".parse().unwrap();
-        let told = |seconds| compare_clocks(remote_time + Nanos::from_secs(seconds), remote_time);
+        let check = |seconds| compare_clocks(remote_time + Nanos::from_secs(seconds), remote_time);
         for seconds in [0, 3_600, -3_600] {
-            assert!(told(seconds).is_ok(), "{seconds}");
+            assert!(check(seconds).is_ok(), "{seconds}");
         }
-        let ahead = told(26 * 3_600).unwrap_err().to_string();
+        let ahead = check(26 * 3_600).unwrap_err().to_string();
         let both = "local: 2026-11-24T14:00:00Z, manager: 2026-11-23T12:00:00Z";
         assert!(
             ahead.contains("26h ahead of") && ahead.contains(both),
             "{ahead}"
         );
-        let behind = told(-7_200).unwrap_err().to_string();
+        let behind = check(-7_200).unwrap_err().to_string();
         assert!(behind.contains("2h behind the manager's"), "{behind}");
     }
 
     #[test]
     fn manager_port_defaults_to_the_docker_port() {
-        for (text, wanted) in [
+        for (text, expected) in [
             ("h1", "h1:2377"),
             ("h1:99", "h1:99"),
             ("::1", "[::1]:2377"),
             ("[::1]:99", "[::1]:99"),
         ] {
-            assert_eq!(remote(&[text.to_owned()]).unwrap(), wanted);
+            assert_eq!(remote(&[text.to_owned()]).unwrap(), expected);
         }
         let error = remote(&["h1:0".to_owned()]).unwrap_err().to_string();
         assert!(error.contains("invalid port"), "{error}");

@@ -24,7 +24,7 @@ impl Daemon {
         if !force {
             self.await_demotion().await;
         }
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         if self.original().is_some() {
             return self.leave_as_clone().await;
         }
@@ -35,8 +35,11 @@ impl Daemon {
             && !force
         {
             let voters = manager.store().status().members.len();
-            let chosen = manager.state().autopilot().is_some();
-            return Err(LifecycleError::Unsafe(leaving_manager(voters, chosen)));
+            let has_autopilot = manager.state().autopilot().is_some();
+            return Err(LifecycleError::Unsafe(manager_leave_warning(
+                voters,
+                has_autopilot,
+            )));
         }
         if let Err(why) = notify_managers(&node).await {
             if !force {
@@ -83,7 +86,7 @@ async fn notify_managers(node: &Node) -> anyhow::Result<()> {
     if node.manager().is_some() && managers.len() < 2 {
         return Ok(());
     }
-    let mut why = "no manager is known".to_owned();
+    let mut reason = "no manager is known".to_owned();
     for manager in managers.iter().filter(|manager| manager.node != node.id) {
         let left = deadline
             .saturating_duration_since(Instant::now())
@@ -107,23 +110,23 @@ async fn notify_managers(node: &Node) -> anyhow::Result<()> {
                 return Ok(());
             }
             Ok(other) => {
-                why = format!(
+                reason = format!(
                     "unexpected response from manager {}: {other:?}",
                     manager.node
                 )
             }
-            Err(error) => why = error.to_string(),
+            Err(error) => reason = error.to_string(),
         }
     }
-    bail!(why)
+    bail!(reason)
 }
 
-/// Builds the warning for a manager that leaves without `--force`. `chosen` is set if managers are
+/// Builds the warning for a manager that leaves without `--force`. `has_autopilot` is set if managers are
 /// chosen automatically.
-fn leaving_manager(voters: usize, chosen: bool) -> String {
+fn manager_leave_warning(voters: usize, has_autopilot: bool) -> String {
     let intro =
         "You are attempting to leave the swarm on a node that is participating as a manager.";
-    let first = if chosen {
+    let first = if has_autopilot {
         "Have another node replace it first (swarmr node update --label-add swarmr.manager=never self)"
     } else {
         "Demote it first (swarmr node demote self on another manager)"

@@ -62,7 +62,7 @@ impl Daemon {
         }
         self.disk.reencrypt()?;
         if is_worker {
-            self.disk.settle()?;
+            self.disk.discard_previous_key()?;
             self.disk.keyring().remove_lock()?;
         }
         let Some(identity) = self.disk.load_identity()? else {
@@ -219,7 +219,7 @@ fn invalid(error: AddressError) -> LifecycleError {
     LifecycleError::Invalid(error.to_string())
 }
 
-fn failed(why: impl Display) -> LifecycleError {
+fn failed(reason: impl Display) -> LifecycleError {
     // The alternate form includes the causes of an `anyhow::Error`.
-    LifecycleError::Failed(format!("{why:#}"))
+    LifecycleError::Failed(format!("{reason:#}"))
 }

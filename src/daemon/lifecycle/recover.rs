@@ -30,7 +30,7 @@ impl Daemon {
         &self,
         request: &InitRequest,
     ) -> Result<NodeId, LifecycleError> {
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
             return Err(LifecycleError::NotMember);
         };
@@ -54,7 +54,7 @@ impl Daemon {
         drop(manager);
         node.halt_manager().await;
         let recovered = self.force_single_manager(&node, previous).await;
-        if let Err(why) = recovered {
+        if let Err(reason) = recovered {
             // Restart the manager on its old log, without a quorum, unless the new log has already
             // replaced it.
             let in_place = swarmr_raft::member_of(&self.disk.raft()).or(node.settings().raft_id);
@@ -62,7 +62,7 @@ impl Daemon {
             if let Err(error) = node.start_manager(raft_id).await {
                 tracing::error!(error = format!("{error:#}"), "cannot restart the manager");
             }
-            return Err(failed(why));
+            return Err(failed(reason));
         }
         self.wait_until_ready(node.id).await;
         Ok(node.id)
@@ -189,15 +189,15 @@ fn refuse_changes(
 /// `identity_check`).
 pub(super) async fn has_quorum(node: &Node, manager: &Manager) -> bool {
     let raft = manager.store().raft();
-    let answered = async {
+    let read_barrier = async {
         match raft.read_barrier_confirmed().await {
             Err(ReadError::NotLeader { .. }) => raft.read_barrier_anywhere().await,
             response => response,
         }
     };
-    let (here, there) = tokio::join!(
-        timeout(QUORUM_TIMEOUT, answered),
+    let (local_read, remote_check) = tokio::join!(
+        timeout(QUORUM_TIMEOUT, read_barrier),
         timeout(QUORUM_TIMEOUT, group::is_member(node, manager.raft_id())),
     );
-    matches!(here, Ok(Ok(_))) || matches!(there, Ok(Some(true)))
+    matches!(local_read, Ok(Ok(_))) || matches!(remote_check, Ok(Some(true)))
 }

@@ -24,8 +24,8 @@ impl Daemon {
         &self,
         request: RestoreRequest,
     ) -> Result<NodeId, LifecycleError> {
-        let _one_at_a_time = self.lifecycle.write().await;
-        let place = ResolvedAddresses::find(
+        let _guard = self.lifecycle.write().await;
+        let addresses = ResolvedAddresses::find(
             &request.listen_addr,
             &request.advertise_addr,
             &request.data_path_addr,
@@ -34,7 +34,7 @@ impl Daemon {
             self.abandon_cluster().await?;
         }
         self.ensure_not_member()?;
-        let addr = place.advertise.to_string();
+        let addr = addresses.advertise.to_string();
         let id = request
             .instead_of
             .or_else(|| manager_at(&request.state, &addr))
@@ -44,40 +44,40 @@ impl Daemon {
         let (identity, certificates_since) = identity(cluster, id).map_err(failed)?;
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let endpoint = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
+        let endpoint = bind(|| Endpoint::bind(addresses.listen, credentials.clone())).await?;
         let me = AddNode {
             id,
             role: Role::Manager,
             availability: Availability::Active,
             addr,
-            data_path_addr: place.data_path_addr,
+            data_path_addr: addresses.data_path_addr,
             description: self.engine.describe().await.map_err(failed)?,
         };
         self.reset_state(ClusterVersion::NEWEST)?;
         let into = self.disk.next_raft();
         let now = self.clock.now();
-        let left = Left::Backup {
+        let recovery_source = Left::Backup {
             term: request.backup.term,
             state: Box::new(request.state),
         };
         let sealing = self.disk.keyring().sealing();
         let sealing = sealing.map_err(failed)?;
-        let begun = tokio::task::spawn_blocking(move || {
-            force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
+        let bootstrapped = tokio::task::spawn_blocking(move || {
+            force_new_cluster::begin(recovery_source, &into, sealing.as_ref(), me, now)
         });
-        let begun = begun.await.map_err(failed)?;
-        let made = match begun {
+        let bootstrapped = bootstrapped.await.map_err(failed)?;
+        let started = match bootstrapped {
             Ok(raft_id) => {
                 let settings = Settings {
                     certificates_since,
-                    ..place.settings(id, raft_id)
+                    ..addresses.settings(id, raft_id)
                 };
                 self.start_cluster(endpoint, Arc::new(identity), settings, None)
                     .await
             }
             Err(error) => Err(error.into()),
         };
-        match made {
+        match started {
             Ok(node) => {
                 self.node.send_replace(Some(node));
                 self.wait_until_ready(id).await;

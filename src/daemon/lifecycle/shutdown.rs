@@ -43,7 +43,7 @@ impl Daemon {
         }
         tracing::info!("the host is shutting down: draining this node first");
         tokio::select! {
-            left = timeout(DRAIN_TIMEOUT, clear(&node)) => match left {
+            left = timeout(DRAIN_TIMEOUT, drain_node(&node)) => match left {
                 Ok(Ok(())) => tracing::info!("node drained"),
                 Ok(Err(why)) => tracing::warn!(%why, "cannot drain this node; shutting down with tasks still running"),
                 Err(_) => tracing::warn!("timed out draining this node; shutting down with tasks still running"),
@@ -57,12 +57,12 @@ impl Daemon {
 
 /// Returns whether systemd is shutting the host down. Always `false` without systemd.
 async fn is_host_shutting_down() -> bool {
-    let asked = Command::new("systemctl")
+    let query = Command::new("systemctl")
         .args(["show", "--property=Job", "--value", "shutdown.target"])
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    match timeout(SYSTEMD_TIMEOUT, asked).await {
+    match timeout(SYSTEMD_TIMEOUT, query).await {
         Ok(Ok(output)) => has_job(&output.stdout),
         Ok(Err(error)) => {
             tracing::debug!(%error, "cannot query systemd");
@@ -82,11 +82,11 @@ fn has_job(stdout: &[u8]) -> bool {
 }
 
 /// Waits until no task runs on this node. Fails if no manager can perform the drain.
-async fn clear(node: &Node) -> anyhow::Result<()> {
+async fn drain_node(node: &Node) -> anyhow::Result<()> {
     transfer_leadership(node).await;
     loop {
-        let asked = timeout(CONFIRM_TIMEOUT, tasks_left(node)).await;
-        let left = asked.unwrap_or_else(|_| Err(anyhow!("the managers are not responding")))?;
+        let query = timeout(CONFIRM_TIMEOUT, tasks_left(node)).await;
+        let left = query.unwrap_or_else(|_| Err(anyhow!("the managers are not responding")))?;
         if left == 0 {
             return Ok(());
         }
@@ -112,27 +112,27 @@ async fn tasks_left(node: &Node) -> anyhow::Result<u64> {
     if let Some(manager) = node.manager() {
         return count(manager.answer(node.id, ControlRequest::ShutDown).await);
     }
-    let mut why = anyhow!("no manager is known");
+    let mut reason = anyhow!("no manager is known");
     for manager in node.known_managers() {
-        let asked = ask(
+        let query = ask(
             &node.pool,
             manager.node,
             &manager.addr,
             &ControlRequest::ShutDown,
             RESPONSE_TIMEOUT,
         );
-        match asked.await.map_err(Into::into).and_then(count) {
+        match query.await.map_err(Into::into).and_then(count) {
             Ok(left) => return Ok(left),
-            Err(error) => why = error,
+            Err(error) => reason = error,
         }
     }
-    Err(why)
+    Err(reason)
 }
 
 fn count(response: ControlResponse) -> anyhow::Result<u64> {
     match response {
         ControlResponse::TasksLeft(left) => Ok(left),
-        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(anyhow!(why)),
+        ControlResponse::Refused(reason) | ControlResponse::Unknown(reason) => Err(anyhow!(reason)),
         other => Err(anyhow!("unexpected response from a manager: {other:?}")),
     }
 }

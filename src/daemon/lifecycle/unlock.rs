@@ -27,7 +27,7 @@ impl Daemon {
     }
 
     pub(crate) async fn unlock_cluster(&self, key: UnlockKey) -> Result<(), LifecycleError> {
-        let _one_at_a_time = self.lifecycle.write().await;
+        let _guard = self.lifecycle.write().await;
         if !self.is_locked() {
             return Err(LifecycleError::NotLocked);
         }

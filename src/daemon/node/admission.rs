@@ -121,22 +121,23 @@ impl Admission {
                     "closed the connections of nodes that were removed or demoted, or whose root CA was revoked"
                 );
             }
-            let is_one_leaving = voters.values().any(|stays| !stays);
+            let is_voter_leaving = voters.values().any(|remains_manager| !remains_manager);
             tokio::select! {
                 () = stopping.cancelled() => return,
                 changed = assignments.changed() => if changed.is_err() { return },
                 changed = self.states.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(RECHECK_INTERVAL), if is_one_leaving => {}
+                () = tokio::time::sleep(RECHECK_INTERVAL), if is_voter_leaving => {}
             }
         }
     }
 
     /// Returns the most recent information on a node's role.
     fn told(&self, node: NodeId) -> Option<KnownRole> {
-        let here = KnownRole::by_state(&self.states.borrow(), node);
+        let from_state = KnownRole::by_state(&self.states.borrow(), node);
         let assignment = self.agent.assignment();
         let assigned = assignment.and_then(|it| KnownRole::by_trust(&it.trust, node));
-        here.into_iter()
+        from_state
+            .into_iter()
             .chain(assigned)
             .max_by_key(|assigned| assigned.as_of)
     }
@@ -168,9 +169,9 @@ impl Admission {
     /// Returns the members of the Raft group, each with whether it remains a manager, that is, has
     /// not been demoted.
     fn voters(&self) -> BTreeMap<NodeId, bool> {
-        let stays = |node| self.told(node).is_none_or(|told| told.is_manager);
+        let remains_manager = |node| self.told(node).is_none_or(|told| told.is_manager);
         let group = self.group().into_iter();
-        group.map(|node| (node, stays(node))).collect()
+        group.map(|node| (node, remains_manager(node))).collect()
     }
 }
 

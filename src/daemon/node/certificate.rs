@@ -35,9 +35,9 @@ struct Renewed {
 /// A manager's refusal to renew.
 enum Refused {
     /// Another manager may succeed.
-    Here(String),
+    Retryable(String),
     /// Every manager would refuse.
-    Everywhere(String),
+    Permanent(String),
 }
 
 /// Returns whether the certificate should be renewed. `since` is the log index of the cluster's
@@ -78,10 +78,10 @@ pub(crate) async fn renew(
         };
         match renewed {
             Ok(renewed) => return adopt(node, identity, &renewed, &managers),
-            Err(Refused::Everywhere(reason)) => {
+            Err(Refused::Permanent(reason)) => {
                 bail!("cannot renew the certificate: {reason}");
             }
-            Err(Refused::Here(reason)) => why = reason,
+            Err(Refused::Retryable(reason)) => why = reason,
         }
     }
     if is_invalid && let Some(manager) = node.manager() {
@@ -104,7 +104,7 @@ pub(crate) async fn renew(
 }
 
 /// Reports this node's certificate to the managers, with the reason if a due renewal keeps failing.
-pub(crate) fn report(node: &Node, trouble: &str) {
+pub(crate) fn report(node: &Node, renewal_error: &str) {
     let Some(identity) = node.identity() else {
         return;
     };
@@ -112,7 +112,7 @@ pub(crate) fn report(node: &Node, trouble: &str) {
         since: node.settings().certificates_since,
         expires_at: timestamp(identity.not_after()),
         key: hexadecimal(&identity.key().digest()),
-        trouble: trouble.to_owned(),
+        trouble: renewal_error.to_owned(),
     });
 }
 
@@ -121,10 +121,16 @@ async fn request_renewal(
     manager: &ManagerAddr,
     csr_pem: &str,
 ) -> Result<Renewed, Refused> {
-    let question = ControlRequest::Renew {
+    let control_request = ControlRequest::Renew {
         csr_pem: csr_pem.to_owned(),
     };
-    let response = ask(&node.pool, manager.node, &manager.addr, &question, DEADLINE);
+    let response = ask(
+        &node.pool,
+        manager.node,
+        &manager.addr,
+        &control_request,
+        DEADLINE,
+    );
     match response.await {
         Ok(ControlResponse::Renewed {
             chain_pem,
@@ -135,12 +141,12 @@ async fn request_renewal(
             roots_pem,
             since,
         }),
-        Ok(ControlResponse::Refused(why)) => Err(Refused::Here(why)),
-        Ok(other) => Err(Refused::Here(format!(
+        Ok(ControlResponse::Refused(reason)) => Err(Refused::Retryable(reason)),
+        Ok(other) => Err(Refused::Retryable(format!(
             "unexpected response from manager {}: {other:?}",
             manager.node
         ))),
-        Err(error) => Err(Refused::Here(error.to_string())),
+        Err(error) => Err(Refused::Retryable(error.to_string())),
     }
 }
 
@@ -152,7 +158,7 @@ async fn renew_expired(
     manager: &ManagerAddr,
     csr_pem: &str,
 ) -> Result<Renewed, Refused> {
-    let here = |why: String| Refused::Here(why);
+    let retryable = |reason: String| Refused::Retryable(reason);
     let mut connection = Err(DialError::NoIdentity);
     // Try the newest root first. During a rotation there are two, and a manager presents one or
     // both.
@@ -165,7 +171,7 @@ async fn renew_expired(
             break;
         }
     }
-    let connection = connection.map_err(|error| here(in_words(&error)))?;
+    let connection = connection.map_err(|error| retryable(in_words(&error)))?;
     request_by_key(node, &connection, csr_pem).await
 }
 
@@ -182,7 +188,7 @@ pub(crate) async fn renew_under_root(
     let connection = connection.await?;
     let renewed = request_by_key(node, &connection, &csr_pem).await;
     let renewed = renewed.map_err(|refused| match refused {
-        Refused::Here(why) | Refused::Everywhere(why) => anyhow!(why),
+        Refused::Retryable(reason) | Refused::Permanent(reason) => anyhow!(reason),
     })?;
     adopt(node, identity, &renewed, &node.known_managers())?;
     node.endpoint.end_untrusted();
@@ -195,16 +201,16 @@ async fn request_by_key(
     connection: &Connection,
     csr_pem: &str,
 ) -> Result<Renewed, Refused> {
-    let here = |why: String| Refused::Here(why);
+    let retryable = |reason: String| Refused::Retryable(reason);
     let request = ReturnRequest {
         node: node.id,
         csr_pem: csr_pem.to_owned(),
     };
-    let request = codec::encode(&request).map_err(|error| here(error.to_string()))?;
+    let request = codec::encode(&request).map_err(|error| retryable(error.to_string()))?;
     let reply = call(connection, Bytes::from(request), DEADLINE, ANSWER_BYTES_MAX)
         .await
-        .map_err(|error| here(in_words(&error)))?;
-    match codec::decode(&reply).map_err(|error| here(error.to_string()))? {
+        .map_err(|error| retryable(in_words(&error)))?;
+    match codec::decode(&reply).map_err(|error| retryable(error.to_string()))? {
         ReturnReply::Welcome {
             chain_pem,
             roots_pem,
@@ -214,8 +220,8 @@ async fn request_by_key(
             roots_pem,
             since,
         }),
-        ReturnReply::Refused(why) => Err(Refused::Everywhere(why)),
-        ReturnReply::Unavailable(why) => Err(here(why)),
+        ReturnReply::Refused(reason) => Err(Refused::Permanent(reason)),
+        ReturnReply::Unavailable(reason) => Err(retryable(reason)),
     }
 }
 

@@ -158,21 +158,25 @@ impl Node {
             let limits = limits.clone();
             let peer = connection.peer().identity.as_ref();
             let worker = peer.filter(|peer| peer.role != CertificateRole::Manager);
-            let (at_once, bytes_max) = match (peer, worker) {
+            let (max_concurrent, bytes_max) = match (peer, worker) {
                 (Some(_), None) => MANAGER_CALL_LIMITS,
                 _ => WORKER_CALL_LIMITS,
             };
             let worker = worker.and_then(|peer| peer.node_id.parse::<NodeId>().ok());
             Box::pin(async move {
-                serve_calls(connection, at_once, bytes_max, move |peer, request| {
-                    let node = node.clone();
-                    let admission = admission.clone();
-                    let limits = limits.clone();
-                    async move {
-                        if let Some(worker) = worker {
-                            limits.throttle(worker, WORKER_CALL_COST).await;
-                        }
-                        let answer = match (node.upgrade(), &peer.identity) {
+                serve_calls(
+                    connection,
+                    max_concurrent,
+                    bytes_max,
+                    move |peer, request| {
+                        let node = node.clone();
+                        let admission = admission.clone();
+                        let limits = limits.clone();
+                        async move {
+                            if let Some(worker) = worker {
+                                limits.throttle(worker, WORKER_CALL_COST).await;
+                            }
+                            let response = match (node.upgrade(), &peer.identity) {
                             (Some(node), Some(_)) if node.has_wrong_key(&peer, &request) => {
                                 ControlResponse::Refused(
                                     "the peer's key does not match the key recorded for that node"
@@ -184,9 +188,10 @@ impl Node {
                             }
                             _ => ControlResponse::Refused("this node is stopping".to_owned()),
                         };
-                        Bytes::from(codec::encode(&answer).unwrap_or_default())
-                    }
-                })
+                            Bytes::from(codec::encode(&response).unwrap_or_default())
+                        }
+                    },
+                )
                 .await;
             })
         }
@@ -220,16 +225,16 @@ impl Node {
         let Ok(from) = peer.node_id.parse::<NodeId>() else {
             return ControlResponse::Refused(format!("invalid node ID {:?}", peer.node_id));
         };
-        let question = match codec::decode::<ControlRequest>(request) {
-            Ok(question) => question,
+        let control_request = match codec::decode::<ControlRequest>(request) {
+            Ok(control_request) => control_request,
             Err(error) => {
                 return ControlResponse::Refused(format!("cannot decode the request: {error}"));
             }
         };
-        if let Err(why) = Request::from(&question).permit(from, rank) {
-            return ControlResponse::Refused(why.to_string());
+        if let Err(reason) = Request::from(&control_request).permit(from, rank) {
+            return ControlResponse::Refused(reason.to_string());
         }
-        match (self.manager(), question) {
+        match (self.manager(), control_request) {
             (_, ControlRequest::Ping) => ControlResponse::Done,
             (_, ControlRequest::Start) => ControlResponse::Start(self.agent.describe().start),
             (_, ControlRequest::FindMe { start }) => {
@@ -291,12 +296,12 @@ impl Node {
                 self.supersede(manager.as_deref(), from, term, managers)
                     .await,
             ),
-            (Some(manager), question) => manager.answer(from, question).await,
+            (Some(manager), control_request) => manager.answer(from, control_request).await,
             (None, ControlRequest::PrepareMember { raft_id, level })
                 if self.role() == Role::Manager =>
             {
-                if let Err(why) = self.prepare_level(level).await {
-                    return ControlResponse::Refused(format!("{why:#}"));
+                if let Err(reason) = self.prepare_level(level).await {
+                    return ControlResponse::Refused(format!("{reason:#}"));
                 }
                 let started = self.start_manager(raft_id).await;
                 match started {

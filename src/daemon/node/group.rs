@@ -25,7 +25,7 @@ pub(crate) async fn has_left_group(node: &Node) -> bool {
 /// Queries the other managers for whether `raft_id` is in the group. Returns `None` if none of them
 /// leads with a quorum.
 pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
-    let question = ControlRequest::IsMember { raft_id };
+    let control_request = ControlRequest::IsMember { raft_id };
     for other in node.known_managers() {
         if other.node == node.id {
             continue;
@@ -34,7 +34,7 @@ pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
             &node.pool,
             other.node,
             &other.addr,
-            &question,
+            &control_request,
             RESPONSE_DEADLINE,
         );
         if let Ok(ControlResponse::Member(member)) = response.await {

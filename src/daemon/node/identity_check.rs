@@ -93,13 +93,19 @@ impl Node {
         if others.is_empty() || self.disk.level() < ClusterVersion::SECOND {
             return Some(Found::You);
         }
-        let question = ControlRequest::FindMe {
+        let control_request = ControlRequest::FindMe {
             start: self.agent.describe().start,
         };
-        let asked = others
-            .iter()
-            .map(|it| ask(&self.pool, it.node, &it.addr, &question, RESPONSES_TIMEOUT));
-        let mut responses: FuturesUnordered<_> = asked.collect();
+        let requests = others.iter().map(|it| {
+            ask(
+                &self.pool,
+                it.node,
+                &it.addr,
+                &control_request,
+                RESPONSES_TIMEOUT,
+            )
+        });
+        let mut responses: FuturesUnordered<_> = requests.collect();
         let mut message = None;
         while let Some(response) = responses.next().await {
             match response {
@@ -117,11 +123,11 @@ impl Node {
     pub(crate) async fn find(&self, node: NodeId, start: u64) -> Found {
         let state = self.manager().map(|manager| manager.state());
         let known = state.and_then(|state| Some(state.node(node)?.addr.clone()));
-        let told = || {
+        let from_manager_list = || {
             let mut managers = self.known_managers().into_iter();
             managers.find(|it| it.node == node).map(|it| it.addr)
         };
-        let Some(addr) = known.or_else(told) else {
+        let Some(addr) = known.or_else(from_manager_list) else {
             return Found::Nobody;
         };
         match start_of(&self.endpoint, node, &addr, PROBE_TIMEOUT).await {

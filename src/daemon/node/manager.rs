@@ -21,7 +21,7 @@ const FIRST_LEASE: Duration = Duration::from_millis(200);
 impl Node {
     /// Starts the manager with this Raft ID. Does nothing if one is already running.
     pub(crate) async fn start_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         match self.manager() {
             Some(manager) => Ok(manager),
             None => self.launch_manager(raft_id).await,
@@ -31,7 +31,7 @@ impl Node {
     /// Replaces a manager that has stopped after a fatal error. Until that succeeds, the failed one stays
     /// in place, and answers requests with its error.
     pub(super) async fn restart_failed_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         let manager = self.manager();
         if let Some(failed) = manager.filter(|it| it.store().status().failed.is_some()) {
             failed.stop().await;
@@ -77,10 +77,10 @@ impl Node {
         .context("cannot start the replicated store")?;
         // The started manager has encrypted its whole log with the newest key, so the previous key
         // can be discarded.
-        let settled = self.disk.settle();
-        let kept = settled
+        let settled = self.disk.discard_previous_key();
+        let saved = settled
             .and_then(|()| self.update_settings(|settings| settings.raft_id = Some(raft_id)));
-        if let Err(error) = kept {
+        if let Err(error) = saved {
             // The manager is not published yet, so nothing else would stop it.
             manager.stop().await;
             return Err(error);
@@ -124,17 +124,17 @@ impl Node {
             .tracker
             .spawn(async move { node.upgrade_disk(level).await });
         match preparing.await {
-            Ok(taken_up) => taken_up,
+            Ok(upgraded) => upgraded,
             Err(error) => Err(error.into()),
         }
     }
 
     async fn upgrade_disk(&self, level: ClusterVersion) -> anyhow::Result<()> {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         self.disk.raise_level(level)?;
         let raft_id = self.settings().raft_id;
-        let is_whole = raft_id.is_none() || self.manager().is_some();
-        if self.disk.keyring().is_settled() && is_whole {
+        let is_fully_started = raft_id.is_none() || self.manager().is_some();
+        if self.disk.keyring().is_reencrypted() && is_fully_started {
             return Ok(());
         }
         // Restart the manager, because the Raft log is re-encrypted when the manager starts.
@@ -144,14 +144,14 @@ impl Node {
         let sealed = self.disk.reencrypt();
         match raft_id {
             Some(raft_id) => drop(self.launch_manager(raft_id).await?),
-            None => self.disk.settle()?,
+            None => self.disk.discard_previous_key()?,
         }
         sealed
     }
 
     /// Stops the manager and deletes its log.
     pub(crate) async fn stop_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         if !self.end_manager().await {
             return Ok(());
         }
@@ -163,7 +163,7 @@ impl Node {
     /// Stops a manager whose Raft group was replaced by a recovery. Its log is archived instead of
     /// deleted, because it may hold entries that the new group lacks.
     pub(crate) async fn retire_manager(&self) -> anyhow::Result<()> {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         if !self.end_manager().await {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl Node {
 
     /// Stops the manager and leaves its files in place.
     pub(crate) async fn halt_manager(&self) {
-        let _one_at_a_time = self.manager_lock.lock().await;
+        let _guard = self.manager_lock.lock().await;
         self.end_manager().await;
     }
 
@@ -189,7 +189,7 @@ impl Node {
     }
 
     /// Applies the latest state's autolock setting to this manager's keys synchronously.
-    pub(crate) fn follow_lock(&self) -> anyhow::Result<()> {
+    pub(crate) fn sync_autolock(&self) -> anyhow::Result<()> {
         let state = self.manager().map(|manager| manager.state());
         state.map_or(Ok(()), |state| keyring::follow(&self.disk, &state))
     }

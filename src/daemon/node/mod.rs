@@ -206,11 +206,11 @@ impl Node {
             original,
         };
         let is_alone = settings.managers.iter().all(|it| it.node == id);
-        let own = node.manager().filter(|_| is_alone);
+        let local_manager = node.manager().filter(|_| is_alone);
         let stopping = node.stopping.clone();
         node.tracker.spawn_critical(async move {
-            if let Some(own) = own {
-                let ready = until_session_can_open(own, &config.agent);
+            if let Some(local_manager) = local_manager {
+                let ready = wait_until_leader_and_engine_ready(local_manager, &config.agent);
                 stopping.run_until_cancelled(ready).await;
             }
             session::run(config, stopping).await;
@@ -318,7 +318,7 @@ impl Node {
     async fn end(&self, deadline: Duration, close_deadline: Duration) {
         {
             // Wait for a manager that is starting, so that it is stopped too.
-            let _one_at_a_time = tokio::time::timeout(deadline, self.manager_lock.lock()).await;
+            let _guard = tokio::time::timeout(deadline, self.manager_lock.lock()).await;
             // The leadership transfer can take a while, so the session and gossip keep running
             // meanwhile.
             if let Some(manager) = self.manager.send_replace(None) {
@@ -345,7 +345,7 @@ impl Node {
 
 /// Waits until the only manager leads, because an earlier session would be refused and retried
 /// after a backoff. Waits for the engine too, so that the node is described when it becomes ready.
-async fn until_session_can_open(manager: Arc<Manager>, agent: &Agent) {
+async fn wait_until_leader_and_engine_ready(manager: Arc<Manager>, agent: &Agent) {
     let mut engine = agent.engine();
     let ready = async {
         manager.until_leading().await;

@@ -40,11 +40,11 @@ pub(crate) async fn follow(
             Some(node) => {
                 let known = managers.borrow_and_update().clone();
                 let desired = assigned.borrow_and_update().clone();
-                let settled = tokio::select! {
+                let reconciled = tokio::select! {
                     () = stopping.cancelled() => return,
-                    settled = settle(&node, &known, desired.as_deref(), &assigned) => settled,
+                    reconciled = reconcile(&node, &known, desired.as_deref(), &assigned) => reconciled,
                 };
-                match settled {
+                match reconciled {
                     Ok(wait) => {
                         failures = 0;
                         node.agent.record_attempt(ACTIVITY, None);
@@ -80,7 +80,7 @@ pub(crate) async fn follow(
 }
 
 /// Runs one reconciliation pass. Returns how long to wait unless something changes.
-async fn settle(
+async fn reconcile(
     node: &Arc<Node>,
     managers: &[ManagerAddr],
     desired: Option<&Assignment>,
@@ -115,11 +115,12 @@ fn certificate_is_due(node: &Node, desired: Option<&Assignment>) -> bool {
     // A manager's first certificate lacks the log index at which the managers confirmed its role,
     // so peers that have not learned of that role yet would refuse it. Renew it to add the index,
     // unless the managers may run an older release, which never includes one.
-    let are_told = desired.is_some_and(|desired| desired.level >= ClusterVersion::SECOND);
+    let requires_role_index =
+        desired.is_some_and(|desired| desired.level >= ClusterVersion::SECOND);
     let identity = node.identity();
     identity.is_some_and(|identity| {
-        let tells = identity.as_of().is_some() || node.role() == Role::Worker;
-        certificate::is_due(node, &identity, since) || are_told && !tells
+        let has_role_index = identity.as_of().is_some() || node.role() == Role::Worker;
+        certificate::is_due(node, &identity, since) || requires_role_index && !has_role_index
     })
 }
 
@@ -128,7 +129,7 @@ async fn step_down(
     node: &Node,
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
 ) -> anyhow::Result<()> {
-    let give_up = Instant::now() + LEAVE_GROUP;
+    let deadline = Instant::now() + LEAVE_GROUP;
     while !group::has_left_group(node).await {
         let desired = assigned.borrow().as_ref().map(|assignment| assignment.role);
         if desired == Some(Role::Manager) {
@@ -136,7 +137,7 @@ async fn step_down(
             // it gets a new certificate.
             return Ok(());
         }
-        if Instant::now() >= give_up {
+        if Instant::now() >= deadline {
             bail!("the demoted manager is still in the Raft group");
         }
         tokio::time::sleep(group::POLL_INTERVAL).await;

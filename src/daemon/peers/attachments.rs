@@ -97,14 +97,16 @@ fn outcome(response: ControlResponse) -> Result<(), AttachError> {
             Reply::Rejected(rejected) => Err(AttachError::Rejected(rejected)),
             _ => Ok(()),
         },
-        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(unavailable(why)),
+        ControlResponse::Refused(reason) | ControlResponse::Unknown(reason) => {
+            Err(unavailable(reason))
+        }
         other => Err(unavailable(format!("unexpected response {other:?}"))),
     }
 }
 
-fn unavailable(why: impl ToString) -> AttachError {
-    let why = why.to_string();
+fn unavailable(reason: impl ToString) -> AttachError {
+    let reason = reason.to_string();
     AttachError::Unavailable(format!(
-        "cannot attach a container without a manager: {why}"
+        "cannot attach a container without a manager: {reason}"
     ))
 }

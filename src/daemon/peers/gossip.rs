@@ -79,8 +79,8 @@ async fn forward_view(
     stopping: CancellationToken,
 ) {
     loop {
-        let news = health_of(&view.borrow_and_update());
-        agent.hear(news);
+        let health = health_of(&view.borrow_and_update());
+        agent.hear(health);
         tokio::select! {
             () = stopping.cancelled() => return,
             changed = view.changed() => if changed.is_err() { return },
@@ -89,7 +89,7 @@ async fn forward_view(
 }
 
 fn health_of(view: &View) -> GossipHealth {
-    let silence = |absence| match absence {
+    let to_failure = |absence| match absence {
         Absence::Suspected => PeerFailure::Suspected,
         Absence::Silent | Absence::Unresponsive => PeerFailure::Gone,
     };
@@ -105,7 +105,7 @@ fn health_of(view: &View) -> GossipHealth {
         .filter(|(_, phase)| **phase == Phase::Draining);
     GossipHealth {
         nodes: absent
-            .map(|(node, absence)| (NodeId::from_bits(node.0), silence(*absence)))
+            .map(|(node, absence)| (NodeId::from_bits(node.0), to_failure(*absence)))
             .collect(),
         dead: drains
             .map(|((node, task), _)| (NodeId::from_bits(node.0), TaskId::from_bits(task.0)))
@@ -140,7 +140,7 @@ impl Announcer {
                 () = stopping.cancelled() => return,
                 changed = assignments.changed() => if changed.is_err() { return },
                 changed = changes.changed() => if changed.is_err() { return },
-                () = at(next) => {}
+                () = sleep_until_if_set(next) => {}
             }
         }
     }
@@ -176,16 +176,16 @@ impl Announcer {
             .map(|task| (gossip::TaskId(task.bits()), Phase::Draining))
             .collect();
         self.announced.send_if_modified(|known| {
-            let news = **known != announced;
-            if news {
+            let health = **known != announced;
+            if health {
                 *known = Arc::new(announced);
             }
-            news
+            health
         });
     }
 }
 
-async fn at(instant: Option<Instant>) {
+async fn sleep_until_if_set(instant: Option<Instant>) {
     match instant {
         Some(instant) => tokio::time::sleep_until(instant).await,
         None => std::future::pending().await,

@@ -21,8 +21,8 @@ impl UsageSource for AgentUsage {
         self.0.load()
     }
 
-    fn load_history(&self, want: HistoryQuery) -> LoadHistory {
-        self.0.load_history(want)
+    fn load_history(&self, query: HistoryQuery) -> LoadHistory {
+        self.0.load_history(query)
     }
 }
 

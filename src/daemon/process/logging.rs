@@ -44,7 +44,7 @@ pub(crate) fn start_with(
         LogFormat::Json => registry
             .with(tracing_subscriber::fmt::layer().json().with_writer(writer))
             .try_init(),
-        LogFormat::Text if is_read_by_journal() => {
+        LogFormat::Text if stderr_is_journal() => {
             let layer = tracing_subscriber::fmt::layer()
                 .with_ansi(false)
                 .fmt_fields(EscapedFields)
@@ -67,7 +67,7 @@ pub(crate) fn start_with(
 /// Returns whether standard error is connected to the systemd journal. Compares the device and
 /// inode with `JOURNAL_STREAM`, because a process whose output is redirected still inherits that
 /// variable.
-fn is_read_by_journal() -> bool {
+fn stderr_is_journal() -> bool {
     let Ok(stream) = std::env::var("JOURNAL_STREAM") else {
         return false;
     };

@@ -71,14 +71,14 @@ pub(crate) async fn run_writer(
                 }
             };
         }
-        let news = async {
+        let next_change = async {
             match (pause, written) {
                 (None, _) => states.changed().await.is_ok(),
                 // The last write failed, so wait for the full retry delay.
                 (Some(_), None) => std::future::pending().await,
                 (Some(_), Some(written)) => {
-                    let most = written.saturating_add(PENDING_MAX);
-                    let is_due = |state: &Arc<State>| state.trail().head().number > most;
+                    let threshold = written.saturating_add(PENDING_MAX);
+                    let is_due = |state: &Arc<State>| state.trail().head().number > threshold;
                     states.wait_for(is_due).await.is_ok()
                 }
             }
@@ -86,13 +86,13 @@ pub(crate) async fn run_writer(
         tokio::select! {
             () = stopping.cancelled() => return,
             () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-            goes_on = news => if !goes_on { return },
+            is_open = next_change => if !is_open { return },
         }
     }
 }
 
 /// Appends the records after `last` and returns the new last record's number.
-fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u64> {
+fn write(folder: &Path, last: Option<u64>, audit_log: &AuditLog) -> anyhow::Result<u64> {
     let what = || format!("{}", folder.display());
     DirBuilder::new()
         .recursive(true)
@@ -102,12 +102,12 @@ fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u
     let mut files = files(folder).with_context(what)?;
     let last = match last {
         Some(last) => last,
-        None => settle(&files).with_context(what)?,
+        None => truncate_torn_line(&files).with_context(what)?,
     };
     let mut lines = String::new();
     let mut first = None;
     let mut newest = last;
-    for entry in trail.after(last) {
+    for entry in audit_log.after(last) {
         first.get_or_insert(entry.record.number);
         newest = entry.record.number;
         lines.push_str(&file::line(entry));
@@ -136,15 +136,15 @@ fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u
 
 /// Truncates a partial line left by a crash or a full disk, and returns the last complete record's
 /// number.
-fn settle(files: &[PathBuf]) -> io::Result<u64> {
+fn truncate_torn_line(files: &[PathBuf]) -> io::Result<u64> {
     for path in files.iter().rev() {
         let mut bytes = fs::read(path)?;
         let end = bytes.iter().rposition(|byte| *byte == b'\n');
-        let whole = end.map_or(0, |end| end + 1);
-        if whole < bytes.len() {
+        let complete = end.map_or(0, |end| end + 1);
+        if complete < bytes.len() {
             let file = OpenOptions::new().write(true).open(path)?;
-            file.set_len(whole as u64)?;
-            bytes.truncate(whole);
+            file.set_len(complete as u64)?;
+            bytes.truncate(complete);
         }
         // A new file may hold only a torn first line.
         if let Some(last) = file::last_number(&String::from_utf8_lossy(&bytes)) {
@@ -216,14 +216,14 @@ mod tests {
         let state = state_of(5);
         assert_eq!(write(&folder, Some(2), state.trail()).unwrap(), 5);
         assert_eq!(write(&folder, Some(5), state.trail()).unwrap(), 5);
-        let whole = read(&folder).unwrap();
-        assert_eq!(whole.lines().count(), 5);
+        let complete = read(&folder).unwrap();
+        assert_eq!(complete.lines().count(), 5);
         assert_eq!(problems(&folder, &state), [""; 0]);
 
         let path = &files(&folder).unwrap()[0];
-        fs::write(path, &whole[..whole.len() - 9]).unwrap();
+        fs::write(path, &complete[..complete.len() - 9]).unwrap();
         assert_eq!(write(&folder, None, state.trail()).unwrap(), 5);
-        assert_eq!(read(&folder).unwrap(), whole);
+        assert_eq!(read(&folder).unwrap(), complete);
     }
 
     #[test]

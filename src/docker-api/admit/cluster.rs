@@ -80,13 +80,13 @@ pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
         let config = spec.encryption_config.get_or_insert_default();
         config.auto_lock_managers = true;
     }
-    let mut problems = Vec::from_iter(unspecified(&init.data_path_addr));
+    let mut problems = Vec::from_iter(unspecified_address_problem(&init.data_path_addr));
     let mut address_pools = Vec::with_capacity(init.default_addr_pool.len());
-    for (place, text) in init.default_addr_pool.iter().enumerate() {
+    for (index, text) in init.default_addr_pool.iter().enumerate() {
         match text.parse::<Subnet>() {
             Ok(pool) => address_pools.push(pool),
             Err(error) => problems.push(problem(
-                &format!("DefaultAddrPool[{place}]"),
+                &format!("DefaultAddrPool[{index}]"),
                 text,
                 &error.to_string(),
             )),
@@ -131,7 +131,7 @@ pub(crate) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
         .into_iter()
         .filter(|addr| !addr.is_empty())
         .collect();
-    let mut problems = Vec::from_iter(unspecified(&join.data_path_addr));
+    let mut problems = Vec::from_iter(unspecified_address_problem(&join.data_path_addr));
     if remote_addrs.is_empty() {
         problems.push(problem(
             "RemoteAddrs",
@@ -159,7 +159,7 @@ pub(crate) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
     })
 }
 
-fn unspecified(data_path_addr: &str) -> Option<Problem> {
+fn unspecified_address_problem(data_path_addr: &str) -> Option<Problem> {
     let address: IpAddr = data_path_addr.parse().ok()?;
     let allowed = "data path address must be a non-zero IP address or network interface";
     address

@@ -80,8 +80,8 @@ fn unknown_field(path: &str) -> String {
 /// Rejects a `Swarmr` object in a spec that has no swarmr extensions.
 fn refuse_swarmr_extension(value: &Value) -> Result<(), ApiError> {
     match value.get("Swarmr") {
-        Some(own) if !is_trivial(own) => {
-            let names: Vec<&str> = own
+        Some(extension) if !is_trivial(extension) => {
+            let names: Vec<&str> = extension
                 .as_object()
                 .into_iter()
                 .flat_map(serde_json::Map::keys)

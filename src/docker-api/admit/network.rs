@@ -12,8 +12,8 @@ use swarmr_spec::validate::{validate_local_network, validate_network};
 /// Validates an overlay network.
 pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     if create.scope == "local" {
-        let why = "cannot downgrade network scope for overlay networks: remove --scope local";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+        let reason = "cannot downgrade network scope for overlay networks: remove --scope local";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, reason));
     }
     if create.enable_ipv4 == Some(false) {
         return Err(ApiError::bad_request(
@@ -24,8 +24,8 @@ pub(crate) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
     let mut options = create.options;
     // Encryption is on by default. Store the option explicitly, so that listings show it for every
     // network.
-    let message = options.entry(NetworkSpec::ENCRYPTED.to_owned());
-    message.or_insert_with(|| "true".to_owned());
+    let encrypted = options.entry(NetworkSpec::ENCRYPTED.to_owned());
+    encrypted.or_insert_with(|| "true".to_owned());
     let ipam = create.ipam.unwrap_or_default();
     let spec = NetworkSpec {
         name: create.name,

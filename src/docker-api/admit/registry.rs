@@ -41,8 +41,8 @@ pub(crate) fn registry(body: &[u8]) -> Result<(String, Credential), ApiError> {
         String::new()
     });
     let has_login = !req.username.is_empty() && !password.is_empty();
-    let is_half = req.username.is_empty() != password.is_empty();
-    if is_half || has_login != req.helper.is_empty() {
+    let is_incomplete = req.username.is_empty() != password.is_empty();
+    if is_incomplete || has_login != req.helper.is_empty() {
         problems.push(problem(
             "Username",
             &format!("{:?}", req.username),
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registry_is_called_as_images_call_it() {
+    fn registry_name_is_normalized_as_in_image_references() {
         for (text, name) in [
             ("registry.example.com", "registry.example.com"),
             ("https://registry.example.com/v2/", "registry.example.com"),
@@ -108,11 +108,11 @@ mod tests {
         ] {
             assert_eq!(registry_name(text).as_deref(), Ok(name), "{text}");
         }
-        for wrong in ["", "alpine", "a b.c", "/", "host:99999", "a.b:x"] {
-            let error = registry_name(wrong).unwrap_err().allowed;
+        for invalid in ["", "alpine", "a b.c", "/", "host:99999", "a.b:x"] {
+            let error = registry_name(invalid).unwrap_err().allowed;
             assert!(
                 error.contains("expected a registry host"),
-                "{wrong}: {error}"
+                "{invalid}: {error}"
             );
         }
     }
@@ -137,7 +137,7 @@ mod tests {
             read(r#"{"Name":"a.b","Helper":"ecr-login"}"#),
             Ok(("a.b".to_owned(), Credential::Helper("ecr-login".to_owned())))
         );
-        for wrong in [
+        for invalid in [
             r#"{"Name":"a.b"}"#,
             r#"{"Name":"a.b","Username":"u"}"#,
             r#"{"Name":"a.b","Password":"hunter2"}"#,
@@ -146,7 +146,7 @@ mod tests {
             r#"{"Name":"a.b","Username":"u","Helper":"x"}"#,
             r#"{"Name":"a.b","Helper":"../x"}"#,
         ] {
-            let refused = read(wrong).unwrap_err();
+            let refused = read(invalid).unwrap_err();
             assert!(!refused.body.message.contains("hunter2"), "{refused:?}");
         }
     }

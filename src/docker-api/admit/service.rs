@@ -38,8 +38,8 @@ pub(crate) fn service(
         return Err(ApiError::invalid("service", problems));
     }
     unknown.extend(ignored_fields(sent, decoded));
-    let mistakes = warnings(&spec).into_iter().map(|it| it.to_string());
-    let warnings = mistakes
+    let spec_warnings = warnings(&spec).into_iter().map(|it| it.to_string());
+    let warnings = spec_warnings
         .chain(unknown.iter().map(|path| unknown_field(path)))
         .collect();
     Ok(AdmittedService { spec, warnings })

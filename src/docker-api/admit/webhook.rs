@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(spec.secret.unwrap().expose()[..], [7; 24]);
         let (_, spec) = read(r#"{"Name":"ops","URL":"http://a.example"}"#).unwrap();
         assert_eq!((spec.events, spec.secret), (vec!["alert".to_owned()], None));
-        for wrong in [
+        for invalid in [
             r#"{"Name":"ops"}"#,
             r#"{"Name":"o p","URL":"http://a.example"}"#,
             r#"{"Name":"ops","URL":"hunter2"}"#,
@@ -103,7 +103,7 @@ mod tests {
             r#"{"Name":"ops","URL":"http://a.example","Secret":"hunter2"}"#,
             r#"{"Name":"ops","URL":"http://a.example","Secret":["hunter2"]}"#,
         ] {
-            let refused = read(wrong).unwrap_err();
+            let refused = read(invalid).unwrap_err();
             assert!(!refused.body.message.contains("hunter2"), "{refused:?}");
         }
     }

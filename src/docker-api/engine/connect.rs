@@ -50,7 +50,7 @@ pub(crate) async fn connect(
             "this endpoint requires the header Upgrade: tcp",
         ));
     }
-    let Ok(place) = CONNECTION_PERMITS.try_acquire() else {
+    let Ok(permit) = CONNECTION_PERMITS.try_acquire() else {
         return Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "too many open connections to containers on this node: close some first",
@@ -77,7 +77,7 @@ pub(crate) async fn connect(
         if let Err(error) = relayed {
             tracing::debug!(%error, "container connection closed");
         }
-        drop(place);
+        drop(permit);
     });
     let mut response = Response::new(empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -95,17 +95,17 @@ async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError
             format!("container {container} is not running"),
         )
     };
-    let pid = process_of(engine, container).await?.ok_or_else(stopped)?;
+    let pid = pid_of(engine, container).await?.ok_or_else(stopped)?;
     let network = Inside::of_process(pid).map_err(|_| stopped())?;
     // If the container has exited in the meantime, its PID may have been reused.
-    if process_of(engine, container).await? == Some(pid) {
+    if pid_of(engine, container).await? == Some(pid) {
         Ok(network)
     } else {
         Err(stopped())
     }
 }
 
-async fn process_of(engine: &Engine, container: &str) -> Result<Option<i64>, ApiError> {
+async fn pid_of(engine: &Engine, container: &str) -> Result<Option<i64>, ApiError> {
     let path = format!("/containers/{}/json", encode(container));
     let req = engine.ask(Method::GET, &path, HeaderMap::new(), INSPECT_DEADLINE);
     let (status, found) = req.await?;

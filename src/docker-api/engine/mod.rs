@@ -250,10 +250,10 @@ impl Engine {
                 .spawn(couple(client, engine, self.shutdown.clone()));
         }
         let (parts, body) = response.into_parts();
-        let mut answer = Response::new(body.map_err(Into::into).boxed_unsync());
-        *answer.status_mut() = parts.status;
-        *answer.headers_mut() = end_to_end(parts.headers, switched);
-        Ok(answer)
+        let mut client_response = Response::new(body.map_err(Into::into).boxed_unsync());
+        *client_response.status_mut() = parts.status;
+        *client_response.headers_mut() = end_to_end(parts.headers, switched);
+        Ok(client_response)
     }
 
     /// Sends a streaming `GET`; `path` may have a query. The response must begin within `limit` and

@@ -75,7 +75,7 @@ impl EngineProxy {
         let proxy = self.clone();
         let service = service_fn(move |request| {
             let proxy = proxy.clone();
-            async move { Ok::<Response<Body>, Infallible>(proxy.answer(request).await) }
+            async move { Ok::<Response<Body>, Infallible>(proxy.handle_request(request).await) }
         });
         let served = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -87,7 +87,7 @@ impl EngineProxy {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn handle_request(&self, request: Request<Incoming>) -> Response<Body> {
         let (request, unread) = Upload::lend(request);
         let mut response = self.forward_request(request).await.unwrap_or_else(|error| {
             tracing::debug!(why = %error.body.message, "denied an engine request from a manager");

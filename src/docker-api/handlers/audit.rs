@@ -27,12 +27,14 @@ pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
         return reply::ok(&outcome(&AuditLog::default(), id, now));
     }
     let mut found = outcome(state.trail(), id, now);
-    let refused = record.and_then(|record| record.refused.clone());
-    let shown = found.record.as_mut().and_then(|it| it.refused.as_mut());
-    if let (Some(refused), Some(shown)) = (refused, shown) {
-        let concealed = api.conceal_rejection(refused).to_string();
-        found.message = found.message.replace(shown.as_str(), &concealed);
-        *shown = concealed;
+    let rejection = record.and_then(|record| record.refused.clone());
+    let rendered_rejection = found.record.as_mut().and_then(|it| it.refused.as_mut());
+    if let (Some(rejection), Some(rendered_rejection)) = (rejection, rendered_rejection) {
+        let concealed = api.conceal_rejection(rejection).to_string();
+        found.message = found
+            .message
+            .replace(rendered_rejection.as_str(), &concealed);
+        *rendered_rejection = concealed;
     }
     reply::ok(&found)
 }
@@ -57,24 +59,24 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         })?,
     };
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let fits = |record: &Record| {
+    let is_match = |record: &Record| {
         (by.is_empty() || record.by == by)
             && since.is_none_or(|since| record.at >= since)
             && until.is_none_or(|until| record.at < until)
     };
     let state = api.read().await?;
-    let kept = state.trail().entries().rev();
-    let kept = kept.map(|entry| &entry.record).filter(|it| fits(it));
-    let mut found: Vec<AuditRecord> = kept.take(limit).map(AuditRecord::from).collect();
+    let records = state.trail().entries().rev();
+    let records = records.map(|entry| &entry.record).filter(|it| is_match(it));
+    let mut found: Vec<AuditRecord> = records.take(limit).map(AuditRecord::from).collect();
     found.reverse();
-    let forgotten = state.trail().forgotten();
-    let older = forgotten.is_some_and(|at| since.is_none_or(|since| since <= at));
-    if found.len() < limit && older {
+    let pruned_until = state.trail().forgotten();
+    let needs_older_records = pruned_until.is_some_and(|at| since.is_none_or(|since| since <= at));
+    if found.len() < limit && needs_older_records {
         // Older records are only on disk, and reading several years of them is slow.
-        let written = written(api).await?;
+        let read_audit_file = read_audit_file(api).await?;
         let read = || {
-            let mut all = file::records(&written, state.trail());
-            all.retain(fits);
+            let mut all = file::records(&read_audit_file, state.trail());
+            all.retain(is_match);
             let skipped = all.len().saturating_sub(limit);
             all.iter().skip(skipped).map(AuditRecord::from).collect()
         };
@@ -85,17 +87,17 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
 pub(crate) async fn check(api: &Api) -> HandlerResult {
     let state = api.read().await?;
-    let written = written(api).await?;
-    let found = compute::run(|| file::examine(&written, state.trail())).await;
+    let read_audit_file = read_audit_file(api).await?;
+    let found = compute::run(|| file::examine(&read_audit_file, state.trail())).await;
     reply::ok(&AuditCheck::from(found))
 }
 
-async fn written(api: &Api) -> Result<String, ApiError> {
-    let written = api.control.written_trail().await;
-    written.map_err(|why| failed(&why))
+async fn read_audit_file(api: &Api) -> Result<String, ApiError> {
+    let read_audit_file = api.control.written_trail().await;
+    read_audit_file.map_err(|why| read_error(&why))
 }
 
-fn failed(why: &str) -> ApiError {
+fn read_error(why: &str) -> ApiError {
     ApiError::new(
         StatusCode::INTERNAL_SERVER_ERROR,
         format!("cannot read the audit log on this manager's disk: {why}"),

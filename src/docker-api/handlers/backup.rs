@@ -51,7 +51,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let term = api.control.consensus().term;
     let now = api.control.now();
     let writer = compute::in_place(|| BackupWriter::new(&state, term, now));
-    let writer = writer.map_err(|error| failed("write", &error))?;
+    let writer = writer.map_err(|error| internal_error("write", &error))?;
     let (sender, response) = chunked::response("application/octet-stream");
     let runtime = Handle::current();
     let writing = spawn_blocking(move || {
@@ -157,7 +157,9 @@ async fn read<T: Send + 'static>(
         }
     }
     drop(sender);
-    let decoded = decoding?.await.map_err(|error| failed("read", &error))?;
+    let decoded = decoding?
+        .await
+        .map_err(|error| internal_error("read", &error))?;
     decoded.map_err(|error| {
         let status = match error {
             BackupError::Sealed(_) | BackupError::Empty => StatusCode::BAD_REQUEST,
@@ -176,7 +178,7 @@ fn begin_transfer() -> Result<SemaphorePermit<'static>, ApiError> {
     })
 }
 
-fn failed(verb: &str, error: &dyn std::error::Error) -> ApiError {
+fn internal_error(verb: &str, error: &dyn std::error::Error) -> ApiError {
     let why = format!("cannot {verb} the backup: {error}");
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, why)
 }

@@ -101,7 +101,7 @@ pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
 /// address.
 pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
     let remote = cluster.spec.remote_api()?;
-    let own = match api.control.standing() {
+    let local_host = match api.control.standing() {
         LocalNodeState::Member { addr, .. } => host_of(&addr).to_owned(),
         LocalNodeState::Inactive
         | LocalNodeState::Pending
@@ -110,7 +110,7 @@ pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
             return None;
         }
     };
-    let host = remote.names.first().cloned().unwrap_or(own);
+    let host = remote.names.first().cloned().unwrap_or(local_host);
     Some(if host.contains(':') {
         format!("[{host}]:{}", remote.port)
     } else {

@@ -87,9 +87,9 @@ pub(crate) async fn renew<S: FileResource>(
     let (spec, warnings) = S::admit_new(&req.body)?;
     // Running services receive the new payload immediately, so a probable mistake is an error
     // instead of a warning.
-    if let Some(mistake) = warnings.first() {
+    if let Some(warning) = warnings.first() {
         return Err(ApiError::bad_request(format!(
-            "invalid {}: {mistake}",
+            "invalid {}: {warning}",
             S::KIND.word()
         )));
     }
@@ -102,12 +102,14 @@ pub(crate) async fn renew<S: FileResource>(
 /// Responds with the new version and the services that use it.
 pub(crate) fn renew_response<S: FileResource>(state: &State, id: &str) -> HandlerResult {
     let file: FileId = S::find(state, id)?.id.into();
-    let moved = state
+    let updated_services = state
         .services()
         .filter(|service| service.spec.files().any(|it| it.id == file));
     let renew_response = Renewed {
         id: id.to_owned(),
-        services: moved.map(|service| service.name().to_owned()).collect(),
+        services: updated_services
+            .map(|service| service.name().to_owned())
+            .collect(),
     };
     reply::json(StatusCode::CREATED, &renew_response)
 }

@@ -60,8 +60,8 @@ pub(crate) async fn info(api: &Api) -> HandlerResult {
     );
     let mut info = match engine {
         Ok(Value::Object(info)) => info,
-        Ok(_) => own_info("the engine's response is not a JSON object"),
-        Err(reason) => own_info(&reason),
+        Ok(_) => fallback_info("the engine's response is not a JSON object"),
+        Err(reason) => fallback_info(&reason),
     };
     if api.caller.namespaces().is_some() {
         info = redacted_info(info);
@@ -90,7 +90,7 @@ fn redacted_info(mut info: Map<String, Value>) -> Map<String, Value> {
         "ServerVersion",
     ];
     info.retain(|key, _| HOST_FIELDS.contains(&key.as_str()));
-    let mut redacted_info = own_info("");
+    let mut redacted_info = fallback_info("");
     redacted_info.remove("Warnings");
     redacted_info.extend(info);
     redacted_info
@@ -98,8 +98,8 @@ fn redacted_info(mut info: Map<String, Value>) -> Map<String, Value> {
 
 /// Removes the cluster's labels, and of swarmr's own settings all but those of routes.
 fn redacted_spec(spec: &ClusterSpec) -> ClusterSpec {
-    let swarmr = spec.swarmr.as_ref().map(|own| ClusterExtension {
-        routing: own.routing.clone(),
+    let swarmr = spec.swarmr.as_ref().map(|extension| ClusterExtension {
+        routing: extension.routing.clone(),
         ..ClusterExtension::default()
     });
     ClusterSpec {
@@ -156,7 +156,7 @@ fn merged_version(engine: Option<EngineVersion>) -> EngineVersion {
 }
 
 /// Builds the `/info` response when the engine is unavailable.
-fn own_info(reason: &str) -> Map<String, Value> {
+fn fallback_info(reason: &str) -> Map<String, Value> {
     let hostname = nix::unistd::gethostname()
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_default();

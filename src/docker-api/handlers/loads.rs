@@ -291,10 +291,10 @@ fn task_usage(state: &State, task: &Task, node: &str, usage: &Usage) -> TaskUsag
     let spec = service.and_then(|service| service.spec_at(task.spec_version));
     // A task is unlimited if one of its long-running containers is.
     let limit = |of: fn(&Resources) -> i64| {
-        let lasting = spec?
+        let long_running = spec?
             .containers()
             .filter(|it| it.role != ContainerRole::Init);
-        let mut limits = lasting.map(|it| it.resources?.limits.as_ref().map(of));
+        let mut limits = long_running.map(|it| it.resources?.limits.as_ref().map(of));
         limits.try_fold(0_u64, |sum, limit| {
             let limit = u64::try_from(limit?).ok().filter(|limit| *limit > 0)?;
             Some(sum.saturating_add(limit))

@@ -55,18 +55,18 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
         drain_limit,
     };
     api.authorize(&op)?;
-    refuse_role(&state, node, role)?;
+    reject_manual_role_change(&state, node, role)?;
     api.propose(op).await?;
     reply::empty(StatusCode::OK)
 }
 
 /// Rejects manual role changes while autopilot is enabled, because it would revert them.
-fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
+fn reject_manual_role_change(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
     let Some(autopilot) = state.autopilot().filter(|_| node.spec.role != role) else {
         return Ok(());
     };
     let name = node.name_text();
-    let other_way = match role {
+    let hint = match role {
         Role::Manager => String::new(),
         Role::Worker => format!(
             "to replace it with another node, run swarmr node update --label-add {}={} {name}; ",
@@ -75,7 +75,7 @@ fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
         ),
     };
     let why = format!(
-        "node {name} must remain a {}: this cluster selects its {} managers automatically; {other_way}to select them manually, run swarmr update --managers 0 first",
+        "node {name} must remain a {}: this cluster selects its {} managers automatically; {hint}to select them manually, run swarmr update --managers 0 first",
         node.spec.role, autopilot.managers
     );
     Err(ApiError::new(StatusCode::CONFLICT, why))
@@ -86,8 +86,8 @@ fn drain_limit(req: &BufferedRequest) -> Result<Option<Nanos>, ApiError> {
     if req.query.strict_flag("force")? {
         return Ok(Some(Nanos::ZERO));
     }
-    let written = req.query.get("drainTimeout").filter(|it| !it.is_empty());
-    let limit = written.map(parse::duration).transpose().map_err(|error| {
+    let text = req.query.get("drainTimeout").filter(|it| !it.is_empty());
+    let limit = text.map(parse::duration).transpose().map_err(|error| {
         ApiError::bad_request(format!("invalid value for drainTimeout: {error}"))
     })?;
     match limit {

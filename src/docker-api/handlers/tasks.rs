@@ -109,10 +109,10 @@ fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
 fn retain_current(api: &Api, state: &State, tasks: &mut Vec<&Arc<Task>>) {
     let mut current = BTreeMap::new();
     tasks.retain(|task| {
-        let of_service = current.entry(task.service).or_insert_with(|| {
+        let current_ids = current.entry(task.service).or_insert_with(|| {
             let service = state.service(task.service);
             service.map(|service| api.control.current_tasks(state, service))
         });
-        of_service.as_ref().is_some_and(|it| it.contains(&task.id))
+        current_ids.as_ref().is_some_and(|it| it.contains(&task.id))
     });
 }

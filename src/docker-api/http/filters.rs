@@ -36,17 +36,17 @@ impl Filters {
         if text.is_empty() || text == "null" {
             return Ok(Self::default());
         }
-        let wrong = || {
+        let invalid = || {
             ApiError::bad_request(format!(
                 "invalid filters: got {text}, expected a JSON object such as {{\"name\":[\"web\"]}}"
             ))
         };
         let Ok(Value::Object(map)) = serde_json::from_str(text) else {
-            return Err(wrong());
+            return Err(invalid());
         };
         let mut filters = BTreeMap::new();
         for (key, value) in map {
-            filters.insert(key, values(value).ok_or_else(wrong)?);
+            filters.insert(key, values(value).ok_or_else(invalid)?);
         }
         Ok(Self(filters))
     }
@@ -75,11 +75,11 @@ impl Filters {
     /// anchor the value, as in `^web$`.
     pub(crate) fn matches_substring(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| {
-            let (part, begins) = match value.strip_prefix('^') {
+            let (part, is_anchored) = match value.strip_prefix('^') {
                 Some(part) => (part, true),
                 None => (value, false),
             };
-            match (begins, part.strip_suffix('$')) {
+            match (is_anchored, part.strip_suffix('$')) {
                 (true, Some(whole)) => text == whole,
                 (true, None) => text.starts_with(part),
                 (false, Some(end)) => text.ends_with(end),
@@ -93,39 +93,41 @@ impl Filters {
     pub(crate) fn matches_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key)
             .iter()
-            .all(|wanted| has_label(labels, wanted))
+            .all(|label_filter| has_label(labels, label_filter))
     }
 
     /// Like `matches_labels`, but for swarm objects, where Docker treats `name=` as `name`.
     pub(crate) fn matches_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
-        self.values(key).iter().all(|wanted| {
-            let name = wanted.strip_suffix('=').filter(|name| !name.contains('='));
-            has_label(labels, name.unwrap_or(wanted))
+        self.values(key).iter().all(|label_filter| {
+            let name = label_filter
+                .strip_suffix('=')
+                .filter(|name| !name.contains('='));
+            has_label(labels, name.unwrap_or(label_filter))
         })
     }
 
     /// Like [`check_allowed_values`](Self::check_words), but it accepts any case and drops empty values, as
     /// Docker does for enumerations.
-    pub(crate) fn read_enum(&mut self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+    pub(crate) fn read_enum(&mut self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
         if let Some(values) = self.0.get_mut(key) {
             values.retain(|value| !value.is_empty());
             values
                 .iter_mut()
                 .for_each(|value| value.make_ascii_lowercase());
         }
-        self.check_allowed_values(key, words)
+        self.check_allowed_values(key, allowed)
     }
 
-    /// Checks that every value of the key is one of `words`.
-    pub(crate) fn check_allowed_values(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+    /// Checks that every value of the key is one of `allowed`.
+    pub(crate) fn check_allowed_values(&self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
         match self
             .values(key)
             .iter()
-            .find(|value| !words.contains(&value.as_str()))
+            .find(|value| !allowed.contains(&value.as_str()))
         {
             Some(value) => Err(ApiError::bad_request(format!(
                 "invalid filter '{key}={value}': expected one of {}",
-                words.join(", ")
+                allowed.join(", ")
             ))),
             None => Ok(()),
         }
@@ -171,11 +173,11 @@ impl Filters {
     }
 }
 
-/// Returns whether `labels` contain `wanted`, which is `name` or `name=value`.
-pub(crate) fn has_label(labels: &Labels, wanted: &str) -> bool {
-    match wanted.split_once('=') {
+/// Returns whether `labels` contain `label_filter`, which is `name` or `name=value`.
+pub(crate) fn has_label(labels: &Labels, label_filter: &str) -> bool {
+    match label_filter.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|has| has == value),
-        None => labels.contains_key(wanted),
+        None => labels.contains_key(label_filter),
     }
 }
 
@@ -237,13 +239,13 @@ mod tests {
             let filters = Filters::parse(Some(&filters), &["name"]).unwrap();
             filters.matches_substring("name", text)
         };
-        for (value, fitting, other) in [
+        for (value, matching, other) in [
             ("we", "a-web", "wb"),
             ("^web", "web-1", "a-web"),
             ("web$", "a-web", "web-1"),
             ("^web$", "web", "web-1"),
         ] {
-            assert!(fits(value, fitting), "{value} and {fitting}");
+            assert!(fits(value, matching), "{value} and {matching}");
             assert!(!fits(value, other), "{value} and {other}");
         }
     }

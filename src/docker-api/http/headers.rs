@@ -26,7 +26,7 @@ pub(crate) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> Head
 
 /// Adds the common headers. Responses from the engine get them too.
 pub(crate) fn add_headers(headers: &mut HeaderMap, node_state: &LocalNodeState, id: HeaderValue) {
-    let part = match node_state {
+    let swarm_state = match node_state {
         LocalNodeState::Inactive => "inactive",
         LocalNodeState::Pending => "pending",
         LocalNodeState::Locked => "locked",
@@ -42,7 +42,7 @@ pub(crate) fn add_headers(headers: &mut HeaderMap, node_state: &LocalNodeState, 
     );
     headers.insert("ostype", HeaderValue::from_static("linux"));
     headers.insert("docker-experimental", HeaderValue::from_static("false"));
-    headers.insert("swarm", HeaderValue::from_static(part));
+    headers.insert("swarm", HeaderValue::from_static(swarm_state));
     headers.insert(
         header::SERVER,
         HeaderValue::from_static(concat!("swarmr/", env!("CARGO_PKG_VERSION"), " (linux)")),

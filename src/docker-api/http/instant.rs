@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 pub(crate) fn instant(text: &str, now: Timestamp) -> Result<Timestamp, ApiError> {
     unix_time(text)
         .or_else(|| text.parse().ok())
-        .or_else(|| ago(text).map(|nanos| Timestamp(now.0.saturating_sub(nanos))))
+        .or_else(|| parse_duration_nanos(text).map(|nanos| Timestamp(now.0.saturating_sub(nanos))))
         .ok_or_else(|| {
             ApiError::bad_request(format!(
                 "invalid time: got {text:?}, expected a Unix timestamp, an RFC 3339 time, or a duration such as 10m"
@@ -29,7 +29,7 @@ fn unix_time(text: &str) -> Option<Timestamp> {
 }
 
 /// Parses a duration such as `1h30m` into nanoseconds.
-fn ago(text: &str) -> Option<i64> {
+fn parse_duration_nanos(text: &str) -> Option<i64> {
     let mut rest = text;
     let mut total: i64 = 0;
     while !rest.is_empty() {

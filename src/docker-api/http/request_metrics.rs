@@ -37,19 +37,19 @@ pub(crate) fn request_labels(method: &Method, path: &str) -> RequestLabels {
 }
 
 impl Requests {
-    pub(crate) fn note(&self, req: RequestLabels, status: StatusCode, took: Duration) {
+    pub(crate) fn note(&self, labels: RequestLabels, status: StatusCode, elapsed: Duration) {
         let mut all = self.all();
-        let counted = all.entry(req).or_default();
-        *counted.by_status.entry(status.as_u16()).or_default() += 1;
-        counted.times.note(took);
+        let stats = all.entry(labels).or_default();
+        *stats.by_status.entry(status.as_u16()).or_default() += 1;
+        stats.times.note(elapsed);
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page) {
-        for ((method, path), counted) in &*self.all() {
-            for (status, count) in &counted.by_status {
+        for ((method, path), stats) in &*self.all() {
+            for (status, count) in &stats.by_status {
                 page.add(API_REQUESTS, &[method, path, &status.to_string()], count);
             }
-            page.add_times(API_REQUEST, &[method, path], &counted.times.read());
+            page.add_times(API_REQUEST, &[method, path], &stats.times.read());
         }
     }
 
@@ -71,8 +71,8 @@ mod tests {
             ("/services/db", StatusCode::NOT_FOUND),
             ("/no/such/page", StatusCode::NOT_FOUND),
         ] {
-            let took = Duration::from_millis(2);
-            requests.note(request_labels(&Method::GET, path), status, took);
+            let elapsed = Duration::from_millis(2);
+            requests.note(request_labels(&Method::GET, path), status, elapsed);
         }
         let mut page = Page::default();
         requests.write_metrics(&mut page);

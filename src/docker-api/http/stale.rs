@@ -23,7 +23,7 @@ pub(crate) fn is_requested(req: &BufferedRequest, route: &Route) -> Result<bool,
         return Ok(false);
     }
     let header = req.headers.get(STALE_HEADER);
-    Ok(header.is_some_and(|message| message == "true") || req.query.strict_flag("stale")?)
+    Ok(header.is_some_and(|value| value == "true") || req.query.strict_flag("stale")?)
 }
 
 pub(crate) fn mark(response: &mut Response<Body>, lag: Lag) {

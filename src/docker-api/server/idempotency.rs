@@ -71,7 +71,7 @@ pub(crate) async fn once(
             }
             // Continue without a quorum, because the request may concern one of the engine's own
             // networks, which needs none.
-            Err(_) if is_about_networks(route) => {}
+            Err(_) if is_network_write(route) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -83,7 +83,7 @@ pub(crate) async fn once(
     }
 }
 
-const fn is_about_networks(route: &Route) -> bool {
+const fn is_network_write(route: &Route) -> bool {
     matches!(
         route,
         Route::NetworkCreate | Route::NetworkRemove(_) | Route::NetworkPrune
@@ -92,10 +92,10 @@ const fn is_about_networks(route: &Route) -> bool {
 
 /// Reads the idempotency key. Surrounding quotes are part of the header's standard syntax.
 fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
-    let Some(message) = headers.get(IDEMPOTENCY_KEY) else {
+    let Some(value) = headers.get(IDEMPOTENCY_KEY) else {
         return Ok(None);
     };
-    let key = String::from_utf8_lossy(message.as_bytes());
+    let key = String::from_utf8_lossy(value.as_bytes());
     let key = key.trim_matches('"');
     let fits =
         (1..=MAX_KEY_BYTES).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
@@ -127,11 +127,11 @@ mod tests {
         assert_eq!(read("a-1"), Ok(Some("a-1".to_owned())));
         assert_eq!(read("\"a-1\""), Ok(Some("a-1".to_owned())));
         let long = "x".repeat(129);
-        for wrong in ["", "a b", "\"\"", "ä", &long] {
-            let error = read(wrong).unwrap_err().body.message;
+        for invalid in ["", "a b", "\"\"", "ä", &long] {
+            let error = read(invalid).unwrap_err().body.message;
             assert!(
                 error.contains("invalid Idempotency-Key"),
-                "{wrong:?}: {error}"
+                "{invalid:?}: {error}"
             );
         }
     }

@@ -93,14 +93,14 @@ pub fn start(
         image_warnings: Arc::default(),
     };
     tasks.spawn_critical(metrics::follow(Arc::new(api.clone()), tasks.clone()));
-    let (listener_requests, rings) = mpsc::channel(1);
+    let (listener_requests, listener_receiver) = mpsc::channel(1);
     let api = Arc::new(Server {
         api,
         front,
         listener_requests,
     });
     tasks.spawn_critical(tls::follow(api.clone(), tasks.clone()));
-    tasks.spawn_critical(ui::listen(api.clone(), rings, tasks.clone()));
+    tasks.spawn_critical(ui::listen(api.clone(), listener_receiver, tasks.clone()));
     tasks.spawn_critical(serve_tasks(api.clone(), from_tasks, tasks.clone()));
     let client = api.in_process_client();
     (client, accept(api, listener, tasks))
@@ -139,17 +139,17 @@ async fn serve_tasks(
     mut connections: mpsc::Receiver<TaskConnection>,
     tasks: TaskTracker,
 ) {
-    let mut of_tasks: BTreeMap<Arc<str>, Weak<Connections>> = BTreeMap::new();
+    let mut task_pools: BTreeMap<Arc<str>, Weak<Connections>> = BTreeMap::new();
     while let Some(Some(next)) = api.shutdown.run_until_cancelled(connections.recv()).await {
         let TaskConnection {
             task,
             stream,
             permit,
         } = next;
-        of_tasks.retain(|_, pool| pool.strong_count() > 0);
-        let pool = of_tasks.get(&task).and_then(Weak::upgrade);
+        task_pools.retain(|_, pool| pool.strong_count() > 0);
+        let pool = task_pools.get(&task).and_then(Weak::upgrade);
         let pool = pool.unwrap_or_else(|| Connections::new(limits::TASK));
-        of_tasks.insert(task.clone(), Arc::downgrade(&pool));
+        task_pools.insert(task.clone(), Arc::downgrade(&pool));
         let slot = pool.admit(Owner::Anyone);
         let api = Arc::new(api.for_caller(Caller::Task { name: task }));
         tasks.spawn(async move {
@@ -224,19 +224,20 @@ async fn answer(
         method = %request.method(),
         path = %request.uri().path(),
     );
-    let req = crate::http::request_metrics::request_labels(request.method(), request.uri().path());
-    let began = Instant::now();
+    let labels =
+        crate::http::request_metrics::request_labels(request.method(), request.uri().path());
+    let started = Instant::now();
     let begin = api.control.now();
     let write = idempotency::write_of(&request, &api);
-    let known = write.clone().ok().flatten();
+    let idempotent_write = write.clone().ok().flatten();
     let work = async {
-        let mut changing;
+        let mut with_write;
         let api = match write? {
             None => &*api,
             write => {
-                changing = Server::clone(&api);
-                changing.api.request.write = write;
-                &changing
+                with_write = Server::clone(&api);
+                with_write.api.request.write = write;
+                &with_write
             }
         };
         // The other sources wrap `dispatch` in larger futures.
@@ -249,11 +250,11 @@ async fn answer(
             RequestSource::Page => Box::pin(ui::serve_in_process(api, request)).await,
         }
     };
-    let worked = AssertUnwindSafe(work)
+    let result = AssertUnwindSafe(work)
         .catch_unwind()
         .instrument(span.clone())
         .await;
-    let mut response = match worked {
+    let mut response = match result {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             span.in_scope(|| {
@@ -271,13 +272,14 @@ async fn answer(
         }
     };
     add_headers(response.headers_mut(), &api.control.standing(), id);
-    api.requests.note(req, response.status(), began.elapsed());
-    if let Some(write) = known {
+    api.requests
+        .note(labels, response.status(), started.elapsed());
+    if let Some(write) = idempotent_write {
         idempotency::add_header(&write, response.headers_mut());
         if let Some(tracer) = &api.tracer {
             let traced = Traced {
                 operation: write.id(),
-                name: format!("{} {}", req.0, req.1),
+                name: format!("{} {}", labels.0, labels.1),
                 begin,
                 end: api.control.now(),
                 status: response.status(),

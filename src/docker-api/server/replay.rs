@@ -17,22 +17,22 @@ use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::{files, networks, services, tokens};
 
-/// `whole` is the state of the whole cluster, which has the audit log.
+/// `unrestricted` is the state of the whole cluster, which has the audit log.
 pub(crate) fn repeat(
     api: &Api,
-    whole: &Arc<State>,
+    unrestricted: &Arc<State>,
     route: &Route,
     record: &Record,
 ) -> HandlerResult {
     // A prune succeeds even if the removal of some networks was rejected because they had come into
     // use.
-    if let Some(refused) = &record.refused
+    if let Some(rejection) = &record.refused
         && *route != Route::NetworkPrune
     {
-        return Err(api.conceal_rejection(refused.clone()).into());
+        return Err(api.conceal_rejection(rejection.clone()).into());
     }
     let id = record.object.clone();
-    let state = &api.restrict(whole.clone());
+    let state = &api.restrict(unrestricted.clone());
     let named = || Created {
         id: record.name.clone(),
         warnings: Vec::new(),
@@ -61,7 +61,7 @@ pub(crate) fn repeat(
                 record.name
             ),
         )),
-        Route::NetworkPrune => networks::replay_prune(whole, record.operation),
+        Route::NetworkPrune => networks::replay_prune(unrestricted, record.operation),
         Route::Object(_, ObjectAction::Create) => created(&named()),
         Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
         Route::UserCreate | Route::WebhookCreate => reply::empty(StatusCode::CREATED),

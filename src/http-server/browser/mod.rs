@@ -42,9 +42,9 @@ pub trait UiHandler: fmt::Debug + Send + Sync + 'static {
     fn has_guests(&self, now: Timestamp) -> bool;
 
     /// Returns whether the request is authenticated.
-    fn knows(&self, visit: &UiRequest) -> bool;
+    fn knows(&self, ui_request: &UiRequest) -> bool;
 
-    async fn answer(&self, visit: UiRequest) -> Response<Body>;
+    async fn answer(&self, ui_request: UiRequest) -> Response<Body>;
 }
 
 /// A browser's buffered request.
@@ -104,7 +104,7 @@ impl UiRequest {
         let client = self.came.client.clone()?;
         let from = self.came.from;
         let is_valid = self.is_client_valid(client.id);
-        is_valid.then(|| self.insider(Caller::Remote { client, from }))
+        is_valid.then(|| self.client_for(Caller::Remote { client, from }))
     }
 
     /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
@@ -112,7 +112,7 @@ impl UiRequest {
     pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<InProcessClient> {
         let from = self.came.from;
         let is_valid = invitation.client.is_none_or(|id| self.is_client_valid(id));
-        is_valid.then(|| self.insider(Caller::Guest { invitation, from }))
+        is_valid.then(|| self.client_for(Caller::Guest { invitation, from }))
     }
 
     /// Returns whether a client's certificate is still valid. This is checked again because a
@@ -144,7 +144,7 @@ impl UiRequest {
         here.map(|node| node.to_string()).unwrap_or_default()
     }
 
-    fn insider(&self, caller: Caller) -> InProcessClient {
+    fn client_for(&self, caller: Caller) -> InProcessClient {
         InProcessClient::new(self.api.clone(), self.backend.clone()).for_caller(caller)
     }
 }
@@ -167,7 +167,7 @@ pub async fn answer(
     let upgrade = upgrades.then(|| hyper::upgrade::on(&mut request));
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query();
-    let mut visit = UiRequest {
+    let mut ui_request = UiRequest {
         target: target.map(ToString::to_string).unwrap_or_default(),
         path: parts.uri.path().to_owned(),
         query: Query::parse(parts.uri.query()),
@@ -180,24 +180,24 @@ pub async fn answer(
         backend: client.backend.clone(),
         session: SessionWatch::new(api),
     };
-    if visit.cookie(&visit.user_cookie_name()).is_some() {
+    if ui_request.cookie(&ui_request.user_cookie_name()).is_some() {
         // Catch up, because the session may just have been started or ended on another manager.
         identity_state(api).await;
     }
-    let is_known = handler.knows(&visit);
-    let most = if is_known {
+    let is_authenticated = handler.knows(&ui_request);
+    let max_bytes = if is_authenticated {
         request::MAX_BYTES
     } else {
         MAX_UNAUTHENTICATED_BYTES
     };
-    let form = match request::read_within(request::DEADLINE, body, most).await {
-        Err(error) if is_known => return Err(error),
+    let form = match request::read_within(request::DEADLINE, body, max_bytes).await {
+        Err(error) if is_authenticated => return Err(error),
         // Ignore an unauthenticated browser's unreadable form. The handler then reports that the
         // user is not signed in.
         form => form.unwrap_or_default(),
     };
     // Forms use the same encoding as queries.
-    visit.form = Query::parse(Some(&String::from_utf8_lossy(&form)));
-    let session = visit.session.clone();
-    Ok(session.guard(handler.answer(visit).await))
+    ui_request.form = Query::parse(Some(&String::from_utf8_lossy(&form)));
+    let session = ui_request.session.clone();
+    Ok(session.guard(handler.answer(ui_request).await))
 }

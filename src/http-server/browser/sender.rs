@@ -41,7 +41,7 @@ pub fn check_sender(
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<(), ApiError> {
-    check_site(method, headers, |host| is_ours(api, host)).map_err(|why| {
+    check_site(method, headers, |host| is_allowed_host(api, host)).map_err(|why| {
         let mut error = ApiError::new(StatusCode::FORBIDDEN, why.to_string());
         error.body.code = Some(ErrorCode::Denied);
         error
@@ -56,7 +56,7 @@ pub(super) fn check_sign_in(
     headers: &HeaderMap,
 ) -> Result<(), ForeignRequest> {
     check_site(method, headers, |host| {
-        host.eq_ignore_ascii_case("localhost") || is_ours(api, host)
+        host.eq_ignore_ascii_case("localhost") || is_allowed_host(api, host)
     })
 }
 
@@ -83,7 +83,7 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
 
 /// Returns whether the host is an IP address or a configured name. This prevents DNS rebinding, in
 /// which a site points its own name at a manager.
-fn is_ours(api: &RequestContext, host: &str) -> bool {
+fn is_allowed_host(api: &RequestContext, host: &str) -> bool {
     let state = api.control.local_state();
     let remote = state.cluster().and_then(|it| it.spec.remote_api());
     let mut names = remote.iter().flat_map(|remote| &remote.names);
@@ -101,8 +101,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_browsers_on_another_page_are_turned_away() {
-        let ours = "10.0.0.1:2376";
+    fn only_cross_origin_browser_requests_are_rejected() {
+        let host = "10.0.0.1:2376";
         for (method, origin, site, is_foreign) in [
             // The CLI, curl, Docker's client.
             (Method::POST, None, None, false),
@@ -127,7 +127,7 @@ mod tests {
             (Method::GET, None, Some("none"), false),
         ] {
             let mut headers = HeaderMap::new();
-            headers.insert(HOST, HeaderValue::from_static(ours));
+            headers.insert(HOST, HeaderValue::from_static(host));
             if let Some(origin) = origin {
                 headers.insert(ORIGIN, HeaderValue::from_static(origin));
             }

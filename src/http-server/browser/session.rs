@@ -60,9 +60,11 @@ impl SessionWatch {
 
     fn is_revoked(&self) -> bool {
         let granted = self.granted.get();
-        granted.is_some_and(|(id, then)| {
+        granted.is_some_and(|(id, granted_user)| {
             let now = self.user(id);
-            now.is_none_or(|now| now.role != then.role || now.namespaces != then.namespaces)
+            now.is_none_or(|now| {
+                now.role != granted_user.role || now.namespaces != granted_user.namespaces
+            })
         })
     }
 
@@ -108,7 +110,7 @@ impl UiRequest {
         let from = self.came.from;
         let granted = &self.session.granted;
         granted.get_or_init(|| (session.to_owned(), user.clone()));
-        Some(self.insider(Caller::User { user, from }))
+        Some(self.client_for(Caller::User { user, from }))
     }
 
     /// Returns whether the session has ended, or its user's roles have changed, since the first call

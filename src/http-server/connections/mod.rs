@@ -165,14 +165,14 @@ impl Connections {
 /// Chooses the connection to close: of the client that has the most, the one that has waited
 /// longest.
 fn victim(open: &BTreeMap<u64, Arc<Connection>>, among: Option<Owner>) -> Option<u64> {
-    let mut held: BTreeMap<Owner, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<Owner, usize> = BTreeMap::new();
     for connection in open.values() {
-        *held.entry(connection.owner).or_default() += 1;
+        *counts.entry(connection.owner).or_default() += 1;
     }
     let candidates = open.iter().filter_map(|(id, connection)| {
         let activity = connection.activity.lock();
         let is_eligible = among.is_none_or(|owner| owner == connection.owner);
-        let usage_bucket = held.get(&connection.owner)? / EVICTION_BUCKET_SIZE;
+        let usage_bucket = counts.get(&connection.owner)? / EVICTION_BUCKET_SIZE;
         (is_eligible && activity.waits_for_client())
             .then(|| (Reverse(usage_bucket), activity.since, *id))
     });

@@ -43,9 +43,9 @@ impl Slot {
         let stream = HalfCloseStream::new(self.track(stream), in_flight.clone());
         let slot = self.clone();
         let service = service_fn(move |request| {
-            let answer = slot.clone().serve(request, refuse, handler.clone());
-            let answer = in_flight.clone().during(answer);
-            async move { Ok::<_, Infallible>(answer.await) }
+            let response = slot.clone().serve(request, refuse, handler.clone());
+            let response = in_flight.clone().during(response);
+            async move { Ok::<_, Infallible>(response.await) }
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -181,9 +181,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        buffers: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, buffers);
         self.track_write(written)
     }
 

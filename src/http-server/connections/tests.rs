@@ -28,10 +28,10 @@ fn a_new_connection_replaces_the_one_that_has_waited_longest_for_its_client() {
     stream.activity().is_write_blocked = true;
     sending.set_awaits_body(true);
     reading.activity().is_write_blocked = true;
-    let mut newcomers = Vec::new();
+    let mut new_slots = Vec::new();
     for waiting in [&sending, &reading, &idle] {
         assert!(!is_evicted(waiting));
-        newcomers.push(busy(&pool, OTHER));
+        new_slots.push(busy(&pool, OTHER));
         assert!(is_evicted(waiting));
     }
     let refusal = pool.admit(OTHER).begin(Phase::Request).unwrap_err();
@@ -49,9 +49,9 @@ fn a_new_connection_replaces_the_one_that_has_waited_longest_for_its_client() {
 fn a_flood_evicts_its_own_connections() {
     for per_client in [8, 40] {
         let pool = pool((40, per_client), (1, 1));
-        let patient = pool.admit(OTHER);
+        let bystander = pool.admit(OTHER);
         let flood: Vec<Slot> = (0..200).map(|_| pool.admit(ONE)).collect();
-        assert!(!is_evicted(&patient));
+        assert!(!is_evicted(&bystander));
         let open = flood.iter().filter(|slot| !is_evicted(slot)).count();
         assert_eq!(open, per_client.min(39));
     }

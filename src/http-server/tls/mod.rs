@@ -37,7 +37,7 @@ use crate::request::ACCEPT_PAUSE;
 
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before binding again if the port is in use.
-const RETRY: Duration = Duration::from_secs(5);
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Grace period for responding to the request that stopped the listener.
 const FINAL_RESPONSE_DEADLINE: Duration = Duration::from_secs(2);
 /// Upper bound for a single sleep while waiting for a client's certificate to expire.
@@ -157,8 +157,8 @@ pub async fn follow<F: TlsFrontEnd>(
     let mut retry: Option<Instant> = None;
     loop {
         let cluster = states.borrow_and_update().cluster().cloned();
-        let wanted = cluster.and_then(|cluster| ListenerConfig::of(&context, &spec, &cluster));
-        if wanted != current || retry.is_some_and(|at| at <= Instant::now()) {
+        let desired = cluster.and_then(|cluster| ListenerConfig::of(&context, &spec, &cluster));
+        if desired != current || retry.is_some_and(|at| at <= Instant::now()) {
             if let Some((stop, accepting)) = listening.take() {
                 // This also closes all of the listener's connections.
                 drop(stop);
@@ -166,10 +166,10 @@ pub async fn follow<F: TlsFrontEnd>(
                 let _ = accepting.await;
             }
             retry = None;
-            if let Some(wanted) = &wanted {
-                match wanted.bind().await {
+            if let Some(desired) = &desired {
+                match desired.bind().await {
                     Ok((socket, acceptor)) => {
-                        let address = SocketAddr::new(wanted.ip, wanted.settings.0);
+                        let address = SocketAddr::new(desired.ip, desired.settings.0);
                         tracing::info!(%address, "listening for {}", spec.clients);
                         let stop = context.shutdown.child_token();
                         let roles = [ClientRole::Viewer, ClientRole::Operator, ClientRole::Admin];
@@ -187,11 +187,11 @@ pub async fn follow<F: TlsFrontEnd>(
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot listen for {}", spec.clients);
-                        retry = Some(Instant::now() + RETRY);
+                        retry = Some(Instant::now() + BIND_RETRY_DELAY);
                     }
                 }
             }
-            current = wanted;
+            current = desired;
         }
         tokio::select! {
             () = context.shutdown.cancelled() => return,
@@ -222,16 +222,19 @@ impl Listener {
                     let listener = self.clone();
                     self.tasks.spawn(async move {
                         let identified = async {
-                            let greeted = listener.tls_handshake(stream, from).await?;
-                            Some((listener.identify(&greeted).await, greeted))
+                            let client_connection = listener.tls_handshake(stream, from).await?;
+                            Some((
+                                listener.identify(&client_connection).await,
+                                client_connection,
+                            ))
                         };
                         let identified = tokio::select! {
                             identified = identified => identified,
                             () = handshake.evicted() => None,
                         };
                         drop(handshake);
-                        if let Some((client, greeted)) = identified {
-                            listener.serve(greeted, client, from).await;
+                        if let Some((client, client_connection)) = identified {
+                            listener.serve(client_connection, client, from).await;
                         }
                     });
                 }
@@ -278,30 +281,30 @@ impl Listener {
             return;
         }
         let revoked = CancellationToken::new();
-        let over = CancellationToken::new();
+        let closed = CancellationToken::new();
         let known = client.as_ref().map(|client| client.id);
         let pool = client.and_then(|client| self.known.get(&client.role));
         let owner = known.map_or(Owner::Address(from.ip()), Owner::Client);
         let slot = pool.unwrap_or(&self.unknown).admit(owner);
         let listener = self.clone();
-        let ended = over.clone();
-        let cut = revoked.clone();
+        let closed_signal = closed.clone();
+        let revocation = revoked.clone();
         self.tasks.spawn(async move {
             let stopped = async {
                 listener.stop.cancelled().await;
                 sleep(FINAL_RESPONSE_DEADLINE).await;
             };
             tokio::select! {
-                () = ended.cancelled() => {}
-                () = wait_for_revocation(&listener.context, known) => cut.cancel(),
-                () = stopped => cut.cancel(),
+                () = closed_signal.cancelled() => {}
+                () = wait_for_revocation(&listener.context, known) => revocation.cancel(),
+                () = stopped => revocation.cancel(),
             }
         });
         let connection = TlsConnection {
             from,
             certificate,
             is_known: known.is_some(),
-            stream: Revocable::new(accepted.stream, revoked.clone(), over.drop_guard()),
+            stream: Revocable::new(accepted.stream, revoked.clone(), closed.drop_guard()),
             revoked,
             slot,
         };

@@ -20,12 +20,12 @@ pub struct Revocable {
 }
 
 impl Revocable {
-    pub(super) fn new(stream: Stream, revoked: CancellationToken, over: DropGuard) -> Self {
+    pub(super) fn new(stream: Stream, revoked: CancellationToken, close_guard: DropGuard) -> Self {
         Self {
             stream,
             wait: Box::pin(revoked.clone().cancelled_owned()),
             revoked,
-            _close_guard: over,
+            _close_guard: close_guard,
         }
     }
 

@@ -38,14 +38,14 @@ async fn respond(request: Request<Incoming>) -> Result<Response<String>, hyper::
 }
 
 fn acceptor() -> TlsAcceptor {
-    let made = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
-    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let generated = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
+    let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key.into());
+        .with_single_cert(vec![generated.cert.der().clone()], key.into());
     Arc::new(config.unwrap()).into()
 }
 
@@ -116,11 +116,11 @@ fn redirects_are_resolved_against_the_request() {
 }
 
 async fn health(service: &str) -> Result<(), String> {
-    let answer = async |request: Request<Incoming>| {
+    let handler = async |request: Request<Incoming>| {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         assert_eq!(request.headers()["content-type"], "application/grpc");
-        let asked = request.collect().await.unwrap().to_bytes();
-        let (body, code): (&[u8], _) = match &asked[7..] {
+        let request_body = request.collect().await.unwrap().to_bytes();
+        let (body, code): (&[u8], _) = match &request_body[7..] {
             b"" => (&[0, 0, 0, 0, 2, 8, 1], 0),
             b"db" => (&[0, 0, 0, 0, 2, 8, 2], 0),
             _ => (&[], 5),
@@ -137,7 +137,7 @@ async fn health(service: &str) -> Result<(), String> {
     };
     let (client, server) = tokio::io::duplex(1 << 16);
     let builder = http2::Builder::new(TokioExecutor::new());
-    tokio::spawn(builder.serve_connection(TokioIo::new(server), service_fn(answer)));
+    tokio::spawn(builder.serve_connection(TokioIo::new(server), service_fn(handler)));
     grpc::check(Box::new(client), location("/", false).address, service).await
 }
 

@@ -139,10 +139,10 @@ impl Identity {
                 (ClientRole::Admin, NamespaceRoles::default())
             }
             Some(Subject::Account { .. }) => {
-                let own = namespace.map(|it| (it.to_owned(), ClientRole::Operator));
+                let namespace_role = namespace.map(|it| (it.to_owned(), ClientRole::Operator));
                 (
                     ClientRole::Operator,
-                    NamespaceRoles(own.into_iter().collect()),
+                    NamespaceRoles(namespace_role.into_iter().collect()),
                 )
             }
         };

@@ -62,13 +62,13 @@ impl Impersonation {
             client: None,
             impersonator: Some(admin.clone()),
         };
-        let own = identity.groups();
-        match self.groups.iter().find(|it| !own.contains(it)) {
+        let user_groups = identity.groups();
+        match self.groups.iter().find(|it| !user_groups.contains(it)) {
             None => Ok(identity),
             Some(group) => Err(Status::bad_request(format!(
                 "cannot impersonate the group {group:?}: a user's groups follow from its name, and \
                  those of {user:?} are {}",
-                own.join(", ")
+                user_groups.join(", ")
             ))),
         }
     }

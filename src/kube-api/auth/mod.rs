@@ -44,7 +44,7 @@ impl Requester {
             .credentials
             .identify(state, api.context.control.now())?;
         match &self.impersonation {
-            Some(wanted) => wanted.assume(&identity, &api.rbac(state), state),
+            Some(impersonation) => impersonation.assume(&identity, &api.rbac(state), state),
             None => Ok(identity),
         }
     }

@@ -20,7 +20,7 @@ const CONCURRENCY: usize = 16;
 
 pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<BufferedResponse, Status> {
     let options = options(call, params)?;
-    let done = remove(call, &call.path.name, &options).await?;
+    let result_plan = remove(call, &call.path.name, &options).await?;
     let returns_object = matches!(
         call.resource.kind,
         Kind::Pod
@@ -30,16 +30,21 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Buffered
             | Kind::ResourceQuota
             | Kind::StorageClass
     );
-    if done.outcome != Outcome::Removed || returns_object {
-        return Ok(call.respond(200, done.object).with_warnings(done.warnings));
+    if result_plan.outcome != Outcome::Removed || returns_object {
+        return Ok(call
+            .respond(200, result_plan.object)
+            .with_warnings(result_plan.warnings));
     }
     let resource = call.resource;
-    let uid = k8s::metadata(&done.object).uid();
+    let uid = k8s::metadata(&result_plan.object).uid();
     let mut details = json!({"name": call.path.name, "kind": resource.plural, "uid": uid});
     if !resource.group.is_empty() {
         set(&mut details, &["group"], resource.group.as_str().into());
     }
-    Ok(BufferedResponse::new(200, &success("details", details)).with_warnings(done.warnings))
+    Ok(
+        BufferedResponse::new(200, &success("details", details))
+            .with_warnings(result_plan.warnings),
+    )
 }
 
 pub(super) async fn collection(
@@ -67,7 +72,7 @@ pub(super) async fn collection(
     let mut warnings = Vec::new();
     for result in results.collect::<Vec<_>>().await {
         match result {
-            Ok(own) => warnings.extend(own),
+            Ok(item_warnings) => warnings.extend(item_warnings),
             Err(status) if status.code == 404 => {}
             Err(status) => return Err(status),
         }

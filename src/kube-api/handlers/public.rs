@@ -81,7 +81,7 @@ pub(crate) async fn describe(
     path: &str,
     params: &mut Params,
 ) -> Result<BufferedResponse, Status> {
-    let answer = if path.starts_with("/openapi/") {
+    let response = if path.starts_with("/openapi/") {
         // It only distinguishes cached copies.
         params.text("hash");
         compute::run(|| Some(BufferedResponse::new(200, &registry.openapi(path)?))).await
@@ -90,5 +90,5 @@ pub(crate) async fn describe(
             .discovery(path)
             .map(|it| BufferedResponse::new(200, &it))
     };
-    answer.ok_or_else(error::unknown_path)
+    response.ok_or_else(error::unknown_path)
 }

@@ -106,9 +106,9 @@ fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Statu
         let why = "token is required for TokenReview in authentication";
         return Err(Status::bad_request(why));
     }
-    let refused = |why: &str| Ok(json!({"user": {}, "error": why}));
+    let unauthenticated = |why: &str| Ok(json!({"user": {}, "error": why}));
     let Ok(token) = verify_token(text, state) else {
-        return refused("invalid bearer token");
+        return unauthenticated("invalid bearer token");
     };
     let or_api = |audiences: Vec<String>| {
         if audiences.is_empty() {
@@ -121,7 +121,7 @@ fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Statu
     let mut audiences = or_api(token.audiences.clone());
     audiences.retain(|it| requested.contains(it));
     if audiences.is_empty() {
-        return refused("the token is for another audience");
+        return unauthenticated("the token is for another audience");
     }
     let uid = state.account_uid(&token.namespace, &token.account);
     match Credentials::Token(token).identify(state, call.context.control.now()) {
@@ -130,6 +130,6 @@ fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Statu
             "audiences": audiences,
             "user": {"username": identity.name, "uid": uid, "groups": identity.groups()},
         })),
-        Err(status) => refused(&status.message),
+        Err(status) => unauthenticated(&status.message),
     }
 }

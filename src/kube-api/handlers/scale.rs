@@ -44,15 +44,16 @@ pub(super) async fn write(
         let path = replicas_path(parent);
         let mut object = match kind {
             Some(PatchType::Apply) => {
-                let mut own = json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});
-                k8s::Object::edit(&mut own)
+                let mut configuration =
+                    json!({"apiVersion": parent.api_version(), "kind": parent.kind_name});
+                k8s::Object::edit(&mut configuration)
                     .metadata()
                     .name()
                     .set(call.path.name.as_str());
-                set(&mut own, &path, json!(replicas));
+                set(&mut configuration, &path, json!(replicas));
                 let before = Some(current.requested());
                 let manager = &update.manager;
-                managed::apply(parent, before, &own, manager, options.force)?
+                managed::apply(parent, before, &configuration, manager, options.force)?
             }
             _ => {
                 let mut object = current.requested().clone();

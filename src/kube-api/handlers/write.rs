@@ -55,10 +55,10 @@ pub(super) async fn update(
             return update.create(object);
         };
         let sent = k8s::metadata(&object).uid();
-        let own = k8s::metadata(&current.stored).uid();
-        if !sent.is_empty() && sent != own {
+        let stored_uid = k8s::metadata(&current.stored).uid();
+        if !sent.is_empty() && sent != stored_uid {
             let why = format!(
-                "Precondition failed: UID in precondition: {sent}, UID in object meta: {own}"
+                "Precondition failed: UID in precondition: {sent}, UID in object meta: {stored_uid}"
             );
             return Err(Status::conflict(call.resource, &call.path.name, why));
         }

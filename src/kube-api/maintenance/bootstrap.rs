@@ -85,10 +85,10 @@ pub(crate) fn next_write(state: &State, now: Timestamp) -> anyhow::Result<Option
             continue;
         }
         let plan = pass::create(state, kind.resource(), object, now);
-        if let Some(own) = plan.map_err(|status| anyhow!(status.message))?.write {
-            write.changes.extend(own.changes);
-            write.effects.extend(own.effects);
-            write.guards.extend(own.guards);
+        if let Some(object_write) = plan.map_err(|status| anyhow!(status.message))?.write {
+            write.changes.extend(object_write.changes);
+            write.effects.extend(object_write.effects);
+            write.guards.extend(object_write.guards);
         }
     }
     Ok(Some(write))

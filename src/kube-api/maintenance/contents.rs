@@ -7,7 +7,7 @@ use crate::object::{finalizers, has_finalizer, remove_finalizer};
 use crate::request::Propagation;
 use crate::store::{self, DEFINITION_CLEANUP, check_no_swarm_objects};
 
-pub(super) fn of_namespaces(pass: &mut Pass<'_>) {
+pub(super) fn empty_deleted_namespaces(pass: &mut Pass<'_>) {
     let state = pass.state;
     let namespaces = state.documents(Kind::Namespace.key(), None);
     for namespace in namespaces.filter(|it| it.content.deleting) {
@@ -31,7 +31,7 @@ pub(super) fn of_namespaces(pass: &mut Pass<'_>) {
     }
 }
 
-pub(super) fn of_definitions(pass: &mut Pass<'_>, may_finalize: bool) {
+pub(super) fn empty_deleted_definitions(pass: &mut Pass<'_>, may_finalize: bool) {
     let state = pass.state;
     let definitions = state.documents(Kind::CustomResourceDefinition.key(), None);
     for definition in definitions.filter(|it| it.content.deleting) {

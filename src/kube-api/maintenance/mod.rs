@@ -27,7 +27,7 @@ const PASS_INTERVAL: Duration = Duration::from_millis(50);
 const PAUSE_FACTOR: u32 = 10;
 /// The longest pause of a follower. It can become the leader without a change of the state.
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay before the nodes are asked again to delete a volume.
 const VOLUME_RETRY: Duration = Duration::from_secs(30);
 /// Maximum number of documents in one log entry, and of their bytes.
@@ -42,7 +42,7 @@ pub(crate) async fn prepare(api: Arc<Api>) {
         if api.bootstrap.send_replace(failing.clone()) != failing {
             tracing::warn!(why, "cannot create the built-in Kubernetes objects");
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
     api.bootstrap.send_replace(Bootstrap::Done);
 }
@@ -100,19 +100,19 @@ async fn run_leader_pass(
     let state = api.local_state();
     let registry = api.registry(&state);
     let mut pass = Pass::new(&state, &registry, api.context.control.cluster_time(&state));
-    let began = Instant::now();
+    let started = Instant::now();
     compute::in_place(|| {
         owners::collect(&mut pass);
         // A dependent's owner can be looked up only while the owner's definition exists.
         let are_dependents_collected = pass.writes.is_empty();
         owners::finalize(&mut pass);
-        contents::of_namespaces(&mut pass);
-        contents::of_definitions(&mut pass, are_dependents_collected);
+        contents::empty_deleted_namespaces(&mut pass);
+        contents::empty_deleted_definitions(&mut pass, are_dependents_collected);
         claims::reconcile(&mut pass);
         expiry::remove_expired(&mut pass);
         pass.add_pending_load_balancers();
     });
-    let pause = PASS_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+    let pause = PASS_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
     let mut wake_after = pass.wake_after;
     let mut has_failed = !is_complete;
     for write in batches(pass.writes) {
@@ -136,7 +136,7 @@ async fn run_leader_pass(
         }
     }
     if has_failed {
-        (RETRY, Duration::ZERO)
+        (RETRY_DELAY, Duration::ZERO)
     } else {
         (pause, wake_after)
     }

@@ -39,8 +39,8 @@ pub(super) fn collect(pass: &mut Pass<'_>) {
             .clone()
             .map(|it| owner(pass, document, it))
             .collect();
-        let stays = owners.contains(&Owner::Present) || owners.contains(&Owner::Orphaning);
-        if !stays {
+        let has_live_owner = owners.contains(&Owner::Present) || owners.contains(&Owner::Orphaning);
+        if !has_live_owner {
             // Dependents that are being deleted do not count, so that a cycle ends.
             let has_dependents = || {
                 let mut all = state.owned_documents().filter(|it| !it.content.deleting);

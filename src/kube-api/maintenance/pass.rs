@@ -118,9 +118,9 @@ impl<'a> Pass<'a> {
         };
         let has_pods = || {
             let services = state.services_and_departed();
-            let mut own = services.filter(|it| state.namespace_of(it.name()) == namespace);
+            let mut in_namespace = services.filter(|it| state.namespace_of(it.name()) == namespace);
             // A workload that has not been removed can still start pods.
-            own.any(|it| {
+            in_namespace.any(|it| {
                 state.service(it.id).is_some()
                     || state.tasks_of(it.id).any(|task| !task.has_ended())
             })

@@ -34,9 +34,9 @@ impl PodRequest {
     }
 
     pub(super) fn require_node(&self) -> Result<(), Status> {
-        let unplaced = || format!("pod {} does not have a host assigned", self.name);
+        let unscheduled = || format!("pod {} does not have a host assigned", self.name);
         let node = self.task.node.map(drop);
-        node.ok_or_else(|| Status::bad_request(unplaced()))
+        node.ok_or_else(|| Status::bad_request(unscheduled()))
     }
 }
 

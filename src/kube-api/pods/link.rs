@@ -38,7 +38,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 /// reset the connection and discard the output that is on its way.
 const LINGER: Duration = Duration::from_secs(60);
 /// How long a session may take to deliver the last input of a client that has left.
-const LAST_INPUT: Duration = Duration::from_secs(5);
+const LAST_INPUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One end of a connection. Dropping it closes the connection, after the queued output.
 pub(super) struct Link {
@@ -79,11 +79,11 @@ pub(super) async fn read_chunk<'a>(
     (length > 0).then_some(&buffer[..length])
 }
 
-fn offers(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+fn offers(headers: &HeaderMap, name: &HeaderName, protocol: &str) -> bool {
     let values = headers.get_all(name).iter();
     let values = values.filter_map(|value| value.to_str().ok());
     let mut offered = values.flat_map(|value| value.split(','));
-    offered.any(|it| it.trim().eq_ignore_ascii_case(wanted))
+    offered.any(|it| it.trim().eq_ignore_ascii_case(protocol))
 }
 
 impl Handshake {
@@ -145,7 +145,7 @@ impl Handshake {
             });
             tokio::select! {
                 () = &mut session => connection.await,
-                () = &mut connection => timeout(LAST_INPUT, session).await.unwrap_or(()),
+                () = &mut connection => timeout(LAST_INPUT_TIMEOUT, session).await.unwrap_or(()),
             }
         });
         let mut response = Response::new(whole(Bytes::new()));

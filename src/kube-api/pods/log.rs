@@ -58,14 +58,14 @@ pub(crate) async fn log(pod: PodRequest, request: Request<Incoming>) -> Result<R
 impl Options {
     fn read(query: &Query, pod: &str, now: Timestamp) -> Result<Self, Status> {
         let mut errors = Vec::new();
-        let mut number = |name: &str, least: i64| -> Result<Option<u64>, Status> {
+        let mut number = |name: &str, min: i64| -> Result<Option<u64>, Status> {
             let Some(text) = query.get(name) else {
                 return Ok(None);
             };
             let malformed = |_| Status::bad_request(format!("{name}: {text:?} is not an integer"));
             let number: i64 = text.parse().map_err(malformed)?;
-            if number < least {
-                let rule = match least {
+            if number < min {
+                let rule = match min {
                     0 => "must be greater than or equal to 0",
                     _ => "must be greater than 0",
                 };

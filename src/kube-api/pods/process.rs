@@ -25,7 +25,7 @@ const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-^,ctrl-@";
 /// An exec can be resized only once it runs, and has its exit code shortly after its output ends.
 const ATTEMPTS: u32 = 8;
 /// The first pause between attempts, which doubles.
-const PAUSE: Duration = Duration::from_millis(20);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 
 struct EngineProcess {
     client: Client,
@@ -92,13 +92,13 @@ pub(crate) async fn attach(
     streams.tty = found["Config"]["Tty"] == true;
     streams.stdin &= found["Config"]["OpenStdin"] == true;
     let stdin = streams.stdin.to_string();
-    let wanted = [
+    let parameters = [
         ("stream", "1"),
         ("stdout", "1"),
         ("stderr", "1"),
         ("stdin", stdin.as_str()),
     ];
-    let path = target(&["containers", &process.id, "attach"], &wanted);
+    let path = target(&["containers", &process.id, "attach"], &parameters);
     require_running(&found)?;
     let handshake = handshake(&request)?;
     let engine = upgrade(&process.client, &path).await?;
@@ -167,7 +167,7 @@ impl Process for EngineProcess {
             if self.client.post_empty(&path).await.is_ok() {
                 return;
             }
-            sleep(PAUSE * 2_u32.pow(attempt)).await;
+            sleep(INITIAL_BACKOFF * 2_u32.pow(attempt)).await;
         }
     }
 
@@ -184,7 +184,7 @@ impl Process for EngineProcess {
             {
                 return Ok(code);
             }
-            sleep(PAUSE * 2_u32.pow(attempt)).await;
+            sleep(INITIAL_BACKOFF * 2_u32.pow(attempt)).await;
         }
         let message = "the connection to the command was lost, and it is still running";
         Err(Status::new(500, "InternalError", message))

@@ -78,19 +78,19 @@ pub(crate) async fn proxy(
         http1::send(stream, Request::from_parts(parts, body), spawn),
     )
     .await;
-    let (mut answer, ()) = sent.map_err(unreachable)?.map_err(unreachable)?;
+    let (mut pod_response, ()) = sent.map_err(unreachable)?.map_err(unreachable)?;
 
-    let has_switched = answer.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let has_switched = pod_response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if has_switched {
         let client = client.ok_or_else(|| unreachable("the pod switched protocols unasked"))?;
-        let server = hyper::upgrade::on(&mut answer);
+        let server = hyper::upgrade::on(&mut pod_response);
         guard.clone().spawn(&pod.docker, async move {
             if let Ok((client, server)) = tokio::try_join!(client, server) {
                 drop(couple(TokioIo::new(client), TokioIo::new(server)).await);
             }
         });
     }
-    let (parts, body) = answer.into_parts();
+    let (parts, body) = pod_response.into_parts();
     let mut response = Response::new(if has_switched {
         whole(bytes::Bytes::new())
     } else {

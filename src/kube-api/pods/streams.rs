@@ -204,12 +204,12 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Exits {
+    struct FakeProcess {
         code: i64,
         size: Cell<(u16, u16)>,
     }
 
-    impl Process for Exits {
+    impl Process for FakeProcess {
         async fn resize(&self, columns: u16, lines: u16) {
             self.size.set((columns, lines));
         }
@@ -230,7 +230,7 @@ mod tests {
     /// Sends the messages, and returns what arrives in each channel.
     async fn run(
         streams: Streams,
-        process: &Exits,
+        process: &FakeProcess,
         messages: Vec<Bytes>,
         engine: impl AsyncFnOnce(DuplexStream),
     ) -> [Vec<u8>; 4] {
@@ -269,9 +269,9 @@ mod tests {
         let data: Vec<u8> = (0..=255).cycle().take(100_000).collect();
         let mut messages = Vec::from_iter(data.chunks(999).map(|it| in_channel(STDIN, it)));
         messages.push(in_channel(CLOSE, &[STDIN]));
-        let process = Exits {
+        let process = FakeProcess {
             code: 3,
-            ..Exits::default()
+            ..FakeProcess::default()
         };
         let channels = run(
             PIPES,
@@ -294,7 +294,7 @@ mod tests {
     async fn unread_input_is_no_error_but_truncated_output_is() {
         for (length, expected) in [(12, "Success"), (11, "Failure"), (3, "Failure")] {
             let messages = vec![in_channel(STDIN, &[0; 500]); 20];
-            let process = Exits::default();
+            let process = FakeProcess::default();
             let channels = run(
                 PIPES,
                 &process,
@@ -317,7 +317,7 @@ mod tests {
             in_channel(STDIN, b"x"),
         ];
         let streams = Streams { tty: true, ..PIPES };
-        let process = Exits::default();
+        let process = FakeProcess::default();
         let channels = run(
             streams,
             &process,

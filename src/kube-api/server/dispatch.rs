@@ -17,7 +17,7 @@ use swarmr_spec::ClientId;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::response::{add_warnings, from_buffered, of_status};
+use super::response::{add_warnings, from_buffered, from_status};
 use super::route::{Routed, find, route};
 use crate::Response;
 use crate::api::Api;
@@ -64,7 +64,7 @@ pub(super) async fn answer(api: Arc<Api>, peer: Peer, request: Request<Incoming>
     });
     let mut response = result.unwrap_or_else(|status| {
         exchange.audit(&api, &status);
-        of_status(&status)
+        from_status(&status)
     });
     if let Some(unread) = exchange.request {
         discard_body(unread, response.headers_mut()).await;
@@ -146,8 +146,8 @@ impl Exchange {
                 .request
                 .as_ref()
                 .and_then(|it| it.extensions().get::<Slot>());
-            let begun = slot.map(|it| it.begin_stream_of(sender.credentials.owner(), STREAMS));
-            begun.transpose().map_err(error::from_listener_error)?;
+            let admitted = slot.map(|it| it.begin_stream_of(sender.credentials.owner(), STREAMS));
+            admitted.transpose().map_err(error::from_listener_error)?;
         }
         if let Some(request) = self.request.take_if(|_| is_stream) {
             let connecting = streams::connect(&call, permit(), peer.revoked.clone(), request);

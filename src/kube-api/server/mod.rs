@@ -106,7 +106,7 @@ impl TlsFrontEnd for Api {
         };
         let stop = self.stop.clone();
         let handler = move |request| Box::pin(dispatch::answer(self, peer, request));
-        let refuse = |refusal| response::of_status(&error::from_listener_error(refusal));
+        let refuse = |refusal| response::from_status(&error::from_listener_error(refusal));
         connection.serve(stop, refuse, handler).await;
     }
 }

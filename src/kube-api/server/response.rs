@@ -13,21 +13,21 @@ use crate::handlers::BufferedResponse;
 const MAX_WARNINGS: usize = 50;
 const MAX_WARNING_CHARACTERS: usize = 1024;
 
-pub(super) fn from_buffered(mut answer: BufferedResponse, is_pretty: bool) -> Response {
-    if is_pretty && let Ok(value) = serde_json::from_slice::<Value>(&answer.json) {
-        answer.json = format!("{value:#}\n").into_bytes();
+pub(super) fn from_buffered(mut buffered: BufferedResponse, is_pretty: bool) -> Response {
+    if is_pretty && let Ok(value) = serde_json::from_slice::<Value>(&buffered.json) {
+        buffered.json = format!("{value:#}\n").into_bytes();
     }
-    let mut response = Response::new(whole(answer.json));
-    let code = StatusCode::from_u16(answer.code);
+    let mut response = Response::new(whole(buffered.json));
+    let code = StatusCode::from_u16(buffered.code);
     *response.status_mut() = code.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-    add_warnings(&mut response, answer.warnings);
+    add_warnings(&mut response, buffered.warnings);
     response
 }
 
-pub(super) fn of_status(status: &Status) -> Response {
+pub(super) fn from_status(status: &Status) -> Response {
     let mut response = from_buffered(BufferedResponse::new(status.code, &status.to_json()), false);
     if let Some(seconds) = status.details["retryAfterSeconds"].as_u64() {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());

@@ -184,14 +184,14 @@ fn grace_period_warning(
     pod: &Value,
     options: &DeleteOptions,
 ) -> Option<String> {
-    let own = k8s::Pod::new(pod)
+    let matching = k8s::Pod::new(pod)
         .spec()
         .termination_grace_period_seconds()?;
-    let differs = options.grace_period_s.is_some_and(|it| it != own);
+    let differs = options.grace_period_s.is_some_and(|it| it != matching);
     (resource.kind == Kind::Pod && differs).then(|| {
         format!(
             "gracePeriodSeconds does not change how long the containers of pod {} may take to \
-             stop: that is its terminationGracePeriodSeconds, {own}",
+             stop: that is its terminationGracePeriodSeconds, {matching}",
             k8s::metadata(pod).name()
         )
     })
@@ -205,8 +205,8 @@ pub(crate) fn check_no_swarm_objects(
 ) -> Result<(), String> {
     let mut found = Vec::new();
     let mut add = |kind: &str, names: &mut dyn Iterator<Item = &str>| {
-        let own = names.filter(|name| state.namespace_of(name) == namespace);
-        found.extend(own.map(|name| format!("{kind} {name}")));
+        let matching = names.filter(|name| state.namespace_of(name) == namespace);
+        found.extend(matching.map(|name| format!("{kind} {name}")));
     };
     let services = state.services().filter(|it| !it.spec.is_workload());
     add("service", &mut services.map(|it| it.name()));

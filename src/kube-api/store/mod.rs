@@ -93,12 +93,12 @@ impl Transaction<'_> {
         mut plan: impl FnMut(&State) -> Result<Plan, Status>,
     ) -> Result<Plan, Status> {
         let deadline = Instant::now() + RETRY_DEADLINE;
-        let _object_turn = if self.name.is_empty() || self.is_dry_run {
+        let _object_guard = if self.name.is_empty() || self.is_dry_run {
             None
         } else {
             Some(self.lock_queue(self.name, deadline).await?)
         };
-        let mut scope_turn = None;
+        let mut scope_guard = None;
         let mut state = self.api.local_state();
         let mut is_fresh = false;
         let mut races = 0;
@@ -107,7 +107,7 @@ impl Transaction<'_> {
             let (op, planned) = match self.prepare(&mut plan, &state, rejections > 0) {
                 Ok((Some(op), planned)) => (op, planned),
                 // The leader checks a proposal, but any other answer could rest on a stale state.
-                answer => {
+                result => {
                     if !is_fresh {
                         let seen = state.index();
                         state = self.api.read().await?;
@@ -116,7 +116,7 @@ impl Transaction<'_> {
                             continue;
                         }
                     }
-                    return answer.map(|(_, planned)| planned);
+                    return result.map(|(_, planned)| planned);
                 }
             };
             let failed = |error| {
@@ -137,8 +137,8 @@ impl Transaction<'_> {
                 return Err(failed(rejected.into()));
             }
             // Writers of different objects collide on guards, such as those of a quota.
-            if races == 2 && scope_turn.is_none() {
-                scope_turn = Some(self.lock_queue("", deadline).await?);
+            if races == 2 && scope_guard.is_none() {
+                scope_guard = Some(self.lock_queue("", deadline).await?);
             }
             sleep(backoff(races + rejections)).await;
             // This manager has applied the rejected entry, and so all that came before the request.
@@ -152,7 +152,7 @@ impl Transaction<'_> {
         &self,
         plan: &mut impl FnMut(&State) -> Result<Plan, Status>,
         state: &State,
-        wants_trial: bool,
+        dry_run_first: bool,
     ) -> Result<(Option<Op>, Plan), Status> {
         let mut planned = plan(state)?;
         let write = planned.write.take();
@@ -168,7 +168,7 @@ impl Transaction<'_> {
             authorized.map_err(|error| failed(error.into()))?;
         }
         if !self.is_dry_run {
-            if wants_trial {
+            if dry_run_first {
                 dry_run_op(self.context, state, op.clone()).map_err(failed)?;
             }
             return Ok((Some(op), planned));
@@ -205,8 +205,8 @@ impl Transaction<'_> {
     async fn lock_queue(&self, name: &str, deadline: Instant) -> Result<QueueGuard, Status> {
         let key = DocumentKey::new(self.resource.key(), self.namespace, name);
         let is_shared = || self.context.control.consensus().voters.len() > 1;
-        let turn = self.api.queues.wait(key, deadline, is_shared).await;
-        turn.ok_or_else(|| {
+        let guard = self.api.queues.wait(key, deadline, is_shared).await;
+        guard.ok_or_else(|| {
             let why = "too many clients are writing this object; retry later";
             error::too_many_requests(why.to_owned(), 1)
         })

@@ -48,10 +48,11 @@ pub(crate) fn is_current_version(
     if latest.is_ok_and(|latest| version >= latest) {
         return true;
     }
-    let then = state_at(api, index);
-    let then = then.and_then(|it| swarmr_kube_view::get(&it, resource, &key.namespace, &key.name));
-    then.is_some_and(|then| {
+    let at_version = state_at(api, index);
+    let at_version =
+        at_version.and_then(|it| swarmr_kube_view::get(&it, resource, &key.namespace, &key.name));
+    at_version.is_some_and(|at_version| {
         let mut parts = WRITABLE.iter();
-        parts.all(|part| then.pointer(part) == current.pointer(part))
+        parts.all(|part| at_version.pointer(part) == current.pointer(part))
     })
 }

@@ -70,9 +70,9 @@ impl Event {
         let (namespace, name) = &subject.key;
         let resource = subject.kind.resource();
         let parts = [&*subject.uid, self.reason, &self.id, &self.field_path];
-        let own_name = format!("{name}.{:016x}", hash(&parts) >> 64);
+        let event_name = format!("{name}.{:016x}", hash(&parts) >> 64);
         let uid = derived_uid(&parts);
-        let mut object = computed(Kind::Event, namespace, &own_name, &uid, self.first_at);
+        let mut object = computed(Kind::Event, namespace, &event_name, &uid, self.first_at);
         let mut event = k8s::Event::edit(&mut object);
         event
             .metadata()

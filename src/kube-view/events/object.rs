@@ -55,9 +55,9 @@ pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
         _ => {
             let service = workload::find(state, kind, (&key.0, &key.1));
             let mut events = service
-                .map(|it| of_service(state, kind, it))
+                .map(|it| service_events(state, kind, it))
                 .unwrap_or_default();
-            events.extend(object.status().conditions().filter_map(of_condition));
+            events.extend(object.status().conditions().filter_map(condition_event));
             events
         }
     };
@@ -95,7 +95,7 @@ fn pending_load_balancer(service: k8s::Service<'_>, at: Timestamp) -> Option<Eve
     })
 }
 
-fn of_condition(condition: k8s::Condition<'_>) -> Option<Event> {
+fn condition_event(condition: k8s::Condition<'_>) -> Option<Event> {
     let at = condition.last_transition_time().unwrap_or_default();
     let message = condition.message();
     match (condition.type_(), condition.reason()) {
@@ -107,7 +107,7 @@ fn of_condition(condition: k8s::Condition<'_>) -> Option<Event> {
     }
 }
 
-fn of_service(state: &State, kind: Kind, service: &Service) -> Vec<Event> {
+fn service_events(state: &State, kind: Kind, service: &Service) -> Vec<Event> {
     let mut events = Vec::new();
     let withheld = state.tasks_of(service.id).filter(|it| is_withheld(it));
     if let Some(task) = withheld.min_by_key(|it| it.slot) {

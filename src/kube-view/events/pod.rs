@@ -45,7 +45,7 @@ pub(super) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
             detail
                 .containers
                 .iter()
-                .flat_map(|it| of_container(task, it)),
+                .flat_map(|it| container_events(task, it)),
         ),
         (None, Some(since)) => events.push(Event::normal("Started", since, "Started container")),
         (None, None) => {}
@@ -85,7 +85,7 @@ fn node_is_down(state: &State, task: &Task) -> bool {
     !task.has_ended() && !state.is_on_live_node(task)
 }
 
-fn of_container(task: &Task, report: &ContainerReport) -> Vec<Event> {
+fn container_events(task: &Task, report: &ContainerReport) -> Vec<Event> {
     let name = &report.name;
     let at = task.meta.updated_at;
     let restarts = u64::from(report.restarts);

@@ -107,24 +107,27 @@ impl<'a> Backends<'a> {
                 .labels()
                 .insert("service.kubernetes.io/headless", "");
         }
-        let written = document
+        let declared = document
             .meta
             .version
             .max(self.state.documents_written(kind.key()));
-        json::set_version(&mut object, written.max(self.state.touched().assignments()));
+        json::set_version(
+            &mut object,
+            declared.max(self.state.touched().assignments()),
+        );
         (object, service)
     }
 
     fn ports(&self, service: &Value, targets: &[Option<u16>]) -> Value {
         let ports = self.native.spec.ports.iter().zip(targets);
         let ports = ports.filter_map(|(port, target)| {
-            let mut written = k8s::Service::new(service).spec().ports();
-            let written = written.find(|it| it.name() == port.name);
+            let mut declared = k8s::Service::new(service).spec().ports();
+            let declared = declared.find(|it| it.name() == port.name);
             let port = json!({
                 "name": port.name,
                 "port": (*target)?,
                 "protocol": protocol_name(port.protocol),
-                "appProtocol": written.and_then(|it| it.app_protocol()),
+                "appProtocol": declared.and_then(|it| it.app_protocol()),
             });
             Some(compact(port, &[]))
         });

@@ -51,10 +51,10 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
     let name = &*document.key.name;
     let mut service = document.json();
     let mut version = document.meta.version;
-    let written = k8s::Service::new(&service).spec();
-    let has_address = written.type_() != "ExternalName";
-    let has_families = !written.ip_families().is_empty();
-    let has_family_policy = written.ip_family_policy().is_some();
+    let declared_spec = k8s::Service::new(&service).spec();
+    let has_address = declared_spec.type_() != "ExternalName";
+    let has_families = !declared_spec.ip_families().is_empty();
+    let has_family_policy = declared_spec.ip_family_policy().is_some();
     let mut editor = k8s::Service::edit(&mut service);
     if let Some(native) = native(state, (namespace, name)).filter(|_| has_address) {
         let address = native

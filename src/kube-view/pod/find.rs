@@ -147,10 +147,12 @@ fn with_generated_name<'a>(state: &'a State, namespace: &str, name: &str) -> Opt
         };
         let mut pairs = letters(base).zip(letters(name)).take(KEPT_LETTERS);
         pairs.all(|(a, b)| a == b).then_some(())?;
-        let own = Some(state.namespace_of(service.name())).filter(|it| *it == namespace)?;
+        let service_namespace =
+            Some(state.namespace_of(service.name())).filter(|it| *it == namespace)?;
         let tasks = visible_tasks(state, service).skip_while(|task| task.id < lowest);
         let tasks = tasks.take_while(|task| task.id.to_string().starts_with(id_start));
-        (tasks.map(|task| Pod::of_task(state, own, task))).find(|pod| pod.name == name)
+        (tasks.map(|task| Pod::of_task(state, service_namespace, task)))
+            .find(|pod| pod.name == name)
     })
 }
 
@@ -189,12 +191,12 @@ fn with_fixed_names<'a>(
             }
             _ => continue,
         };
-        let own = state.namespace_of(service.name());
-        if own == namespace {
+        let service_namespace = state.namespace_of(service.name());
+        if service_namespace == namespace {
             let tasks = visible_tasks(state, service).filter(|task| {
                 slots.is_none_or(|slots| task.slot.number().is_some_and(|it| slots.contains(&it)))
             });
-            let found = tasks.map(|task| Pod::of_task(state, own, task));
+            let found = tasks.map(|task| Pod::of_task(state, service_namespace, task));
             pods.extend(found.filter(|pod| names.contains(&pod.name)));
         }
     }
@@ -214,14 +216,15 @@ pub(crate) fn affected_tasks<'a>(delta: &Delta<'a>) -> Vec<(&'a State, &'a Task)
         };
         let namespace = delta.after.namespace_of(new.name());
         let versions = changed_versions(old, new, namespace);
-        let was = Visibility::of(delta.before, old);
-        let is = Visibility::of(delta.after, new);
-        if versions.is_empty() && was.runs == is.runs {
+        let old_visibility = Visibility::of(delta.before, old);
+        let new_visibility = Visibility::of(delta.after, new);
+        if versions.is_empty() && old_visibility.runs == new_visibility.runs {
             continue;
         }
         for state in delta.states() {
             let affected = state.tasks_of(id).filter(|task| {
-                versions.contains(&task.spec_version) || was.shows(task) != is.shows(task)
+                versions.contains(&task.spec_version)
+                    || old_visibility.shows(task) != new_visibility.shows(task)
             });
             tasks.extend(affected.map(|task| (state, &**task)));
         }
@@ -236,13 +239,13 @@ fn changed_versions(old: &Service, new: &Service, namespace: &str) -> BTreeSet<u
         None => old.spec.labels != new.spec.labels,
         Some(it) => it.kind == WorkloadKind::Pod && !Arc::ptr_eq(&old.spec, &new.spec),
     };
-    let shown = |spec: &'_ ServiceSpec| {
+    let visible = |spec: &'_ ServiceSpec| {
         let labels = spec.task_template.container_spec.labels.clone();
         (Template::of_tasks(spec, namespace), labels)
     };
     let changed = new.specs.iter().filter(|(version, spec)| {
         let previous = old.spec_at(**version).filter(|it| !Arc::ptr_eq(it, spec));
-        follows_service || previous.is_some_and(|previous| shown(previous) != shown(spec))
+        follows_service || previous.is_some_and(|previous| visible(previous) != visible(spec))
     });
     changed.map(|(version, _)| *version).collect()
 }
@@ -276,8 +279,8 @@ pub(crate) fn candidates<'a>(delta: &Delta<'a>) -> Vec<[Option<Pod<'a>>; 2]> {
             let namespace = state.namespace_of(service.name());
             let visibility = Visibility::of(state, service);
             let tasks = tasks.iter().filter_map(|id| state.task(*id));
-            let shown = tasks.filter(|task| visibility.shows(task));
-            pods.extend(shown.map(|task| Pod::of_task(state, namespace, task)));
+            let visible = tasks.filter(|task| visibility.shows(task));
+            pods.extend(visible.map(|task| Pod::of_task(state, namespace, task)));
         }
         for pod in pods {
             let key = (pod.namespace, pod.name.clone());

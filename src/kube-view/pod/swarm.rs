@@ -62,12 +62,12 @@ pub(super) fn template(spec: &ServiceSpec, namespace: &str) -> Value {
         }
     }
     let mut labels = labels(spec, namespace);
-    let own = main
+    let container_labels = main
         .spec
         .labels
         .iter()
         .filter(|it| it.0 != SHORT_NAME_LABEL);
-    labels.extend(own.map(|(key, value)| (key.clone(), value.clone())));
+    labels.extend(container_labels.map(|(key, value)| (key.clone(), value.clone())));
     json!({"metadata": {"labels": labels}, "spec": pod})
 }
 

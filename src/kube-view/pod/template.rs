@@ -151,9 +151,9 @@ fn add_token(spec: &mut Value, native: &ServiceSpec) {
     }
     let mut is_mounted = false;
     for_each_container(spec, native, |container, native| {
-        let mut own = k8s::Container::new(container).volume_mounts();
+        let mut existing_mounts = k8s::Container::new(container).volume_mounts();
         if (native.options.volume_mounts.iter()).any(|it| it.target == TOKEN_PATH)
-            && !own.any(|it| it.mount_path() == TOKEN_PATH)
+            && !existing_mounts.any(|it| it.mount_path() == TOKEN_PATH)
         {
             let mount = json!({"name": TOKEN_VOLUME, "mountPath": TOKEN_PATH, "readOnly": true});
             k8s::Container::edit(container).volume_mounts().push(mount);

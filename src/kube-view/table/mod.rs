@@ -25,7 +25,7 @@ pub fn table(resource: &Resource, objects: Vec<Value>, include: &str, now: Times
         let cells = Value::from_iter(columns.iter().map(|it| it.cell(&object)));
         let condition =
             pod::row_condition(k8s::Pod::new(&object)).filter(|_| resource.kind == Kind::Pod);
-        let carried = match include {
+        let included = match include {
             "None" => Value::Null,
             "Object" => {
                 convert::from_storage(resource, &mut object);
@@ -43,7 +43,7 @@ pub fn table(resource: &Resource, objects: Vec<Value>, include: &str, now: Times
         };
         let conditions = condition.map(|it| ("conditions", json!([it])));
         object_of(
-            [("cells", cells), ("object", carried)]
+            [("cells", cells), ("object", included)]
                 .into_iter()
                 .chain(conditions),
         )

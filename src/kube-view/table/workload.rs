@@ -22,7 +22,7 @@ pub(super) fn deployment(now: Timestamp) -> Vec<Column> {
         Column::age(now),
         containers(workload_spec),
         images(workload_spec),
-        selects(workload_spec),
+        selector_column(workload_spec),
     ]
 }
 
@@ -37,7 +37,7 @@ pub(super) fn replica_set(now: Timestamp) -> Vec<Column> {
         Column::age(now),
         containers(workload_spec),
         images(workload_spec),
-        selects(workload_spec),
+        selector_column(workload_spec),
     ]
 }
 
@@ -75,7 +75,7 @@ pub(super) fn daemon_set(now: Timestamp) -> Vec<Column> {
         Column::age(now),
         containers(workload_spec),
         images(workload_spec),
-        selects(workload_spec),
+        selector_column(workload_spec),
     ]
 }
 
@@ -128,7 +128,7 @@ pub(super) fn job(now: Timestamp) -> Vec<Column> {
         Column::age(now),
         containers(workload_spec),
         images(workload_spec),
-        selects(workload_spec),
+        selector_column(workload_spec),
     ]
 }
 
@@ -159,7 +159,7 @@ pub(super) fn cron_job(now: Timestamp) -> Vec<Column> {
         Column::age(now),
         containers(job_spec),
         images(job_spec),
-        selects(job_spec),
+        selector_column(job_spec),
     ]
 }
 
@@ -217,14 +217,14 @@ fn target(metric: k8s::MetricSpec<'_>, status: k8s::MetricStatus<'_>) -> String 
         _ => (metric.external().target(), status.external().current()),
     };
     let percent = |utilization: Option<i64>| scalar(utilization.map(|it| format!("{it}%")));
-    let [current, wanted] = match target.type_() {
+    let [current, desired] = match target.type_() {
         "Utilization" => [current.average_utilization(), target.average_utilization()].map(percent),
         "AverageValue" => {
             [current.average_value(), target.average_value()].map(|it| it.as_str().to_owned())
         }
         _ => [current.value(), target.value()].map(|it| it.as_str().to_owned()),
     };
-    let values = format!("{}/{wanted}", or(current, "<unknown>"));
+    let values = format!("{}/{desired}", or(current, "<unknown>"));
     match metric.type_() {
         "Resource" => format!("{}: {values}", metric.resource().name()),
         "ContainerResource" => format!("{}: {values}", metric.container_resource().name()),
@@ -304,7 +304,7 @@ fn images(spec: FindSpec) -> Column {
     .wide()
 }
 
-fn selects(spec: FindSpec) -> Column {
+fn selector_column(spec: FindSpec) -> Column {
     Column::new("Selector", move |it| selector_text(spec(it).selector()))
         .or(NONE)
         .wide()

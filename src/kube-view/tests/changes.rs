@@ -250,7 +250,7 @@ fn unversioned(mut object: Value) -> Value {
 }
 
 /// Lists a kind, and checks that the other ways to read it agree and that it fits its schema.
-fn listed(
+fn checked_list(
     state: &State,
     kind: Kind,
     scope: Option<&str>,
@@ -295,7 +295,7 @@ fn check(states: &[State], kind: Kind, scope: Option<&str>) {
         let before = &pair[0];
         let after = &pair[1];
         if step == 0 {
-            cache = listed(before, kind, scope, false);
+            cache = checked_list(before, kind, scope, false);
         }
         let context = format!("{kind:?} at index {}", after.index());
         for change in crate::changes(before, after, kind.resource(), scope) {
@@ -311,7 +311,7 @@ fn check(states: &[State], kind: Kind, scope: Option<&str>) {
             assert_eq!(cache.remove(&key), old, "{context}");
             cache.extend(new.map(|it| (key, it)));
         }
-        let expected = listed(after, kind, scope, step % 16 == 0);
+        let expected = checked_list(after, kind, scope, step % 16 == 0);
         for key in cache.keys().chain(expected.keys()) {
             assert_eq!(cache.get(key), expected.get(key), "{context}");
         }

@@ -20,11 +20,11 @@ const RESOURCE: Kind = Kind::PodDisruptionBudget;
 
 /// Returns `None` for a budget that selects nothing.
 fn selector_of(budget: &Value) -> Option<LabelSelector> {
-    let written = k8s::PodDisruptionBudget::new(budget)
+    let declared = k8s::PodDisruptionBudget::new(budget)
         .spec()
         .selector()
         .if_set()?;
-    selector::from_json(written).ok()
+    selector::from_json(declared).ok()
 }
 
 #[derive(Default)]
@@ -63,9 +63,9 @@ impl Health {
                 count
             }
             (Some(share), _) => share.round_up(health.expected),
-            (None, Some(most)) => health
+            (None, Some(max_unavailable)) => health
                 .expected
-                .saturating_sub(most.round_up(health.expected)),
+                .saturating_sub(max_unavailable.round_up(health.expected)),
             (None, None) => 0,
         };
         health

@@ -122,7 +122,7 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
 fn keys_of(state: &State, service: &Service, kind: Kind) -> Vec<Key> {
     let namespace = state.namespace_of(service.name());
     match (identity(&service.spec, namespace), service.spec.workload()) {
-        ((own, name), _) if own == kind => vec![key(namespace, name)],
+        ((service_kind, name), _) if service_kind == kind => vec![key(namespace, name)],
         ((Kind::CronJob, _), Some(workload)) if kind == Kind::Job => {
             let runs = service.job.iter().flat_map(|job| job.runs());
             let names = runs.map(|run| run_job_name(workload, run.number));

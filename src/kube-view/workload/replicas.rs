@@ -239,16 +239,16 @@ pub(super) fn stateful_set(
             revisions.filter(|it| Some(&it.template_hash) != update.map(|it| &it.template_hash));
         outdated.min_by_key(|it| it.revision).or(update)
     });
-    let of_current = Counts::of(state, service, |task| {
-        let own = service.and_then(|service| revision::of_task(service, task));
-        own.map(|it| &it.template_hash) == current.map(|it| &it.template_hash)
+    let current_counts = Counts::of(state, service, |task| {
+        let task_revision = service.and_then(|service| revision::of_task(service, task));
+        task_revision.map(|it| &it.template_hash) == current.map(|it| &it.template_hash)
     });
     let status = json!({
         "observedGeneration": object.metadata().generation(),
         "replicas": counts.replicas,
         "readyReplicas": counts.ready,
         "availableReplicas": counts.available,
-        "currentReplicas": of_current.replicas,
+        "currentReplicas": current_counts.replicas,
         "updatedReplicas": counts.updated,
         "currentRevision": current.map(revision::name),
         "updateRevision": update.map(revision::name),
@@ -281,10 +281,10 @@ pub(super) fn daemon_set(
             ready.extend(node);
             available.extend(node.filter(|_| has_been_ready_long_enough(service, task)));
         }
-        let open = state
+        let eligible = state
             .nodes()
             .filter(|it| !service.stopped && is_eligible_node(it, &service.spec));
-        desired.extend(open.map(|it| it.id).chain(scheduled.iter().copied()));
+        desired.extend(eligible.map(|it| it.id).chain(scheduled.iter().copied()));
     }
     let status = json!({
         "observedGeneration": object.metadata().generation(),

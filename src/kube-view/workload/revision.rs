@@ -70,13 +70,13 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         let service = service_of(state, document)?;
         let revision = history(service).remove(hash)?;
         let workload = revision.workload;
-        let is_own =
+        let has_revision =
             |task: &Task| of_task(service, task).is_some_and(|it| it.template_hash == hash);
         let mut recorded = service.revisions.iter().filter_map(|it| it.spec.workload());
         if !recorded.any(|it| it.template_hash == hash)
             && !state
                 .tasks_of(service.id)
-                .any(|it| !it.has_ended() && is_own(it))
+                .any(|it| !it.has_ended() && has_revision(it))
         {
             return None;
         }
@@ -108,7 +108,14 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
             spec.template().metadata().labels().insert(hash_label, hash);
             spec.selector().set(deployment.selector().json().clone());
             spec.selector().match_labels().insert(hash_label, hash);
-            add_replicas(&mut object, state, service, deployment, workload, is_own);
+            add_replicas(
+                &mut object,
+                state,
+                service,
+                deployment,
+                workload,
+                has_revision,
+            );
         } else {
             // `kubectl rollout undo` sends this as a strategic merge patch.
             template["$patch"] = "replace".into();
@@ -128,18 +135,21 @@ fn add_replicas(
     service: &Service,
     deployment: k8s::DeploymentSpec<'_>,
     workload: &Workload,
-    is_own: impl Fn(&Task) -> bool,
+    has_revision: impl Fn(&Task) -> bool,
 ) {
     let desired = service.spec.replicas().unwrap_or(0);
-    let counts = Counts::of(state, Some(service), &is_own);
+    let counts = Counts::of(state, Some(service), &has_revision);
     let current = service.spec.workload();
     let is_current = current.is_some_and(|it| it.template_hash == workload.template_hash);
-    let mut wanted = state.tasks_of(service.id).filter(|it| it.is_wanted());
-    let is_alone = is_current && !service.stopped && wanted.all(|it| is_own(it));
+    let mut desired_tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
+    let is_only_revision =
+        is_current && !service.stopped && desired_tasks.all(|it| has_revision(it));
     let mut set = k8s::ReplicaSet::edit(set);
-    set.spec()
-        .replicas()
-        .set(if is_alone { desired } else { counts.replicas });
+    set.spec().replicas().set(if is_only_revision {
+        desired
+    } else {
+        counts.replicas
+    });
     set.spec()
         .min_ready_seconds()
         .set_unless_empty(deployment.min_ready_seconds());
@@ -149,12 +159,15 @@ fn add_replicas(
     let mut annotations = metadata.annotations();
     annotations.insert(REVISION_ANNOTATION, workload.revision.to_string());
     if is_current {
-        let most = desired.saturating_add(bounds(deployment, desired).0);
+        let max_replicas = desired.saturating_add(bounds(deployment, desired).0);
         annotations.insert(
             "deployment.kubernetes.io/desired-replicas",
             desired.to_string(),
         );
-        annotations.insert("deployment.kubernetes.io/max-replicas", most.to_string());
+        annotations.insert(
+            "deployment.kubernetes.io/max-replicas",
+            max_replicas.to_string(),
+        );
     }
     let failure = replica_failure(state, Some(service).filter(|_| is_current));
     let status = json!({

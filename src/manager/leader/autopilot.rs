@@ -18,16 +18,16 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Sleep time when no timer is pending, so that only a state change can create new work.
 const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 
-pub(super) async fn run(store: Store, failures: Failures, over: CancellationToken) {
+pub(super) async fn run(store: Store, failures: Failures, term_ended: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
         let wait = tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             wait = reconcile(&store, &state, &failures) => wait,
         };
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(wait) => {}
         }

@@ -10,7 +10,7 @@ pub(super) struct ClockJumps {
     /// The jump that was logged and is not applied yet.
     logged: Option<Nanos>,
     /// Whether the last proposal failed, and so may still be committed.
-    in_doubt: bool,
+    may_be_committed: bool,
 }
 
 impl ClockJumps {
@@ -31,13 +31,13 @@ impl ClockJumps {
                 "the clock jumped, or differs from the previous leader's; {consequence}"
             );
         }
-        if !can_shift || (jump.is_none() && !self.in_doubt) {
+        if !can_shift || (jump.is_none() && !self.may_be_committed) {
             return true;
         }
         let offset = state.clock_offset().0;
         let offset = Nanos(offset.saturating_add(jump.unwrap_or_default().0));
         let proposed = store.propose_local(Op::SetClockOffset(offset)).await;
-        self.in_doubt = proposed.is_err();
+        self.may_be_committed = proposed.is_err();
         match proposed {
             Ok(_) => self.logged = None,
             Err(error) => tracing::debug!(?error, "cannot commit a jump of the clock"),

@@ -16,8 +16,8 @@ const CLONE_TTL: Duration = Duration::from_secs(35);
 pub(super) struct CloneTracker(BTreeMap<NodeId, (String, Instant)>);
 
 impl CloneTracker {
-    pub(super) fn heard(&mut self, of: NodeId, twin: String, now: Instant) {
-        self.0.insert(of, (twin, now));
+    pub(super) fn heard(&mut self, node: NodeId, twin: String, now: Instant) {
+        self.0.insert(node, (twin, now));
     }
 
     /// Returns the status message for a node that has a clone.

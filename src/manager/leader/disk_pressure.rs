@@ -11,13 +11,13 @@ use crate::store::Store;
 /// Delay before retrying a failed transfer.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
+pub(super) async fn run(store: Store, me: NodeId, term_ended: CancellationToken) {
     let mut states = store.watch();
     loop {
         let successor = states.borrow_and_update().roomier_than(me);
         if let Some(successor) = successor {
             let handed_over = tokio::select! {
-                () = over.cancelled() => return,
+                () = term_ended.cancelled() => return,
                 handed_over = store.transfer_local_leadership(successor) => handed_over,
             };
             match handed_over {
@@ -30,12 +30,12 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
             }
             // After a successful transfer, the term ends during this wait.
             tokio::select! {
-                () = over.cancelled() => return,
+                () = term_ended.cancelled() => return,
                 () = tokio::time::sleep(RETRY_AFTER) => continue,
             }
         }
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
         }
     }

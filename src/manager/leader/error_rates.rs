@@ -23,7 +23,7 @@ pub(super) async fn run(
     store: Store,
     loads: Arc<LoadReader>,
     failures: Failures,
-    over: CancellationToken,
+    term_ended: CancellationToken,
 ) {
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -36,7 +36,7 @@ pub(super) async fn run(
             }
         }
     };
-    over.run_until_cancelled(work).await;
+    term_ended.run_until_cancelled(work).await;
 }
 
 /// Checks every update once. After a failed proposal, the next check decides again.
@@ -58,7 +58,7 @@ async fn check(store: &Store, loads: &LoadReader) -> anyhow::Result<()> {
         };
         tracing::info!(%service, "rolling back an update that exceeds its maximum error rate");
         match store.propose_local(op).await {
-            Ok((Reply::Rejected(refusal), _)) => result = Err(refusal.into()),
+            Ok((Reply::Rejected(rejection), _)) => result = Err(rejection.into()),
             Ok(_) => {}
             Err(error) => result = Err(error.into()),
         }

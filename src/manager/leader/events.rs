@@ -8,13 +8,13 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{Event, INBOX, Leader};
+use super::{Event, INBOX_CAPACITY, Leader};
 
 impl Leader {
     /// Handles `first` and the session events that are already queued behind it.
     pub(super) fn handle_events(&mut self, events: &mut mpsc::Receiver<Event>, first: Event) {
         let mut next = Some(first);
-        let mut budget = INBOX;
+        let mut budget = INBOX_CAPACITY;
         while let Some(event) = next {
             self.take(event);
             budget -= 1;
@@ -72,15 +72,21 @@ impl Leader {
                         ..
                     } => {
                         self.sessions.applied(node, applied);
-                        self.described(node, nodes::own_address(addr), description);
+                        self.record_description(node, nodes::own_address(addr), description);
                         self.assigner.confirmed();
                     }
-                    ToManager::Described(description) => self.described(node, None, description),
+                    ToManager::Described(description) => {
+                        self.record_description(node, None, description)
+                    }
                     ToManager::Reports(reports) => {
                         let state = self.store.state();
-                        let mut own = nodes::own_reports(&state, node, reports);
-                        correct_report_times(&state, &mut own, self.store.cluster_time(&state));
-                        self.reporter.report(own);
+                        let mut node_reports = nodes::own_reports(&state, node, reports);
+                        correct_report_times(
+                            &state,
+                            &mut node_reports,
+                            self.store.cluster_time(&state),
+                        );
+                        self.reporter.report(node_reports);
                     }
                     ToManager::Transfer(report) => {
                         self.transfers.report(&self.store.state(), node, report);
@@ -98,12 +104,17 @@ impl Leader {
         }
     }
 
-    fn described(&mut self, node: NodeId, addr: Option<String>, reported: NodeDescription) {
+    fn record_description(
+        &mut self,
+        node: NodeId,
+        addr: Option<String>,
+        reported: NodeDescription,
+    ) {
         let activity = description_activity(node);
         match nodes::own_description(&self.store.state(), node, reported) {
             Some(description) => {
                 self.failures.clear(&activity);
-                self.liveness.described(node, addr, description);
+                self.liveness.record_description(node, addr, description);
             }
             None => self.failures.failed(
                 &activity,

@@ -40,7 +40,7 @@ impl Failures {
     }
 
     /// Returns the activities that have been failing for a while at `now`.
-    pub(crate) fn lasting(&self, now: Instant) -> Vec<FailingLoop> {
+    pub(crate) fn persistent(&self, now: Instant) -> Vec<FailingLoop> {
         let failures = self.0.lock();
         let all = failures.iter().map(|(activity, failure)| FailingLoop {
             activity: activity.clone(),
@@ -61,15 +61,15 @@ mod tests {
         let start = Instant::now();
         failures.failed("scheduling", "first");
         failures.failed("scheduling", "second");
-        assert_eq!(failures.lasting(start), []);
+        assert_eq!(failures.persistent(start), []);
         let later = Instant::now() + REPORT_AFTER;
         let errors: Vec<_> = failures
-            .lasting(later)
+            .persistent(later)
             .into_iter()
             .map(|it| it.error)
             .collect();
         assert_eq!(errors, ["second"]);
         failures.clear("scheduling");
-        assert_eq!(failures.lasting(later), []);
+        assert_eq!(failures.persistent(later), []);
     }
 }

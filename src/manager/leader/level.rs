@@ -24,7 +24,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Deadline for a manager to upgrade its disk format, which may rewrite its whole log.
 const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: CancellationToken) {
+pub(super) async fn run(
+    store: Store,
+    me: NodeId,
+    failures: Failures,
+    term_ended: CancellationToken,
+) {
     let mut states = store.watch();
     let mut last_error = String::new();
     // Kept across retries, so that nodes which change often do not restart the whole transfer.
@@ -35,13 +40,13 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
             failures.clear(ACTIVITY);
             sent.clear();
             tokio::select! {
-                () = over.cancelled() => return,
+                () = term_ended.cancelled() => return,
                 changed = states.changed() => if changed.is_err() { return },
             }
             continue;
         };
         let raised = tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             raised = raise(&store, &state, me, level, &mut sent) => raised,
         };
         match raised {
@@ -56,7 +61,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
                     last_error = error;
                 }
                 tokio::select! {
-                    () = over.cancelled() => return,
+                    () = term_ended.cancelled() => return,
                     () = tokio::time::sleep(RETRY_AFTER) => {}
                 }
             }
@@ -188,7 +193,9 @@ mod tests {
         }
         assert_eq!(follower.level(), ClusterVersion::THIRD);
         let mut pairs = leader.nodes().zip(follower.nodes());
-        assert!(pairs.all(|(ours, theirs)| ours.description == theirs.description));
+        assert!(
+            pairs.all(|(on_leader, on_follower)| on_leader.description == on_follower.description)
+        );
 
         let entry = next_entry(&leader, ClusterVersion::SECOND, &BTreeSet::new());
         assert_eq!(

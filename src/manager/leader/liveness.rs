@@ -58,7 +58,7 @@ struct NodeLiveness {
     has_contact: bool,
     /// When this leader learned that the node's neighbours suspect it.
     missed_since: Option<Instant>,
-    news: Option<(Option<String>, NodeDescription)>,
+    updates: Option<(Option<String>, NodeDescription)>,
     /// Set when this leader proposes to mark the node down or unreachable, whether or not that
     /// commits. Cleared once a change back to `Ready` is committed.
     is_down_proposed: bool,
@@ -69,15 +69,15 @@ struct NodeLiveness {
 impl Liveness {
     /// `former` is the previous leader, if it was replaced for being unresponsive.
     pub(crate) fn new(view: watch::Receiver<Arc<View>>, previous: Option<NodeId>) -> Self {
-        let began = Instant::now();
+        let started = Instant::now();
         let silent = |node| {
             let known = NodeLiveness {
-                heard: began
+                heard: started
                     .checked_sub(UNRESPONSIVE_BEFORE_ELECTION)
-                    .unwrap_or(began),
+                    .unwrap_or(started),
                 has_contact: false,
                 missed_since: None,
-                news: None,
+                updates: None,
                 is_down_proposed: false,
                 down_since: None,
             };
@@ -85,7 +85,7 @@ impl Liveness {
         };
         Self {
             view,
-            last_check: began,
+            last_check: started,
             nodes: previous.into_iter().map(silent).collect(),
         }
     }
@@ -108,7 +108,7 @@ impl Liveness {
         known.has_contact = true;
     }
 
-    pub(super) fn described(
+    pub(super) fn record_description(
         &mut self,
         node: NodeId,
         addr: Option<String>,
@@ -116,14 +116,14 @@ impl Liveness {
     ) {
         // A new description can arrive before the address from the session's first message is
         // committed, so keep that address.
-        let news = &mut self.known(node).news;
-        let pending = news.take().and_then(|(addr, _)| addr);
-        *news = Some((addr.or(pending), description));
+        let updates = &mut self.known(node).updates;
+        let pending = updates.take().and_then(|(addr, _)| addr);
+        *updates = Some((addr.or(pending), description));
     }
 
     /// Records that these observations were committed.
-    pub(super) fn taken(&mut self, news: &[NodeObservation]) {
-        for observation in news {
+    pub(super) fn taken(&mut self, updates: &[NodeObservation]) {
+        for observation in updates {
             if matches!(observation.state, Some((NodeState::Ready, _))) {
                 self.known(observation.node).is_down_proposed = false;
             }
@@ -160,9 +160,12 @@ impl Liveness {
         fenced
     }
 
-    /// Returns, for each node that `news` declares down, the time since its last message.
-    pub(super) fn unresponsive_times(&mut self, news: &[NodeObservation]) -> Vec<(NodeId, Nanos)> {
-        let down = news
+    /// Returns, for each node that `updates` declares down, the time since its last message.
+    pub(super) fn unresponsive_times(
+        &mut self,
+        updates: &[NodeObservation],
+    ) -> Vec<(NodeId, Nanos)> {
+        let down = updates
             .iter()
             .filter(|it| matches!(it.state, Some((NodeState::Down, _))));
         down.map(|it| {
@@ -173,11 +176,14 @@ impl Liveness {
     }
 
     /// Requeues observations that were not committed.
-    pub(super) fn requeue(&mut self, news: Vec<NodeObservation>) {
-        for observation in news {
+    pub(super) fn requeue(&mut self, updates: Vec<NodeObservation>) {
+        for observation in updates {
             if let Some(description) = observation.description {
                 let known = self.known(observation.node);
-                known.news = known.news.take().or(Some((observation.addr, description)));
+                known.updates = known
+                    .updates
+                    .take()
+                    .or(Some((observation.addr, description)));
             }
         }
     }
@@ -197,7 +203,7 @@ impl Liveness {
         let daemon_timeout = state
             .cluster()
             .map_or(ClusterSpec::DAEMON_TIMEOUT, |it| it.spec.daemon_timeout());
-        let news = state
+        let updates = state
             .nodes()
             .filter_map(|node| {
                 let id = gossip::NodeId(node.id.bits());
@@ -213,7 +219,7 @@ impl Liveness {
             })
             .collect();
         self.last_check = Instant::now();
-        news
+        updates
     }
 
     fn check_node(
@@ -231,7 +237,7 @@ impl Liveness {
             description: None,
             addr: None,
         };
-        if let Some((addr, description)) = known.news.take() {
+        if let Some((addr, description)) = known.updates.take() {
             observation.addr = addr.filter(|addr| *addr != node.addr);
             let description = with_engine_facts(description, &node.description);
             observation.description = (description != node.description).then_some(description);
@@ -245,20 +251,20 @@ impl Liveness {
             silence,
             grace,
         );
-        let is = node.status.state;
+        let current_state = node.status.state;
         observation.state = match verdict {
-            Verdict::Down(why) if is != NodeState::Down && silence >= tolerated => {
+            Verdict::Down(why) if current_state != NodeState::Down && silence >= tolerated => {
                 known.is_down_proposed = true;
                 Some((NodeState::Down, why.to_owned()))
             }
-            Verdict::Unreachable if is == NodeState::Ready && silence >= tolerated => {
+            Verdict::Unreachable if current_state == NodeState::Ready && silence >= tolerated => {
                 known.is_down_proposed = true;
                 Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned()))
             }
             // A node that has left never becomes ready again: its messages were sent before it
             // left.
             Verdict::Ready
-                if (is != NodeState::Ready
+                if (current_state != NodeState::Ready
                     || known.is_down_proposed
                     || node.status.message != status_message)
                     && !node.status.has_left() =>
@@ -279,7 +285,7 @@ impl Liveness {
             heard: last_check,
             has_contact: false,
             missed_since: None,
-            news: None,
+            updates: None,
             is_down_proposed: false,
             down_since: None,
         })

@@ -61,7 +61,7 @@ pub(crate) use self::liveness::Liveness;
 pub(crate) use self::sessions::{Outbox, SessionId};
 
 /// Capacity of the session event queue: enough for a burst from every node of a large cluster.
-const INBOX: usize = 4_096;
+const INBOX_CAPACITY: usize = 4_096;
 /// Interval between liveness checks.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before retrying a proposal that found no quorum.
@@ -126,53 +126,62 @@ pub(crate) struct Leader {
     wake_requests: WakeRequests,
 }
 
-/// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
+/// Spawns the leader's tasks, which run until `term_ended` is cancelled. Returns the handle for sessions.
 pub(crate) fn lead(
     store: Store,
     term: u64,
     loads: Arc<LoadReader>,
     liveness: Liveness,
     tracker: &TaskTracker,
-    over: CancellationToken,
+    term_ended: CancellationToken,
 ) -> LeaderHandle {
     let me = store.here();
-    let (inbox, events) = mpsc::channel(INBOX);
+    let (inbox, events) = mpsc::channel(INBOX_CAPACITY);
     let (wake_requests, wake_receiver) = scaling::wake_requests();
     let failures = Failures::default();
-    let reporter = Reporter::start(store.clone(), failures.clone(), tracker, over.clone());
-    let transfers = TransferReporter::start(store.clone(), failures.clone(), tracker, over.clone());
+    let reporter = Reporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
+    let transfers =
+        TransferReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
     tracker.spawn_critical(members::run(
         store.clone(),
         me,
         failures.clone(),
-        over.clone(),
+        term_ended.clone(),
     ));
     tracker.spawn_critical(autopilot::run(
         store.clone(),
         failures.clone(),
-        over.clone(),
+        term_ended.clone(),
     ));
-    tracker.spawn_critical(previous_managers::run(store.clone(), term, over.clone()));
-    tracker.spawn_critical(rotation::run(store.clone(), failures.clone(), over.clone()));
-    tracker.spawn_critical(disk_pressure::run(store.clone(), me, over.clone()));
+    tracker.spawn_critical(previous_managers::run(
+        store.clone(),
+        term,
+        term_ended.clone(),
+    ));
+    tracker.spawn_critical(rotation::run(
+        store.clone(),
+        failures.clone(),
+        term_ended.clone(),
+    ));
+    tracker.spawn_critical(disk_pressure::run(store.clone(), me, term_ended.clone()));
     tracker.spawn_critical(level::run(
         store.clone(),
         me,
         failures.clone(),
-        over.clone(),
+        term_ended.clone(),
     ));
     tracker.spawn_critical(error_rates::run(
         store.clone(),
         loads.clone(),
         failures.clone(),
-        over.clone(),
+        term_ended.clone(),
     ));
     tracker.spawn_critical(scaling::run(
         store.clone(),
         loads,
         wake_receiver,
         failures.clone(),
-        over.clone(),
+        term_ended.clone(),
     ));
     let heartbeats = Heartbeats::default();
     let leader = Leader {
@@ -195,7 +204,7 @@ pub(crate) fn lead(
     // A pass over a large cluster computes for a long time.
     let work = own_thread::run(leader.run(events));
     let work = async move {
-        over.run_until_cancelled(work).await;
+        term_ended.run_until_cancelled(work).await;
         tracing::info!(term, "no longer the leader");
     };
     tracker.spawn_critical(work);
@@ -218,7 +227,7 @@ impl Leader {
         let mut liveness = tokio::time::interval(LIVENESS_INTERVAL);
         liveness.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            self.answer().await;
+            self.grant_leases().await;
             let state = published.borrow_and_update().clone();
             let wake = self.run_pass(&state).await;
             let wake = wake.unwrap_or_else(|| Instant::now() + Duration::from_secs(3_600));
@@ -237,7 +246,7 @@ impl Leader {
 
     /// Grants the pending lease requests of nodes that this leader has not declared down.
     /// Leadership is confirmed first, because a newer leader may have declared those nodes down.
-    async fn answer(&mut self) {
+    async fn grant_leases(&mut self) {
         if self.lease_requests.is_empty() || self.store.raft().read_barrier().await.is_err() {
             // Nodes retry every second.
             self.lease_requests.clear();
@@ -262,14 +271,14 @@ impl Leader {
         let is_change = Instant::now() >= self.retry_at && self.commit_next_batch(state).await;
         // The next turn plans on the new state, but assignments are sent right away.
         let state = self.store.state();
-        let begun = Instant::now();
+        let started = Instant::now();
         let assign_at = self.assigner.run(&state, &mut self.sessions);
         if is_change {
             self.store
                 .counters()
-                .record_stage(Stage::Assign, begun.elapsed());
+                .record_stage(Stage::Assign, started.elapsed());
         }
-        let plan_at = if is_change || begun < self.retry_at {
+        let plan_at = if is_change || started < self.retry_at {
             Some(self.retry_at)
         } else {
             self.planner.wake_at(self.store.cluster_time(&state))
@@ -280,7 +289,7 @@ impl Leader {
     /// Returns whether there were changes to propose. A large plan takes several turns, between
     /// which leases are granted and nodes are watched.
     async fn commit_next_batch(&mut self, state: &State) -> bool {
-        let begun = Instant::now();
+        let started = Instant::now();
         let changes = self
             .planner
             .next_batch(state, self.store.cluster_time(state));
@@ -290,15 +299,15 @@ impl Leader {
         }
         self.store
             .counters()
-            .record_stage(Stage::Plan, begun.elapsed());
+            .record_stage(Stage::Plan, started.elapsed());
         tracing::debug!(changes = changes.len(), index = state.index(), "planned");
-        let begun = Instant::now();
+        let started = Instant::now();
         let error = match self.store.propose_local(Op::Plan(changes)).await {
             Ok((Reply::Planned { taken, skipped }, _)) => {
                 self.store.counters().record_changes(taken, skipped);
                 self.store
                     .counters()
-                    .record_stage(Stage::Propose, begun.elapsed());
+                    .record_stage(Stage::Propose, started.elapsed());
                 self.planner.committed(state, taken);
                 self.failures.clear(SCHEDULING);
                 return true;

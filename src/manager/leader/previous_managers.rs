@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// before it responds.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
+pub(super) async fn run(store: Store, term: u64, term_ended: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
@@ -28,11 +28,11 @@ pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
         };
         let notified = previous.iter().map(|it| notify(&store, it, &request));
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             _ = futures::future::join_all(notified) => {}
         }
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             changed = states.changed(), if previous.is_empty() => if changed.is_err() { return },
             () = tokio::time::sleep(RETRY_INTERVAL), if !previous.is_empty() => {}
         }

@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// nodes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(store: Store, failures: Failures, over: CancellationToken) {
+pub(super) async fn run(store: Store, failures: Failures, term_ended: CancellationToken) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
@@ -38,7 +38,7 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
         };
         if let Some(end) = end {
             let proposed = tokio::select! {
-                () = over.cancelled() => return,
+                () = term_ended.cancelled() => return,
                 proposed = store.propose_local(end) => proposed,
             };
             match proposed {
@@ -48,7 +48,7 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
                 Err(error) => {
                     failures.failed(ACTIVITY, error);
                     tokio::select! {
-                        () = over.cancelled() => return,
+                        () = term_ended.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => continue,
                     }
                 }
@@ -57,7 +57,7 @@ pub(super) async fn run(store: Store, failures: Failures, over: CancellationToke
         let rotation = state.cluster().and_then(|it| it.rotation.as_ref());
         let is_emergency = rotation.is_some_and(|it| it.is_emergency);
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(CHECK_INTERVAL), if is_emergency => {}
         }

@@ -38,26 +38,26 @@ pub(super) async fn run(
     loads: Arc<LoadReader>,
     wake_receiver: mpsc::Receiver<BTreeSet<ServiceId>>,
     failures: Failures,
-    over: CancellationToken,
+    term_ended: CancellationToken,
 ) {
     // Run both concurrently, so that a wake-up does not wait for the polling of nodes.
-    let working = async {
+    let loops = async {
         tokio::join!(
-            recheck(&store, &loads, &failures),
+            autoscale_loop(&store, &loads, &failures),
             wake_requested_services(&store, wake_receiver, &failures)
         )
     };
     tokio::select! {
-        () = over.cancelled() => {}
-        _ = working => {}
+        () = term_ended.cancelled() => {}
+        _ = loops => {}
     }
 }
 
-async fn recheck(store: &Store, loads: &LoadReader, failures: &Failures) {
-    let mut looks = tokio::time::interval(CHECK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn autoscale_loop(store: &Store, loads: &LoadReader, failures: &Failures) {
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         let state = store.state();
         let services = scaling(&state);
         if services.is_empty() {
@@ -97,17 +97,17 @@ fn scaling(state: &State) -> Vec<ServiceId> {
     scaling.map(|service| service.id).collect()
 }
 
-async fn propose(store: &Store, mut found: VecDeque<ServiceScaling>, failures: &Failures) {
-    for ServiceScaling { service, scale, .. } in &found {
+async fn propose(store: &Store, mut changes: VecDeque<ServiceScaling>, failures: &Failures) {
+    for ServiceScaling { service, scale, .. } in &changes {
         if let Some((replicas, why)) = scale {
             tracing::info!(%service, replicas, why, "scaling service");
         }
     }
-    while !found.is_empty() {
-        let op = Op::ScaleServices(batch::take(&mut found));
+    while !changes.is_empty() {
+        let op = Op::ScaleServices(batch::take(&mut changes));
         // No retry is needed, because the next pass reaches the same decisions.
         match store.propose_local(op).await {
-            Ok((Reply::Rejected(refusal), _)) => return failures.failed(ACTIVITY, refusal),
+            Ok((Reply::Rejected(rejection), _)) => return failures.failed(ACTIVITY, rejection),
             Ok(_) => {}
             Err(error) => return failures.failed(ACTIVITY, error),
         }

@@ -32,11 +32,11 @@ impl TransferReporter {
         store: Store,
         failures: Failures,
         tracker: &TaskTracker,
-        over: CancellationToken,
+        term_ended: CancellationToken,
     ) -> Self {
         let pending = watch::Sender::new(Pending::new());
         let work = run(store, pending.clone(), failures);
-        tracker.spawn_critical(over.run_until_cancelled_owned(work));
+        tracker.spawn_critical(term_ended.run_until_cancelled_owned(work));
         Self { pending }
     }
 

@@ -108,14 +108,18 @@ pub(crate) async fn serve(
     };
     // The error can be ignored, because the `select!` below also detects a closed inbox.
     let _ = handle.inbox.send(event).await;
-    let own = leader_of(&store).is_some_and(|leader| leader.node == node);
-    let beat = if own { LOCAL_HEARTBEAT } else { HEARTBEAT };
-    let asked = watch::Sender::new(None);
+    let is_local_agent = leader_of(&store).is_some_and(|leader| leader.node == node);
+    let heartbeat_interval = if is_local_agent {
+        LOCAL_HEARTBEAT
+    } else {
+        HEARTBEAT
+    };
+    let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
         () = assignments::stream(node, level, assigned, frames, &handle) => "closed by the leader",
-        ended = receive_loop(receiver, &handle, node, session, &asked) => ended,
-        ended = send_loop(&mut sender, queued, may_run, asked.subscribe(), &store, beat) => ended,
+        ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
+        ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_interval) => ended,
         () = handle.inbox.closed() => "leadership changed",
     };
     tracing::debug!(%node, session, ended, "agent session closed");
@@ -149,8 +153,12 @@ async fn first_message(
 }
 
 /// Sends the last message of a session, and waits briefly for the agent to close the connection.
-pub(crate) async fn send_final(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
-    if let Ok(frame) = codec::encode(&word) {
+pub(crate) async fn send_final(
+    connection: &Connection,
+    sender: &mut FramedSender,
+    message: ToAgent,
+) {
+    if let Ok(frame) = codec::encode(&message) {
         let _ = sender.send(Bytes::from(frame)).await;
         // If the manager closed first, the agent might see the close before it has read the
         // message.
@@ -163,7 +171,7 @@ async fn receive_loop(
     handle: &LeaderHandle,
     node: NodeId,
     session: SessionId,
-    asked: &watch::Sender<Option<Timestamp>>,
+    time_request: &watch::Sender<Option<Timestamp>>,
 ) -> &'static str {
     loop {
         let frame = match timeout(IDLE_TIMEOUT, receiver.recv()).await {
@@ -179,7 +187,7 @@ async fn receive_loop(
             return "cannot decode a message";
         };
         if let ToManager::AskTime(at) = message {
-            asked.send_replace(Some(at));
+            time_request.send_replace(Some(at));
         }
         if matches!(message, ToManager::Heartbeat | ToManager::AskTime(_)) {
             handle.heartbeats.record(node, session, Instant::now());
@@ -207,8 +215,8 @@ async fn send_loop(
     let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat).map(Bytes::from) else {
         return "cannot encode the heartbeat";
     };
-    let mut beat = tokio::time::interval_at(Instant::now() + interval, interval);
-    beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut heartbeat_interval = tokio::time::interval_at(Instant::now() + interval, interval);
+    heartbeat_interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let frame = tokio::select! {
             Some(frame) = assignment.recv() => Some(frame),
@@ -223,7 +231,7 @@ async fn send_loop(
                 let time = asked.map(|asked| codec::encode(&ToAgent::Time { asked, now }));
                 time.and_then(Result::ok).map(Bytes::from)
             }
-            _ = beat.tick() => Some(heartbeat.clone()),
+            _ = heartbeat_interval.tick() => Some(heartbeat.clone()),
         };
         if let Some(frame) = frame
             && sender.send(frame).await.is_err()

@@ -37,11 +37,11 @@ impl Forwarder {
         &self,
         pool: &Pool,
         leader: &Leader,
-        question: &ControlRequest,
+        control_request: &ControlRequest,
         deadline: Instant,
     ) -> Outcome {
-        let request = encode_request(leader.node, &leader.addr, question)?;
-        let (outcome, answered) = oneshot::channel();
+        let request = encode_request(leader.node, &leader.addr, control_request)?;
+        let (outcome, receiver) = oneshot::channel();
         self.queued.lock().push(Queued {
             leader: leader.clone(),
             request,
@@ -54,7 +54,7 @@ impl Forwarder {
         for batch in batches(queued) {
             tokio::spawn(send(pool.clone(), batch));
         }
-        let why = match timeout_at(deadline, answered).await {
+        let why = match timeout_at(deadline, receiver).await {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(_)) => "this node is shutting down",
             Err(_) => "the request timed out",
@@ -94,14 +94,14 @@ fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
 async fn send(pool: Pool, mut batch: Vec<Queued>) {
     let Leader { node, addr } = batch[0].leader.clone();
     let deadline = batch.iter().map(|it| it.deadline);
-    let left = deadline.fold(Instant::now(), Instant::max) - Instant::now();
+    let remaining = deadline.fold(Instant::now(), Instant::max) - Instant::now();
     let requests: Vec<Bytes> = batch.iter().map(|it| it.request.clone()).collect();
     let call = async {
         match <[Bytes; 1]>::try_from(requests) {
-            Ok([request]) => send_encoded(&pool, node, &addr, request, left).await,
+            Ok([request]) => send_encoded(&pool, node, &addr, request, remaining).await,
             Err(requests) => {
-                let question = ControlRequest::ProposeBatch(requests);
-                ask(&pool, node, &addr, &question, left).await
+                let control_request = ControlRequest::ProposeBatch(requests);
+                ask(&pool, node, &addr, &control_request, remaining).await
             }
         }
     };
@@ -139,7 +139,7 @@ mod tests {
     /// Queues a proposal for each pair of a leader and a size.
     fn queue(proposals: &[(u128, usize)]) -> (Vec<Queued>, Vec<oneshot::Receiver<Outcome>>) {
         let queued = proposals.iter().map(|(leader, bytes)| {
-            let (outcome, answered) = oneshot::channel();
+            let (outcome, receiver) = oneshot::channel();
             let queued = Queued {
                 leader: Leader {
                     node: NodeId::from_bits(*leader),
@@ -149,7 +149,7 @@ mod tests {
                 deadline: Instant::now(),
                 outcome,
             };
-            (queued, answered)
+            (queued, receiver)
         });
         queued.unzip()
     }

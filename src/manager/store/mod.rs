@@ -139,9 +139,9 @@ impl Store {
             .missing
             .borrow()
             .refuse_at(requested_at, || self.voters());
-        let is_futile =
+        let has_no_quorum =
             refuse_at.is_some_and(|at| at <= Instant::now()) && !self.has_majority_contact();
-        requested_at.elapsed() < timeout_after && !is_futile
+        requested_at.elapsed() < timeout_after && !has_no_quorum
     }
 
     /// Resolves when a request made at `requested_at` should fail because the majority is missing.
@@ -274,9 +274,9 @@ impl Store {
                 .map_err(|error| failed(format!("{error:#}"))),
             Some(leader) if leader.node == to => Ok(()),
             Some(leader) => {
-                let left = deadline.saturating_duration_since(Instant::now());
-                let question = ControlRequest::HandOver { to };
-                match ask(&self.pool, leader.node, &leader.addr, &question, left).await {
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                let request = ControlRequest::HandOver { to };
+                match ask(&self.pool, leader.node, &leader.addr, &request, remaining).await {
                     Ok(ControlResponse::Done) => Ok(()),
                     Ok(ControlResponse::Refused(why)) => Err(failed(why)),
                     Ok(other) => Err(failed(format!(

@@ -41,7 +41,7 @@ pub(crate) enum LocalProposeError {
 enum Attempt {
     Replied(Reply),
     /// Not applied; a retry may succeed.
-    NotTaken(String),
+    NotApplied(String),
     /// The outcome is unknown.
     Lost(String),
     /// A retry would not help.
@@ -59,7 +59,7 @@ impl Store {
             origin: origin.map(Box::new),
         };
         // Managers of older releases do not deduplicate by origin.
-        let is_named = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
+        let has_origin = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
         let requested_at = Instant::now();
         let mut lost = None;
         loop {
@@ -71,16 +71,18 @@ impl Store {
             let failed = match self.propose_once(&proposal, requested_at).await {
                 Attempt::Replied(reply) => {
                     return match lost {
-                        Some(lost) if !is_named => settle(&proposal.op, reply, lost),
+                        Some(lost) if !has_origin => {
+                            resolve_retried_reply(&proposal.op, reply, lost)
+                        }
                         _ => Ok(reply),
                     };
                 }
                 Attempt::Failed(error) => error,
-                Attempt::NotTaken(_) if self.may_wait(requested_at, timeout_after) => {
+                Attempt::NotApplied(_) if self.may_wait(requested_at, timeout_after) => {
                     self.wait_for_status_change().await;
                     continue;
                 }
-                Attempt::NotTaken(why) => {
+                Attempt::NotApplied(why) => {
                     Unavailable::NoQuorum(format!("{}. {why}", self.no_leader())).into()
                 }
                 Attempt::Lost(why) if self.may_wait(requested_at, self.timeouts().request) => {
@@ -125,8 +127,8 @@ impl Store {
         };
         match found {
             Ok(Some(leader)) => self.propose_remote(&leader, proposal, requested_at).await,
-            Ok(None) => Attempt::NotTaken("this manager just became the leader".to_owned()),
-            Err(error) => Attempt::NotTaken(format!("{error:#}")),
+            Ok(None) => Attempt::NotApplied("this manager just became the leader".to_owned()),
+            Err(error) => Attempt::NotApplied(format!("{error:#}")),
         }
     }
 
@@ -136,9 +138,9 @@ impl Store {
         proposal: &Proposal,
         requested_at: Instant,
     ) -> Option<Attempt> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let give_up = async {
-            sleep_until(begun + self.timeouts().assume_appended).await;
+            sleep_until(started + self.timeouts().assume_appended).await;
             self.majority_lost(requested_at).await;
         };
         let here = tokio::select! {
@@ -156,7 +158,7 @@ impl Store {
             Err(LocalProposeError::Refused(why)) => {
                 Attempt::Failed(Unavailable::NoQuorum(why).into())
             }
-            Err(LocalProposeError::NoQuorum) => Attempt::NotTaken(
+            Err(LocalProposeError::NoQuorum) => Attempt::NotApplied(
                 "This manager is the leader but cannot reach a majority of managers".to_owned(),
             ),
             Err(LocalProposeError::NotLeader) => return None,
@@ -173,9 +175,9 @@ impl Store {
         if self.is_unresponsive(leader.node) {
             bail!("the leader, node {}, is not responding", leader.node);
         }
-        let left = deadline.saturating_duration_since(Instant::now());
+        let remaining = deadline.saturating_duration_since(Instant::now());
         let connected = tokio::select! {
-            connected = connect(&self.pool, leader.node, &leader.addr, left) => connected,
+            connected = connect(&self.pool, leader.node, &leader.addr, remaining) => connected,
             () = self.leader_changed(leader.node) => bail!("the leader just changed"),
         };
         connected.map(|()| Some(leader)).map_err(Into::into)
@@ -189,20 +191,20 @@ impl Store {
     ) -> Attempt {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
-        let question = match origin {
+        let request = match origin {
             Some(origin) if self.state().level() >= Origin::LEVEL => {
                 ControlRequest::ProposeFor { op, origin }
             }
             _ => ControlRequest::Propose(op),
         };
         let deadline = requested_at + self.timeouts().request;
-        let asked = async {
+        let call = async {
             if self.state().level() >= ClusterVersion::THIRD {
                 let forwarder = &self.forwarder;
-                return forwarder.ask(&self.pool, leader, &question, deadline).await;
+                return forwarder.ask(&self.pool, leader, &request, deadline).await;
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            ask(&self.pool, leader.node, &leader.addr, &question, left).await
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            ask(&self.pool, leader.node, &leader.addr, &request, remaining).await
         };
         let lost = || {
             let node = leader.node;
@@ -210,23 +212,25 @@ impl Store {
                 "lost contact with the leader, node {node}, before it responded"
             ))
         };
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = asked => answer,
+            response = call => response,
             () = self.leader_changed(leader.node) => return lost(),
             () = self.majority_lost(requested_at) => return lost(),
         };
-        match answer {
+        match response {
             Ok(ControlResponse::Proposed { reply, index }) => {
-                let left = deadline.saturating_duration_since(Instant::now());
+                let remaining = deadline.saturating_duration_since(Instant::now());
                 // The write is durable even if this manager lags behind.
-                let _ = self.raft.wait_applied(index, left).await;
+                let _ = self.raft.wait_applied(index, remaining).await;
                 Attempt::Replied(reply)
             }
             Ok(ControlResponse::NotLeader { .. }) => {
-                Attempt::NotTaken("the leader just changed".to_owned())
+                Attempt::NotApplied("the leader just changed".to_owned())
             }
-            Err(error @ PeerCallError::Unreachable { .. }) => Attempt::NotTaken(error.to_string()),
+            Err(error @ PeerCallError::Unreachable { .. }) => {
+                Attempt::NotApplied(error.to_string())
+            }
             Ok(ControlResponse::Refused(why)) => Attempt::Failed(Unavailable::NoQuorum(why).into()),
             Ok(ControlResponse::Unknown(why)) => Attempt::Lost(why),
             Ok(other) => Attempt::Failed(ProposeError::Unknown(format!(
@@ -276,9 +280,9 @@ impl Store {
         };
         let bytes = codec::encode(&command)
             .map_err(|error| LocalProposeError::Refused(error.to_string()))?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let proposed = self.raft.propose(Bytes::from(bytes)).await;
-        self.counters.proposed(begun.elapsed(), &proposed);
+        self.counters.proposed(started.elapsed(), &proposed);
         let applied = proposed.map_err(|error| {
             use swarmr_raft::ProposeError as Raft;
             match error {
@@ -308,7 +312,7 @@ impl Store {
 
 /// Interprets the reply to a retried operation that has no origin. The earlier attempt, whose
 /// response was lost, may already have been applied.
-fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
+fn resolve_retried_reply(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
     match (&reply, op) {
         (
             Reply::Rejected(Rejected::NotFound { .. }),
@@ -344,7 +348,7 @@ mod tests {
         let remove = Op::RemoveNetwork {
             id: NetworkId::from_bits(1),
         };
-        let refused = |why| settle(&remove, Reply::Rejected(why), "lost".to_owned());
+        let refused = |why| resolve_retried_reply(&remove, Reply::Rejected(why), "lost".to_owned());
         let gone = Rejected::NotFound {
             kind,
             name: name.clone(),

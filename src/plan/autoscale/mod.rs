@@ -52,51 +52,51 @@ pub fn autoscale(
 ) -> Option<Advice> {
     let service = state.service(service)?;
     let autoscale = service.spec.autoscale()?;
-    let present = service.spec.replicas()?;
+    let current = service.spec.replicas()?;
     let now = now.max(state.clock());
     let window = autoscale.scale_down_after();
     let needs = needs::of(state, service, autoscale, measured, now);
     let is_idle = needs::is_idle(state, service, measured);
-    let mut advice = Advice::new(present, autoscale.bounds(now), needs, is_idle);
+    let mut advice = Advice::new(current, autoscale.bounds(now), needs, is_idle);
     if service.stopped {
-        advice.replicas = present;
+        advice.replicas = current;
         advice.held = Some(Restraint::Stopped);
         return Some(advice);
     }
-    if advice.replicas < present && is_rolling(service) {
+    if advice.replicas < current && is_rolling(service) {
         // During an update, some tasks carry the load of those being replaced.
-        advice.hold(present, Restraint::Update);
+        advice.hold(current, Restraint::Update);
     }
     let mut scaling = service.scaling.clone();
     if advice.held.is_none() {
-        scaling.note(now, advice.replicas, present, window);
+        scaling.note(now, advice.replicas, current, window);
     }
-    if advice.replicas > present {
+    if advice.replicas > current {
         let before = scaling.before(Timestamp(now.0.saturating_sub(SCALE_UP_PERIOD.0)));
-        let before = before.unwrap_or(present);
-        let most = before
+        let before = before.unwrap_or(current);
+        let limit = before
             .saturating_mul(2)
             .max(before.saturating_add(SCALE_UP_STEP));
-        let most = most.max(advice.bounds.min).max(present);
-        if advice.replicas > most {
-            advice.hold(most, Restraint::Pace);
+        let limit = limit.max(advice.bounds.min).max(current);
+        if advice.replicas > limit {
+            advice.hold(limit, Restraint::Pace);
         }
-        let (most, why) = capacity::placeable(state, service, advice.replicas, now);
-        if most < advice.replicas {
-            advice.hold(most.max(present), Restraint::NoRoom(why));
+        let (limit, why) = capacity::placeable(state, service, advice.replicas, now);
+        if limit < advice.replicas {
+            advice.hold(limit.max(current), Restraint::NoRoom(why));
         }
     } else if let Some(highest) = scaling.highest(now, window) {
-        let highest = highest.min(present).min(advice.bounds.max);
+        let highest = highest.min(current).min(advice.bounds.max);
         if highest > advice.replicas {
             advice.hold(highest, Restraint::Window(window));
         }
     }
-    if advice.replicas != present || scaling.peaks != service.scaling.peaks {
+    if advice.replicas != current || scaling.peaks != service.scaling.peaks {
         advice.change = Some(ServiceScaling {
             service: service.id,
             seen: service.scaling.written,
             peaks: scaling.peaks,
-            scale: (advice.replicas != present).then(|| (advice.replicas, advice.why(window))),
+            scale: (advice.replicas != current).then(|| (advice.replicas, advice.why(window))),
         });
     }
     Some(advice)
@@ -106,9 +106,9 @@ pub fn autoscale(
 pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<ServiceScaling> {
     let service = state.service(service)?;
     let autoscale = service.spec.autoscale()?;
-    let sleeps = service.spec.replicas() == Some(0) && !service.stopped;
+    let is_scaled_to_zero = service.spec.replicas() == Some(0) && !service.stopped;
     let replicas = autoscale.bounds(now.max(state.clock())).nearest(1);
-    sleeps.then(|| ServiceScaling {
+    is_scaled_to_zero.then(|| ServiceScaling {
         service: service.id,
         seen: service.scaling.written,
         peaks: Vec::new(),

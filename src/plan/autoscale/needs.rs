@@ -40,15 +40,15 @@ pub(super) fn of(
     measured: &Measured,
     now: Timestamp,
 ) -> Vec<Need> {
-    let present = service.spec.replicas().unwrap_or(0);
+    let current = service.spec.replicas().unwrap_or(0);
     let need = |(measure, target): (Measure<'_>, f64)| {
         let mut work = TotalLoad::default();
         for task in serving(state, service) {
             let metrics = measured.get(&task.id);
             if let Some(value) = metrics.and_then(|it| metric_value(service, task, it, measure)) {
-                let starts = now - task.running_since.unwrap_or(now) < WARM_UP;
+                let is_starting = now - task.running_since.unwrap_or(now) < WARM_UP;
                 let is_resource = matches!(measure, Measure::Cpu | Measure::Memory);
-                work.add(task.slot, value / target, starts && is_resource);
+                work.add(task.slot, value / target, is_starting && is_resource);
             }
         }
         let reporting = work.slots.len() as u64;
@@ -61,9 +61,9 @@ pub(super) fn of(
             },
             target,
             mean: (reporting > 0).then(|| work.all / reporting as f64 * target),
-            replicas: (reporting > 0).then(|| work.needs(present)),
+            replicas: (reporting > 0).then(|| work.needs(current)),
             is_custom: matches!(measure, Measure::Metric(_)),
-            is_warming_up: work.least < work.all,
+            is_warming_up: work.lower_bound < work.all,
         }
     };
     autoscale.targets().into_iter().map(need).collect()
@@ -75,35 +75,35 @@ struct TotalLoad {
     all: f64,
     /// Lower bound of the total load: a task that is warming up counts with at most the target
     /// load.
-    least: f64,
+    lower_bound: f64,
     /// Upper bound of the total load: a task that is warming up counts with at least the target
     /// load.
-    most: f64,
+    upper_bound: f64,
     /// The slots that report the metric. During a replacement, the two tasks of a slot count as
     /// one.
     slots: BTreeSet<Slot>,
 }
 
 impl TotalLoad {
-    fn add(&mut self, slot: Slot, work: f64, starts: bool) {
+    fn add(&mut self, slot: Slot, work: f64, is_starting: bool) {
         self.all += work;
-        self.least += if starts { work.min(1.0) } else { work };
-        self.most += if starts { work.max(1.0) } else { work };
+        self.lower_bound += if is_starting { work.min(1.0) } else { work };
+        self.upper_bound += if is_starting { work.max(1.0) } else { work };
         self.slots.insert(slot);
     }
 
-    /// Returns the replica count for this load, given `present` replicas. Tasks without metrics are
+    /// Returns the replica count for this load, given `current` replicas. Tasks without metrics are
     /// assumed to be idle for scaling up, and to be at the target for scaling down.
-    fn needs(&self, present: u64) -> u64 {
-        let unreported = present.saturating_sub(self.slots.len() as u64);
-        let most = self.most + unreported as f64;
+    fn needs(&self, current: u64) -> u64 {
+        let unreported = current.saturating_sub(self.slots.len() as u64);
+        let upper_bound = self.upper_bound + unreported as f64;
         let whole = |tasks: f64| (tasks - 1e-6).ceil() as u64;
-        if self.least > present as f64 * (1.0 + TOLERANCE) {
-            whole(self.least)
-        } else if most < present as f64 * (1.0 - TOLERANCE) {
-            whole(most)
+        if self.lower_bound > current as f64 * (1.0 + TOLERANCE) {
+            whole(self.lower_bound)
+        } else if upper_bound < current as f64 * (1.0 - TOLERANCE) {
+            whole(upper_bound)
         } else {
-            present
+            current
         }
     }
 }
@@ -175,17 +175,17 @@ mod tests {
     use super::*;
 
     /// Returns the replica count for tasks with the given loads, each marked as warming up or not.
-    fn needs(tasks: &[(f64, bool)], present: u64) -> u64 {
+    fn needs(tasks: &[(f64, bool)], current: u64) -> u64 {
         let mut work = TotalLoad::default();
-        for (number, (figure, starts)) in (1..).zip(tasks) {
-            work.add(Slot::Replica(number), *figure, *starts);
+        for (number, (load, is_starting)) in (1..).zip(tasks) {
+            work.add(Slot::Replica(number), *load, *is_starting);
         }
-        work.needs(present)
+        work.needs(current)
     }
 
     #[test]
     fn needed_replicas_follow_the_total_load() {
-        for (each, reporting, present, expected) in [
+        for (each, reporting, current, expected) in [
             (1.0, 3, 3, 3),
             // Within a tenth of the target, either way.
             (1.09, 3, 3, 3),
@@ -200,8 +200,8 @@ mod tests {
             (1.8, 3, 5, 5),
             (2.0, 3, 5, 6),
         ] {
-            let found = needs(&vec![(each, false); reporting], present);
-            assert_eq!(found, expected, "{each} {reporting} {present}");
+            let found = needs(&vec![(each, false); reporting], current);
+            assert_eq!(found, expected, "{each} {reporting} {current}");
         }
     }
 

@@ -266,9 +266,9 @@ impl Simulation {
             }
             Change::Preempt { task, .. } => self.record_preemption(*task),
             Change::SetRollout { rollout, .. } => {
-                let known = self.state.service(self.service);
-                let known = known.and_then(|service| service.rollout.as_ref());
-                if known.map(|known| known.state) != Some(rollout.state) {
+                let existing = self.state.service(self.service);
+                let existing = existing.and_then(|service| service.rollout.as_ref());
+                if existing.map(|existing| existing.state) != Some(rollout.state) {
                     self.step(Step::Rollout {
                         state: rollout.state,
                         message: rollout.message.clone(),
@@ -323,9 +323,9 @@ impl Simulation {
 
     fn record_placement(&mut self, task: TaskId, node: NodeId) {
         let node = self.name_of(node);
-        let known = self.state.task(task);
-        let of_task = known.map(|task| (task.slot, self.image(task.spec_version)));
-        if let Some((slot, image)) = of_task {
+        let existing = self.state.task(task);
+        let slot_and_image = existing.map(|task| (task.slot, self.image(task.spec_version)));
+        if let Some((slot, image)) = slot_and_image {
             self.step(Step::Place { slot, image, node });
         }
     }

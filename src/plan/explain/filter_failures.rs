@@ -213,71 +213,75 @@ pub(crate) fn bytes(count: i64) -> String {
 /// Returns all reasons why a node cannot run a task. The result is empty if and only if the node
 /// passes the filters.
 pub(crate) fn of(
-    needs: &Requirements<'_>,
+    requirements: &Requirements<'_>,
     affinity: &Affinity<'_>,
     node: &Node,
     usage: &Usage,
-    own: u64,
+    own_tasks: u64,
 ) -> Vec<FilterFailure> {
-    let mut found = Vec::new();
+    let mut failures = Vec::new();
     if node.status.state != NodeState::Ready {
-        found.push(FilterFailure::State(node.status.state));
+        failures.push(FilterFailure::State(node.status.state));
     }
     if node.spec.availability != Availability::Active {
-        found.push(FilterFailure::Availability(node.spec.availability));
+        failures.push(FilterFailure::Availability(node.spec.availability));
     }
     if node.goes_down() {
-        found.push(FilterFailure::Shutdown);
+        failures.push(FilterFailure::Shutdown);
     }
     if node.is_engine_down() {
-        found.push(FilterFailure::EngineDown);
+        failures.push(FilterFailure::EngineDown);
     }
-    amounts(needs, node, usage, &mut found);
-    if let Err(short) = needs.request.claim(&node.description, &usage.taken) {
-        found.extend(short.into_iter().map(FilterFailure::Short));
+    amounts(requirements, node, usage, &mut failures);
+    if let Err(short) = requirements.request.claim(&node.description, &usage.taken) {
+        failures.extend(short.into_iter().map(FilterFailure::Short));
     }
-    for (kind, name) in needs.plugins.missing_on(node) {
-        found.push(FilterFailure::Plugin {
+    for (kind, name) in requirements.plugins.missing_on(node) {
+        failures.push(FilterFailure::Plugin {
             kind,
             name: name.to_owned(),
         });
     }
-    for text in needs.unmet_constraints(node) {
-        found.push(FilterFailure::Constraint(text.to_owned()));
+    for text in requirements.unmet_constraints(node) {
+        failures.push(FilterFailure::Constraint(text.to_owned()));
     }
-    if !needs.runs_on(node) {
-        let wanted = needs.platforms.iter();
-        found.push(FilterFailure::Platform {
+    if !requirements.runs_on(node) {
+        let wanted = requirements.platforms.iter();
+        failures.push(FilterFailure::Platform {
             wanted: wanted
                 .map(|platform| format!("{}/{}", platform.os, platform.architecture))
                 .collect(),
             has: format!("{}/{}", node.description.os, node.description.architecture),
         });
     }
-    found.extend(
-        needs
+    failures.extend(
+        requirements
             .admission
             .repelling_taints(node)
             .map(FilterFailure::Taint),
     );
-    if needs.admission.is_too_old(node) {
-        found.push(FilterFailure::FeaturesUnsupported);
+    if requirements.admission.is_too_old(node) {
+        failures.push(FilterFailure::FeaturesUnsupported);
     }
-    found.extend(needs.blocked_network(node).map(FilterFailure::Network));
-    for port in &needs.reserved.host_ports {
+    failures.extend(
+        requirements
+            .blocked_network(node)
+            .map(FilterFailure::Network),
+    );
+    for port in &requirements.reserved.host_ports {
         if usage.has_port(port) {
-            found.push(FilterFailure::HostPort(*port));
+            failures.push(FilterFailure::HostPort(*port));
         }
     }
-    if needs.max_replicas > 0 && own >= needs.max_replicas {
-        found.push(FilterFailure::MaxReplicas {
-            limit: needs.max_replicas,
-            has: own,
+    if requirements.max_replicas > 0 && own_tasks >= requirements.max_replicas {
+        failures.push(FilterFailure::MaxReplicas {
+            limit: requirements.max_replicas,
+            has: own_tasks,
         });
     }
     for broken in affinity.broken_on(node) {
         let rule = broken.rule.to_string();
-        found.push(match broken.kind {
+        failures.push(match broken.kind {
             RuleKind::Together(_) => FilterFailure::Affinity { rule },
             RuleKind::Apart(_) => FilterFailure::AntiAffinity {
                 rule,
@@ -285,23 +289,28 @@ pub(crate) fn of(
             },
         });
     }
-    found
+    failures
 }
 
-fn amounts(needs: &Requirements<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
-    let requested = &needs.reserved;
+fn amounts(
+    requirements: &Requirements<'_>,
+    node: &Node,
+    usage: &Usage,
+    failures: &mut Vec<FilterFailure>,
+) {
+    let requested = &requirements.reserved;
     let has = &node.description;
     let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
     let cpus = free(has.nano_cpus, usage.nano_cpus);
     if requested.nano_cpus > cpus {
-        found.push(FilterFailure::Cpus {
+        failures.push(FilterFailure::Cpus {
             asked: requested.nano_cpus,
             free: cpus,
         });
     }
     let memory = free(has.memory_bytes, usage.memory_bytes);
     if requested.memory_bytes > memory {
-        found.push(FilterFailure::Memory {
+        failures.push(FilterFailure::Memory {
             asked: requested.memory_bytes,
             free: memory,
         });

@@ -117,9 +117,9 @@ fn evaluate_nodes(
     only: Option<NodeId>,
 ) -> (Vec<Verdict>, Vec<Suggestion>) {
     let spec: &ServiceSpec = reconciler.placing_spec_of(task);
-    let needs = Requirements::of(reconciler.state, spec);
+    let requirements = Requirements::of(reconciler.state, spec);
     let affinity = Affinity::of(reconciler, capacity, spec);
-    let own: BTreeMap<NodeId, u64> = own_by_node(reconciler);
+    let own_tasks: BTreeMap<NodeId, u64> = own_by_node(reconciler);
     let mut verdicts = Vec::new();
     let mut suggested = Vec::new();
     let candidates = reconciler
@@ -128,8 +128,8 @@ fn evaluate_nodes(
         .filter(|node| only.is_none_or(|only| node.id == only));
     for node in candidates {
         let usage = capacity.usage(node.id);
-        let own = own.get(&node.id).copied().unwrap_or(0);
-        let found = filter_failures::of(&needs, &affinity, node, usage, own);
+        let own_tasks = own_tasks.get(&node.id).copied().unwrap_or(0);
+        let failures = filter_failures::of(&requirements, &affinity, node, usage, own_tasks);
         let satisfies_affinity =
             |spec: &ServiceSpec, node: &Node| satisfies_affinity(reconciler, capacity, spec, node);
         suggested.extend(suggestions::of(
@@ -137,13 +137,13 @@ fn evaluate_nodes(
             spec,
             node,
             usage,
-            own,
-            &found,
+            own_tasks,
+            &failures,
             &satisfies_affinity,
         ));
         verdicts.push(Verdict {
             node: node.id,
-            obstacles: found,
+            obstacles: failures,
         });
     }
     suggested.retain(|suggestion| !suggestion.fixes.is_empty());

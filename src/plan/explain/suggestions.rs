@@ -202,11 +202,11 @@ pub(crate) fn of(
     spec: &ServiceSpec,
     node: &Node,
     usage: &Usage,
-    own: u64,
-    found: &[FilterFailure],
+    own_tasks: u64,
+    failures: &[FilterFailure],
     satisfies_affinity: &dyn Fn(&ServiceSpec, &Node) -> bool,
 ) -> Option<Suggestion> {
-    let mut fixes = found
+    let mut fixes = failures
         .iter()
         .map(|failure| Fix::of(failure, node, state, state.namespace_of(&spec.name)))
         .collect::<Option<Vec<Fix>>>()?;
@@ -219,14 +219,14 @@ pub(crate) fn of(
         fix.apply(&mut spec, &mut changed, &mut usage);
     }
     let none = Affinity::default();
-    let left = filter_failures::of(
+    let remaining = filter_failures::of(
         &Requirements::of(state, &spec),
         &none,
         &changed,
         &usage,
-        own,
+        own_tasks,
     );
-    (left.is_empty() && satisfies_affinity(&spec, &changed)).then(|| Suggestion {
+    (remaining.is_empty() && satisfies_affinity(&spec, &changed)).then(|| Suggestion {
         node: node.description.hostname.clone(),
         fixes,
     })

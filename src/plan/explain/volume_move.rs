@@ -17,7 +17,7 @@ const ROUNDS: usize = 12;
 /// the planner on a copy of the state, so that every rule of the scheduler applies. A move that
 /// `apply` refuses stops no task, and passes.
 pub fn check_move(state: &State, name: &str, to: NodeId, now: Timestamp) -> Result<(), Rejected> {
-    let refused = |problem| Rejected::Volume {
+    let rejection = |problem| Rejected::Volume {
         name: name.to_owned(),
         problem,
     };
@@ -33,7 +33,7 @@ pub fn check_move(state: &State, name: &str, to: NodeId, now: Timestamp) -> Resu
     let services: BTreeSet<ServiceId> = slots.iter().map(|(service, _)| *service).collect();
     let mut specs = services.iter().filter_map(|id| state.service(*id));
     if let Some(pod) = specs.find(|it| it.spec.is_workload_of(WorkloadKind::Pod)) {
-        return Err(refused(format!(
+        return Err(rejection(format!(
             "the pod of {} mounts it, and no controller would create that pod again on another node. \
              Delete the pod first, and create it again after the move",
             pod.name()
@@ -55,7 +55,7 @@ pub fn check_move(state: &State, name: &str, to: NodeId, now: Timestamp) -> Resu
                 && let VolumeProblem::Rejected(why) = &wait.problem
                 && wait.node == to
             {
-                return Err(refused(format!(
+                return Err(rejection(format!(
                     "service {} mounts it, and could not run on node {} ({why}). Choose another node, or \
                      change the service",
                     service.name(),

@@ -36,14 +36,14 @@ pub(crate) struct RankingKey {
 }
 
 impl RankingKey {
-    pub(crate) fn of(spec: &ServiceSpec, needs: &Requirements<'_>) -> Self {
+    pub(crate) fn of(spec: &ServiceSpec, requirements: &Requirements<'_>) -> Self {
         Self {
             placement: spec.task_template.placement.clone(),
-            reserved: needs.reserved.clone(),
+            reserved: requirements.reserved.clone(),
             strategy: strategy_of(spec),
             tolerations: spec.tolerations().to_vec(),
-            honours_taints: needs.admission.honours_taints(),
-            needs_third_level: needs.admission.needs_third_level(),
+            honours_taints: requirements.admission.honours_taints(),
+            needs_third_level: requirements.admission.needs_third_level(),
         }
     }
 }
@@ -142,17 +142,17 @@ impl Ranking {
         state: &State,
         capacity: &CapacityTracker<'_>,
         spec: &ServiceSpec,
-        needs: &Requirements<'_>,
+        requirements: &Requirements<'_>,
     ) {
         let touched = state.touched();
         let changed =
             (self.seen).and_then(|seen| touched.nodes_since(seen).zip(touched.loads_since(seen)));
-        let crowded = self.entries.len() > 2 * state.nodes().len() + 16;
-        match changed.filter(|_| !crowded) {
+        let is_bloated = self.entries.len() > 2 * state.nodes().len() + 16;
+        match changed.filter(|_| !is_bloated) {
             Some((nodes, loads)) => {
                 for id in nodes {
                     match state.node(id) {
-                        Some(node) => self.admit(node, spec, needs),
+                        Some(node) => self.admit(node, spec, requirements),
                         None => self.drop_node(id),
                     }
                 }
@@ -167,7 +167,7 @@ impl Ranking {
                     ..Self::default()
                 };
                 for node in state.nodes() {
-                    self.admit(node, spec, needs);
+                    self.admit(node, spec, requirements);
                 }
                 self.stale.extend(0..self.entries.len());
             }
@@ -194,7 +194,7 @@ impl Ranking {
     }
 
     /// Creates or updates a node's entry as needed.
-    fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, needs: &Requirements<'_>) {
+    fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, requirements: &Requirements<'_>) {
         let known = self.candidates.get(&node.id).copied();
         // Versions would not do, because some changes of a node keep its version.
         let before = known.and_then(|known| self.node(known));
@@ -206,9 +206,10 @@ impl Ranking {
             .iter()
             .map(|level| value_of(*level, node).unwrap_or_default().into_owned())
             .collect();
-        let is_suitable =
-            node.takes_tasks() && needs.is_suitable(node) && needs.admission.reject(node).is_none();
-        let penalty = needs.admission.penalty(node);
+        let is_suitable = node.takes_tasks()
+            && requirements.is_suitable(node)
+            && requirements.admission.reject(node).is_none();
+        let penalty = requirements.admission.penalty(node);
         if let Some(candidate) = known.filter(|known| self.entries[*known].labels == labels) {
             let entry = &mut self.entries[candidate];
             entry.node = Some(node.clone());
@@ -297,12 +298,12 @@ impl Ranking {
 
     /// Sets a candidate's rank. `None` removes it from the tree.
     pub(crate) fn set_rank(&mut self, candidate: Candidate, rank: Option<Rank>) {
-        let had = std::mem::replace(&mut self.entries[candidate].rank, rank);
-        if had == rank {
+        let previous = std::mem::replace(&mut self.entries[candidate].rank, rank);
+        if previous == rank {
             return;
         }
-        if let Some(had) = had {
-            self.tree.remove(candidate, had);
+        if let Some(previous) = previous {
+            self.tree.remove(candidate, previous);
         }
         if let Some(rank) = rank {
             self.tree.put(candidate, rank);
@@ -358,8 +359,8 @@ mod tests {
         let mut ranking = Ranking::default();
         for op in [Op::InitCluster(Box::new(begun_by(first))), describe] {
             state.apply(state.index() + 1, Command::new(Timestamp(0), op));
-            let needs = Requirements::of(&state, &spec);
-            ranking.catch_up(&state, &CapacityTracker::new(&state), &spec, &needs);
+            let requirements = Requirements::of(&state, &spec);
+            ranking.catch_up(&state, &CapacityTracker::new(&state), &spec, &requirements);
         }
         let node = ranking.node(ranking.candidate(id).unwrap()).unwrap();
         assert_eq!((node.meta.version, node.description.nano_cpus), (1, 1));

@@ -99,8 +99,8 @@ impl<'a> CapacityTracker<'a> {
 
     /// Returns a node's usage, including the room that is kept for preempting tasks.
     pub(crate) fn usage(&self, node: NodeId) -> &Usage {
-        let kept = self.nominations.usage.get(&node);
-        kept.unwrap_or_else(|| self.actual_usage(node))
+        let nominated_usage = self.nominations.usage.get(&node);
+        nominated_usage.unwrap_or_else(|| self.actual_usage(node))
     }
 
     /// Returns a namespace's usage, including its preempting tasks.
@@ -179,7 +179,7 @@ impl<'a> CapacityTracker<'a> {
         });
         change(&mut self.usage[index]);
         if self.nominations.usage.contains_key(&node) {
-            self.refresh_kept(node);
+            self.refresh_nominated_usage(node);
         }
     }
 
@@ -274,7 +274,7 @@ impl CapacityTracker<'_> {
             claims,
             charge: demand.charge.clone(),
         });
-        self.refresh_kept(node);
+        self.refresh_nominated_usage(node);
     }
 
     /// Releases the room that is kept for a service, so that its own tasks can take it.
@@ -283,7 +283,7 @@ impl CapacityTracker<'_> {
         let own = all.extract_if(.., |it| it.service == service);
         let nodes: BTreeSet<NodeId> = own.map(|it| it.node).collect();
         for node in nodes {
-            self.refresh_kept(node);
+            self.refresh_nominated_usage(node);
         }
     }
 
@@ -293,7 +293,7 @@ impl CapacityTracker<'_> {
         self.nominations.priority = Some(priority);
         let nodes: BTreeSet<NodeId> = self.nominations.all.iter().map(|it| it.node).collect();
         for node in nodes {
-            self.refresh_kept(node);
+            self.refresh_nominated_usage(node);
         }
     }
 
@@ -341,7 +341,7 @@ impl CapacityTracker<'_> {
     }
 
     /// Recomputes a node's usage including the room that is kept.
-    pub(super) fn refresh_kept(&mut self, node: NodeId) {
+    pub(super) fn refresh_nominated_usage(&mut self, node: NodeId) {
         let mut usage = self.actual_usage(node).clone();
         self.nominations.add_to(&mut usage, node);
         self.nominations.usage.insert(node, usage);

@@ -41,14 +41,17 @@ impl<'a> Plugins<'a> {
     ) -> impl Iterator<Item = (&'static str, &'a str)> + 'b {
         let plugins = &node.description.plugins;
         self.0.iter().copied().filter(move |(kind, name)| {
-            let mut of_kind = plugins.iter().filter(|(known, _)| known == kind).peekable();
-            of_kind.peek().is_some() && !of_kind.any(|(_, known)| is_same(known, name))
+            let mut of_kind = plugins
+                .iter()
+                .filter(|(installed, _)| installed == kind)
+                .peekable();
+            of_kind.peek().is_some() && !of_kind.any(|(_, installed)| is_same(installed, name))
         })
     }
 }
 
 /// Compares two plugin names. A name without a tag means the tag `latest`.
-fn is_same(known: &str, required: &str) -> bool {
+fn is_same(installed: &str, required: &str) -> bool {
     let plain = |name: &'_ str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
-    known == required || plain(known) == plain(required)
+    installed == required || plain(installed) == plain(required)
 }

@@ -92,7 +92,7 @@ pub(crate) struct Tree {
     /// The path to each leaf.
     leaves: Vec<Vec<usize>>,
     /// Each candidate's node and leaf.
-    places: Vec<(NodeId, Leaf)>,
+    locations: Vec<(NodeId, Leaf)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -159,17 +159,17 @@ impl Tree {
             self.leaves.push(path);
             self.leaves.len() - 1
         });
-        self.places.push((node, leaf));
-        self.places.len() - 1
+        self.locations.push((node, leaf));
+        self.locations.len() - 1
     }
 
     pub(crate) fn node(&self, candidate: Candidate) -> NodeId {
-        self.places[candidate].0
+        self.locations[candidate].0
     }
 
     /// The leaf that a candidate is in.
     pub(crate) fn leaf(&self, candidate: Candidate) -> Leaf {
-        self.places[candidate].1
+        self.locations[candidate].1
     }
 
     /// Removes and returns the best candidate.
@@ -190,14 +190,14 @@ impl Tree {
 
     /// Inserts or reinserts a candidate.
     pub(crate) fn put(&mut self, candidate: Candidate, rank: Rank) {
-        let (node, leaf) = self.places[candidate];
+        let (node, leaf) = self.locations[candidate];
         let branch = self.open(leaf);
         branch.ranked.insert((rank, node, candidate));
     }
 
     /// Inserts a candidate temporarily. Only `pop` and `clear_aside` can remove it.
     pub(crate) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
-        let (node, leaf) = self.places[candidate];
+        let (node, leaf) = self.locations[candidate];
         let branch = self.open(leaf);
         branch.aside.push(Reverse((rank, node, candidate)));
     }
@@ -241,7 +241,7 @@ impl Tree {
                 branch.open.remove(&branch.key(*child));
             }
         }
-        let (node, leaf) = self.places[candidate];
+        let (node, leaf) = self.locations[candidate];
         remove(&mut self.root, &self.leaves[leaf], &(rank, node, candidate));
     }
 
@@ -344,7 +344,7 @@ mod tests {
     }
 
     fn add(tree: &mut Tree, labels: &[&str], tasks: i64, rank: Option<Rank>) -> Candidate {
-        let node = NodeId::from_bits(tree.places.len() as u128 + 1);
+        let node = NodeId::from_bits(tree.locations.len() as u128 + 1);
         let candidate = tree.add(node, labels);
         tree.count(tree.leaf(candidate), tasks);
         if let Some(rank) = rank {
@@ -358,13 +358,13 @@ mod tests {
     }
 
     /// Places `tasks` tasks on nodes with these labels, and returns each node's final count.
-    fn place(nodes: &[&[&str]], had: &[u64], tasks: usize) -> Vec<u64> {
+    fn place(nodes: &[&[&str]], existing: &[u64], tasks: usize) -> Vec<u64> {
         let mut tree = Tree::default();
-        for (labels, had) in nodes.iter().zip(had) {
-            let tasks = i64::try_from(*had).unwrap();
-            add(&mut tree, labels, tasks, Some(rank(*had)));
+        for (labels, existing) in nodes.iter().zip(existing) {
+            let tasks = i64::try_from(*existing).unwrap();
+            add(&mut tree, labels, tasks, Some(rank(*existing)));
         }
-        let mut counts = had.to_vec();
+        let mut counts = existing.to_vec();
         for _ in 0..tasks {
             let (node, _) = tree.pop().unwrap();
             counts[node] += 1;

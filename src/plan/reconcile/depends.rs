@@ -18,15 +18,15 @@ use super::rollout::probation;
 /// fail, this long before that of its dependant.
 const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
 
-/// Returns the first unmet dependency. With `of_updates`, only dependencies that gate updates are
+/// Returns the first unmet dependency. With `for_update`, only dependencies that gate updates are
 /// considered.
-pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, of_updates: bool) -> Option<Unmet> {
+pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Option<Unmet> {
     let extension = reconciler.service.spec.swarmr.as_ref()?;
     extension
         .depends_on
         .iter()
-        .filter(|dependency| dependency.on_update || !of_updates)
-        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, of_updates))
+        .filter(|dependency| dependency.on_update || !for_update)
+        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
 }
 
 /// Returns whether the tasks of every run of a job wait for its dependencies, and not only the first.
@@ -120,7 +120,7 @@ fn last_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &
 }
 
 /// Returns how far a dependency is from meeting its condition, or `None` once the condition holds.
-fn unmet_dependency(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unmet> {
+fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) -> Option<Unmet> {
     let unmet = |standing| {
         Some(Unmet {
             service: dependency.service.clone(),
@@ -130,7 +130,7 @@ fn unmet_dependency(state: &State, dependency: &Dependency, of_updates: bool) ->
     };
     let Some(service) = state.find_service_named(&dependency.service) else {
         // A missing dependency does not block the update of a service that is already running.
-        return if of_updates {
+        return if for_update {
             None
         } else {
             unmet(DependencyState::Missing)
@@ -142,7 +142,7 @@ fn unmet_dependency(state: &State, dependency: &Dependency, of_updates: bool) ->
         .is_some_and(|rollout| match dependency.condition {
             // Until then, the completed tasks may be those of the previous release.
             Condition::Completed => rollout.is_unfinished(),
-            Condition::Started | Condition::Healthy => of_updates && rollout.state.is_active(),
+            Condition::Started | Condition::Healthy => for_update && rollout.state.is_active(),
         });
     if is_updating {
         return unmet(DependencyState::Updating);
@@ -217,7 +217,7 @@ fn meets_condition(state: &State, task: &Task, condition: Condition) -> bool {
     let is_live = is_live(state, task);
     let state = task.status.state;
     match condition {
-        Condition::Started => is_live && has_begun(task),
+        Condition::Started => is_live && has_container_started(task),
         Condition::Healthy => is_live && state == TaskState::Running && task.is_ready(),
         Condition::Completed => state == TaskState::Complete,
     }
@@ -225,7 +225,7 @@ fn meets_condition(state: &State, task: &Task, condition: Condition) -> bool {
 
 /// Returns whether the task's container was started. The state `starting` is reported before the
 /// engine is called, which may be slow or fail, so a process ID is required.
-fn has_begun(task: &Task) -> bool {
+fn has_container_started(task: &Task) -> bool {
     let status = &task.status;
     match status.state {
         TaskState::Starting => status.container.as_ref().is_some_and(|it| it.pid > 0),

@@ -36,7 +36,7 @@ pub(crate) fn reject_misplaced(
         return;
     }
     let specs = &reconciler.service.specs;
-    let needs: BTreeMap<u64, Requirements<'_>> = specs
+    let requirements: BTreeMap<u64, Requirements<'_>> = specs
         .iter()
         .map(|(version, spec)| (*version, Requirements::of(reconciler.state, spec)))
         .collect();
@@ -44,17 +44,17 @@ pub(crate) fn reject_misplaced(
         let Some(node) = task.node.and_then(|node| reconciler.state.node(node)) else {
             continue;
         };
-        let needs = needs_of(reconciler, &needs, &task);
-        if needs.is_some_and(|needs| needs.admission.is_evicted_by(node)) {
+        let requirements = requirements_of(reconciler, &requirements, &task);
+        if requirements.is_some_and(|requirements| requirements.admission.is_evicted_by(node)) {
             evict(reconciler, &task);
             continue;
         }
         let settled = node.spec.availability == Availability::Active && !node.is_down();
         let is_exempt = !reconciler.semantics().enforces_constraints_after_placement
             && node.unmet_constraint(reconciler.spec_of(&task)).is_some();
-        let needs = needs.filter(|_| !is_exempt);
+        let requirements = requirements.filter(|_| !is_exempt);
         if settled
-            && (needs.is_some_and(|needs| !needs.is_suitable(node))
+            && (requirements.is_some_and(|requirements| !requirements.is_suitable(node))
                 || overcommits(reconciler.state, &task, node, capacity))
         {
             if reconciler.is_exclusive(&task) {
@@ -81,9 +81,9 @@ fn evict(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
 
 /// Returns the requirements that a task's node must keep meeting. Returns `None` for global
 /// services, whose tasks on ineligible nodes are stopped instead of rejected.
-fn needs_of<'n, 'a>(
+fn requirements_of<'n, 'a>(
     reconciler: &ServiceReconciler<'_>,
-    needs: &'n BTreeMap<u64, Requirements<'a>>,
+    requirements: &'n BTreeMap<u64, Requirements<'a>>,
     task: &Task,
 ) -> Option<&'n Requirements<'a>> {
     let version = if reconciler.is_clean(task) {
@@ -91,7 +91,9 @@ fn needs_of<'n, 'a>(
     } else {
         task.spec_version
     };
-    needs.get(&version).filter(|_| task.slot.node().is_none())
+    requirements
+        .get(&version)
+        .filter(|_| task.slot.node().is_none())
 }
 
 fn overcommits(state: &State, task: &Task, node: &Node, capacity: &CapacityTracker<'_>) -> bool {

@@ -12,12 +12,13 @@ use crate::nodes::filters::Requirements;
 /// Creates missing tasks and stops those on nodes that are no longer eligible. Returns the
 /// remaining slots.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
-    let needs = Requirements::of(reconciler.state, &reconciler.service.spec);
+    let requirements = Requirements::of(reconciler.state, &reconciler.service.spec);
     let state = reconciler.state;
     let service = reconciler.service;
     let now = reconciler.now;
-    let is_suitable =
-        |node: &Node| needs.is_suitable(node) && volumes::allow_global(state, service, node.id);
+    let is_suitable = |node: &Node| {
+        requirements.is_suitable(node) && volumes::allow_global(state, service, node.id)
+    };
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);
         node.keeps_tasks(now) && is_suitable(node) && stays
@@ -54,8 +55,8 @@ pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     for node in reconciler.state.nodes().filter(|node| qualifies(node)) {
         let slot = Slot::Node(node.id);
         // A paused or tainted node keeps its task but gets no new one.
-        let is_open = node.takes_tasks() && !needs.admission.is_repelled_by(node);
-        if is_open && restart::is_vacant(reconciler, slot) {
+        let accepts_tasks = node.takes_tasks() && !requirements.admission.is_repelled_by(node);
+        if accepts_tasks && restart::is_vacant(reconciler, slot) {
             restart::fill(reconciler, slot, version);
         }
         if node.is_draining(now) {

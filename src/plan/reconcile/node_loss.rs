@@ -130,12 +130,12 @@ fn default_setting(reconciler: &ServiceReconciler<'_>, task: &Task) -> ReplaceAf
 /// they would still count the task that is to be replaced. If those rules leave the replacement
 /// without a node, the task is reinstated when its own node returns.
 fn has_other_node(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
-    let needs = Requirements::of(reconciler.state, reconciler.placing_spec_of(task));
-    let own = (needs.max_replicas > 0).then(|| place::own_by_node(reconciler));
+    let requirements = Requirements::of(reconciler.state, reconciler.placing_spec_of(task));
+    let own = (requirements.max_replicas > 0).then(|| place::own_by_node(reconciler));
     reconciler.state.nodes().any(|node| {
         let own = own.as_ref().and_then(|own| own.get(&node.id)).copied();
         let usage = reconciler.state.usage(node.id);
-        needs.reject(node, usage, own.unwrap_or(0)).is_none()
+        requirements.reject(node, usage, own.unwrap_or(0)).is_none()
     })
 }
 
@@ -192,7 +192,7 @@ pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
             !node.is_drained()
                 && is_still_useful(reconciler, &task, node)
                 && (node.status.state != NodeState::Ready
-                    || take_turn(reconciler, &task, &mut live_slots))
+                    || try_claim_job_slot(reconciler, &task, &mut live_slots))
         });
         match node {
             None => reconciler.note(Change::SetDisplaced {
@@ -211,7 +211,7 @@ pub(crate) fn settle_displaced(reconciler: &mut ServiceReconciler<'_>) -> bool {
 
 /// Counts a job's task among the live slots of its run, unless that would run too many at once. If
 /// the restart policy gave up on its slot, another slot has taken its turn.
-fn take_turn(
+fn try_claim_job_slot(
     reconciler: &ServiceReconciler<'_>,
     task: &Task,
     live_slots: &mut Option<BTreeMap<Option<u64>, BTreeSet<Slot>>>,
@@ -237,13 +237,13 @@ fn is_still_useful(reconciler: &ServiceReconciler<'_>, task: &Task, node: &Node)
     let mut successors = reconciler.in_slot(task.slot).filter(|other| {
         other.id != task.id && (other.is_wanted() || other.meta.created_at > task.meta.created_at)
     });
-    let is_overtaken = successors.any(|other| {
+    let is_superseded = successors.any(|other| {
         other.running_since.is_some()
             || other.status.state == TaskState::Complete
             || (other.spec_version != task.spec_version && !reconciler.is_clean(task))
     });
     let is_live = |run| reconciler.job.as_ref().is_some_and(|job| job.is_live(run));
-    !is_overtaken
+    !is_superseded
         && !reconciler.service.stopped
         && task.slot.run().is_none_or(is_live)
         && reconciler

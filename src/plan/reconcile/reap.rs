@@ -23,7 +23,7 @@ pub(crate) fn clean_up_removed_service(
 ) -> ReconcileResult {
     let mut result = ReconcileResult::default();
     for task in state.tasks_of(service) {
-        match given_up_at(state, task) {
+        match orphaned_at(state, task) {
             _ if task.may_be_forgotten() => {
                 result.changes.push(Change::DeleteTask { task: task.id });
             }
@@ -77,7 +77,7 @@ fn mark_orphaned(reconciler: &mut ServiceReconciler<'_>) {
     let stopping: Vec<_> = reconciler
         .tasks()
         .filter(|task| !task.is_wanted())
-        .filter_map(|task| Some((task, given_up_at(reconciler.state, task)?)))
+        .filter_map(|task| Some((task, orphaned_at(reconciler.state, task)?)))
         // Never orphan a task that holds a bound volume: when the node returns, the task and its
         // successor would both use the volume.
         .filter(|(task, _)| volumes::pinning_volume(reconciler, task).is_none())
@@ -92,7 +92,7 @@ fn mark_orphaned(reconciler: &mut ServiceReconciler<'_>) {
     }
 }
 
-fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
+fn orphaned_at(state: &State, task: &Task) -> Option<Timestamp> {
     let node = state.node(task.node?)?;
     (!task.has_ended() && node.is_down()).then(|| node.status.since + ORPHANED_AFTER)
 }

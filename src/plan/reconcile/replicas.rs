@@ -16,36 +16,36 @@ pub(crate) const SLOTS_AT_ONCE: u64 = 10_000;
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let replicas = reconciler.service.spec.replicas().unwrap_or(0);
     let slots = reconciler.slots();
-    let mut held: Vec<Slot> = slots
+    let mut occupied: Vec<Slot> = slots
         .iter()
         .copied()
         .filter(|slot| !reconciler.is_unsettled(*slot) || !restart::is_vacant(reconciler, *slot))
         .collect();
-    let count = held.len() as u64;
+    let count = occupied.len() as u64;
     if count < replicas {
-        held.extend(add(reconciler, &held, replicas - count));
+        occupied.extend(add(reconciler, &occupied, replicas - count));
     } else if count > replicas {
         // `replicas` is less than the number of slots, so it fits in a usize.
         keep_best(
             reconciler,
-            &mut held,
+            &mut occupied,
             usize::try_from(replicas).unwrap_or(usize::MAX),
         );
     }
-    held.sort();
-    let mut kept = held.iter().peekable();
+    occupied.sort();
+    let mut kept = occupied.iter().peekable();
     for slot in slots {
         while kept.next_if(|it| **it < slot).is_some() {}
         if kept.peek() != Some(&&slot) {
             remove(reconciler, slot);
         }
     }
-    held
+    occupied
 }
 
 /// Creates tasks in `missing` free slots and returns those slots. Vacant slots that have a bound
 /// volume or whose task was preempted are filled first, then the lowest free numbers.
-fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
+fn add(reconciler: &mut ServiceReconciler<'_>, occupied: &[Slot], missing: u64) -> Vec<Slot> {
     let keeps_slots = reconciler.semantics().successor_keeps_slot;
     let mut bound =
         if keeps_slots || volumes::are_mounted(reconciler) || reconciler.state.has_priorities() {
@@ -65,20 +65,20 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
         .map(Slot::Replica)
         .filter(|slot| bound.binary_search(slot).is_err());
     let free: Vec<Slot> = (bound.iter().copied().chain(others))
-        .filter(|slot| held.binary_search(slot).is_err())
+        .filter(|slot| occupied.binary_search(slot).is_err())
         .take(usize::try_from(missing.min(SLOTS_AT_ONCE)).unwrap_or(0))
         .collect();
     let version = reconciler.new_slot_version();
     reconciler.reserve(free.len());
     for slot in &free {
-        let given_up = reconciler
+        let is_removed = reconciler
             .in_slot(*slot)
             .all(|task| task.desired == DesiredState::Remove);
         let must_wait = reconciler.service.spec.is_strict_single()
             || reconciler
                 .in_slot(*slot)
                 .any(|task| volumes::pinning_volume(reconciler, task).is_some());
-        if given_up && !must_wait && !keeps_slots {
+        if is_removed && !must_wait && !keeps_slots {
             reconciler.create(*slot, version, Gate::default());
         } else {
             restart::fill(reconciler, *slot, version);
@@ -91,17 +91,17 @@ fn add(reconciler: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> V
 /// balanced. Among those, it first drops slots that are not running, then the highest numbers.
 /// Slots with bound volumes are dropped by number alone, highest first, so that a redeployed
 /// service finds the volumes of the slots that were kept.
-fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
+fn keep_best(reconciler: &ServiceReconciler<'_>, occupied: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
         reconciler
             .desired_tasks(*slot)
             .iter()
             .any(|task| volumes::is_bound(reconciler, task))
     };
-    if volumes::are_mounted(reconciler) && held.iter().any(is_bound) {
-        return held.truncate(count);
+    if volumes::are_mounted(reconciler) && occupied.iter().any(is_bound) {
+        return occupied.truncate(count);
     }
-    let mut ranked: Vec<(bool, Slot, Option<NodeId>)> = held
+    let mut ranked: Vec<(bool, Slot, Option<NodeId>)> = occupied
         .iter()
         .map(|slot| {
             let desired_tasks = reconciler.desired_tasks(*slot);
@@ -137,7 +137,7 @@ fn keep_best(reconciler: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: us
     // `nth` is a slot's position among the slots on its node. The sort is stable, so among slots
     // with the same position, running ones with low numbers stay in front.
     numbered.sort_by_key(|(nth, _)| *nth);
-    *held = numbered
+    *occupied = numbered
         .into_iter()
         .take(count)
         .map(|(_, slot)| slot)

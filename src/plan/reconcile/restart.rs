@@ -27,7 +27,7 @@ fn repair_slot(reconciler: &mut ServiceReconciler<'_>, slot: Slot) {
     let task_to_replace = task_to_replace(reconciler, &desired_tasks);
     for task in &desired_tasks {
         let successor = if task.has_ended() {
-            restarted(reconciler, task)
+            restart_successor(reconciler, task)
         } else if let Some(reason) = node_loss::reason_to_keep(reconciler, task) {
             node_loss::keep(reconciler, task, reason);
             continue;
@@ -55,7 +55,7 @@ fn task_to_replace(
     let mut due = desired_tasks.iter().filter(|task| {
         let policy = reconciler.restart_policy_of(task);
         if task.has_ended() {
-            allows_another(task, &policy)
+            allows_restart(task, &policy)
         } else {
             has_lost_node(reconciler, task)
                 && is_reschedulable(task, &policy)
@@ -90,7 +90,7 @@ pub(crate) fn is_finished(reconciler: &ServiceReconciler<'_>, slot: Slot) -> boo
             && !stopped_since
             && newest.preempted_by.is_none()
             && if newest.has_ended() {
-                !allows_another(newest, &policy)
+                !allows_restart(newest, &policy)
             } else {
                 !is_reschedulable(newest, &policy)
             }
@@ -195,7 +195,7 @@ fn is_reschedulable(task: &Task, policy: &RestartPolicy) -> bool {
 
 /// Returns whether the restart policy allows an ended task another attempt. The result depends only
 /// on the task and not on the time, so it never changes.
-fn allows_another(task: &Task, policy: &RestartPolicy) -> bool {
+fn allows_restart(task: &Task, policy: &RestartPolicy) -> bool {
     let status = &task.status;
     match policy.condition() {
         // A task that never had a node does not count as an attempt.
@@ -229,7 +229,7 @@ fn recent(
 }
 
 /// Returns the successor for another attempt after the restart delay.
-fn restarted(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
+fn restart_successor(reconciler: &ServiceReconciler<'_>, task: &Task) -> Successor {
     let policy = reconciler.restart_policy_of(task);
     let ended_at = task.status.applied_at;
     let spec_version = reconciler.successor_version(task);
@@ -292,13 +292,13 @@ fn back_off(
     }
     // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
     // used instead.
-    let (in_a_row, counted) = if reconciler.state.level() >= ClusterVersion::THIRD {
+    let (consecutive, counted) = if reconciler.state.level() >= ClusterVersion::THIRD {
         (rejections, rejections + 1)
     } else {
         (streak, 0)
     };
     let requested = retry_after::find(&task.status.err).unwrap_or_default();
-    let delay = backoff.delay_after_rejection(in_a_row).max(requested);
+    let delay = backoff.delay_after_rejection(consecutive).max(requested);
     (delay, streak + 1, counted)
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct TaskIndex<'a> {
 #[derive(Debug)]
 struct Entry<'a> {
     /// The task in the state.
-    known: Option<&'a Arc<Task>>,
+    stored: Option<&'a Arc<Task>>,
     /// The modified copy, if this reconciliation has changed or created the task.
     modified: Option<Arc<Task>>,
     /// Whether this reconciliation has deleted the task.
@@ -72,7 +72,7 @@ impl<'a> TaskIndex<'a> {
             .map(|(position, task)| (task.slot, task.meta.created_at, position))
             .collect();
         let entry = |task| Entry {
-            known: Some(task),
+            stored: Some(task),
             modified: None,
             is_deleted: false,
             created_by: None,
@@ -106,10 +106,10 @@ impl<'a> TaskIndex<'a> {
     /// All slots that have tasks of any kind, in order.
     pub(crate) fn slots(&self) -> Vec<Slot> {
         let mut slots: Vec<Slot> = self.slots.iter().map(|group| group.slot).collect();
-        let known = slots.len();
+        let stored = slots.len();
         let created = self.created_slots.iter().copied();
         slots.extend(created.filter(|slot| self.group(*slot).is_none()));
-        if slots.len() > known {
+        if slots.len() > stored {
             slots.sort_unstable();
         }
         slots
@@ -117,14 +117,14 @@ impl<'a> TaskIndex<'a> {
 
     /// Returns the slots that have tasks in the state, each with its only current task. That task
     /// is `None` unless all of the slot's other tasks are history (ended and shut down) and the
-    /// slot has at most `most` tasks.
-    pub(crate) fn only(&self, most: usize) -> impl Iterator<Item = (Slot, Option<&Arc<Task>>)> {
+    /// slot has at most `limit` tasks.
+    pub(crate) fn only(&self, limit: usize) -> impl Iterator<Item = (Slot, Option<&Arc<Task>>)> {
         self.slots.iter().map(move |group| {
             let mut tasks = self.by_slot[group.begin..group.end]
                 .iter()
                 .filter_map(|position| self.entries[*position].task())
                 .filter(|task| !(task.has_ended() && task.desired == DesiredState::Shutdown));
-            let only = tasks.next().filter(|_| group.end - group.begin <= most);
+            let only = tasks.next().filter(|_| group.end - group.begin <= limit);
             (group.slot, only.filter(|_| tasks.next().is_none()))
         })
     }
@@ -142,7 +142,7 @@ impl<'a> TaskIndex<'a> {
     pub(crate) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
         self.entries
             .iter()
-            .filter_map(|entry| Some((entry.task()?, entry.known)))
+            .filter_map(|entry| Some((entry.task()?, entry.stored)))
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
@@ -151,11 +151,11 @@ impl<'a> TaskIndex<'a> {
 
     /// The tasks of a slot, oldest first.
     pub(crate) fn in_slot(&self, slot: Slot) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
-        let known = self
+        let stored = self
             .group(slot)
             .map(|group| &self.by_slot[group.begin..group.end]);
         let created = self.created_in.get(&SlotKey(slot)).into_iter();
-        known
+        stored
             .into_iter()
             .flatten()
             .chain(created.flat_map(|(first, others)| std::iter::once(first).chain(others)))
@@ -175,7 +175,7 @@ impl<'a> TaskIndex<'a> {
             .get_mut(position)
             .filter(|entry| !entry.is_deleted)?;
         if entry.modified.is_none() {
-            entry.modified = entry.known.cloned();
+            entry.modified = entry.stored.cloned();
         }
         Some((Arc::make_mut(entry.modified.as_mut()?), entry.created_by))
     }
@@ -203,7 +203,7 @@ impl<'a> TaskIndex<'a> {
             created.1.push(position);
         }
         self.entries.push(Entry {
-            known: None,
+            stored: None,
             modified: Some(Arc::new(task)),
             is_deleted: false,
             created_by: Some(created_by),
@@ -233,7 +233,7 @@ impl<'a> TaskIndex<'a> {
 
 impl Entry<'_> {
     fn task(&self) -> Option<&Arc<Task>> {
-        let task = self.modified.as_ref().or(self.known);
+        let task = self.modified.as_ref().or(self.stored);
         task.filter(|_| !self.is_deleted)
     }
 }
@@ -241,13 +241,15 @@ impl Entry<'_> {
 /// Sorts tasks by slot with a counting sort. Returns `false` and does nothing unless all slots are
 /// replicas with reasonably small numbers.
 fn counting_sort(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
-    let most = ages.len() * 2 + 16;
+    let limit = ages.len() * 2 + 16;
     let number = |slot: Slot| match slot {
-        Slot::Replica(number) => usize::try_from(number).ok().filter(|number| *number < most),
+        Slot::Replica(number) => usize::try_from(number)
+            .ok()
+            .filter(|number| *number < limit),
         _ => None,
     };
     // For each slot number, the position in the sorted order at which that slot's tasks begin.
-    let mut begins = vec![0; most + 1];
+    let mut begins = vec![0; limit + 1];
     for (slot, ..) in ages.iter() {
         let Some(number) = number(*slot) else {
             return false;

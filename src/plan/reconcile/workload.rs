@@ -41,13 +41,14 @@ pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
     let state = reconciler.state;
     let unplaced = reconciler.tasks().filter(|task| task.is_unplaced());
     let held = unplaced.filter_map(|task| {
-        let namesake = || Some(Waiting::Predecessor(state.departed_namesake(task)?.id));
+        let same_name_predecessor =
+            || Some(Waiting::Predecessor(state.departed_namesake(task)?.id));
         Some((
             task.id,
             state
                 .missing_claim(task)
                 .map(Waiting::Claim)
-                .or_else(namesake)?,
+                .or_else(same_name_predecessor)?,
         ))
     });
     for (task, waiting) in held.collect::<Vec<_>>() {

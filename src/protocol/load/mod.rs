@@ -190,27 +190,35 @@ impl Usage {
     /// of `other` are not listed in the sum.
     pub fn add(&mut self, other: &Self) {
         // Values from other nodes are untrusted and could overflow.
-        let whole = u64::saturating_add;
+        let integer_sum = u64::saturating_add;
         join(&mut self.cores, other.cores, finite_sum);
-        join(&mut self.memory_bytes, other.memory_bytes, whole);
-        join(&mut self.processes, other.processes, whole);
-        let theirs = other.received_bytes_per_s;
-        join(&mut self.received_bytes_per_s, theirs, whole);
-        join(&mut self.sent_bytes_per_s, other.sent_bytes_per_s, whole);
-        join(&mut self.read_bytes_per_s, other.read_bytes_per_s, whole);
-        let theirs = other.written_bytes_per_s;
-        join(&mut self.written_bytes_per_s, theirs, whole);
-        let theirs = other.connections_per_s;
-        join(&mut self.connections_per_s, theirs, finite_sum);
-        join(&mut self.connections, other.connections, whole);
-        join(&mut self.callers, other.callers, whole);
+        join(&mut self.memory_bytes, other.memory_bytes, integer_sum);
+        join(&mut self.processes, other.processes, integer_sum);
+        let other_value = other.received_bytes_per_s;
+        join(&mut self.received_bytes_per_s, other_value, integer_sum);
+        join(
+            &mut self.sent_bytes_per_s,
+            other.sent_bytes_per_s,
+            integer_sum,
+        );
+        join(
+            &mut self.read_bytes_per_s,
+            other.read_bytes_per_s,
+            integer_sum,
+        );
+        let other_value = other.written_bytes_per_s;
+        join(&mut self.written_bytes_per_s, other_value, integer_sum);
+        let other_value = other.connections_per_s;
+        join(&mut self.connections_per_s, other_value, finite_sum);
+        join(&mut self.connections, other.connections, integer_sum);
+        join(&mut self.callers, other.callers, integer_sum);
         join(&mut self.requests_per_s, other.requests_per_s, finite_sum);
         join(&mut self.errors_per_s, other.errors_per_s, finite_sum);
-        let theirs = other.request_seconds_per_s;
-        join(&mut self.request_seconds_per_s, theirs, finite_sum);
-        for (name, figure) in &other.custom {
+        let other_value = other.request_seconds_per_s;
+        join(&mut self.request_seconds_per_s, other_value, finite_sum);
+        for (name, value) in &other.custom {
             let sum = self.custom.entry(name.clone()).or_default();
-            *sum = finite_sum(*sum, *figure);
+            *sum = finite_sum(*sum, *value);
         }
     }
 }

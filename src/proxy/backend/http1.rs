@@ -25,7 +25,7 @@ pub(crate) struct Http1 {
     connection: Option<Connection<TokioIo<TcpStream>, Upload>>,
     /// The socket from then on, and what was read beyond the last response.
     pub(super) socket: Option<(TcpStream, Bytes)>,
-    relay: Arc<Relay>,
+    relay: Arc<WakerRelay>,
     /// Wakes `relay`.
     waker: Waker,
     pub(super) timer: Timer,
@@ -33,9 +33,9 @@ pub(crate) struct Http1 {
 
 /// Passes the connection's wake-ups to the request that waits for it, if there is one.
 #[derive(Default)]
-struct Relay(AtomicWaker);
+struct WakerRelay(AtomicWaker);
 
-impl Wake for Relay {
+impl Wake for WakerRelay {
     fn wake(self: Arc<Self>) {
         self.0.wake();
     }
@@ -51,7 +51,7 @@ impl Http1 {
             .max_buf_size(MAX_BUFFER_BYTES)
             .handshake(TokioIo::new(socket))
             .await?;
-        let relay = Arc::<Relay>::default();
+        let relay = Arc::<WakerRelay>::default();
         Ok(Self {
             sender,
             connection: Some(connection),

@@ -25,7 +25,7 @@ const MAX_RESPONSE_HEADER_BYTES: u32 = MAX_BUFFER_BYTES as u32;
 
 pub(crate) type Http2 = http2::SendRequest<Upload>;
 
-pub(crate) enum Link {
+pub(crate) enum BackendConnection {
     Http1(Box<Http1>),
     Http2(Arc<Http2>, Timer),
 }
@@ -46,21 +46,21 @@ impl From<TrySendError<Request<Upload>>> for Failure {
     }
 }
 
-impl Link {
+impl BackendConnection {
     pub(super) fn http2(connection: Arc<Http2>) -> Self {
         Self::Http2(connection, Timer::default())
     }
 
-    /// Sends the request and waits for the response's headers, or until `overdue` returns a reason not to.
+    /// Sends the request and waits for the response's headers, or until `poll_timeout` returns a reason not to.
     pub(crate) async fn send(
         &mut self,
         request: Request<Upload>,
-        overdue: impl Fn(&mut Timer, &mut Context<'_>) -> Option<Refusal>,
+        poll_timeout: impl Fn(&mut Timer, &mut Context<'_>) -> Option<Refusal>,
     ) -> Result<Response<Incoming>, Failure> {
-        let settle = |result, timer: &mut Timer, cx: &mut Context<'_>| match result {
+        let map_result = |result, timer: &mut Timer, cx: &mut Context<'_>| match result {
             Poll::Ready(Ok(response)) => Poll::Ready(Ok(response)),
             Poll::Ready(Err(error)) => Poll::Ready(Err(Failure::from(error))),
-            Poll::Pending => match overdue(timer, cx) {
+            Poll::Pending => match poll_timeout(timer, cx) {
                 Some(refusal) => Poll::Ready(Err(Failure::Final(refusal))),
                 None => Poll::Pending,
             },
@@ -73,13 +73,13 @@ impl Link {
                     connection.drive(cx);
                     let mut noop_cx = Context::from_waker(Waker::noop());
                     let result = response.as_mut().poll(&mut noop_cx);
-                    settle(result, &mut connection.timer, cx)
+                    map_result(result, &mut connection.timer, cx)
                 })
                 .await
             }
             Self::Http2(connection, timer) => {
                 let mut response = pin!(Http2::clone(connection).try_send_request(request));
-                poll_fn(|cx| settle(response.as_mut().poll(cx), timer, cx)).await
+                poll_fn(|cx| map_result(response.as_mut().poll(cx), timer, cx)).await
             }
         }
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use http1::Http1;
 use link::Http2;
-pub(crate) use link::{Failure, Link};
+pub(crate) use link::{BackendConnection, Failure};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -168,9 +168,11 @@ pub(crate) struct Lease(Arc<Endpoint>);
 
 impl Lease {
     /// An open connection that can take the request.
-    pub(crate) fn pooled(&self, http2: bool) -> Option<Link> {
+    pub(crate) fn pooled(&self, http2: bool) -> Option<BackendConnection> {
         if !http2 {
-            return Some(Link::Http1(self.0.idle.lock().pop()?.connection));
+            return Some(BackendConnection::Http1(
+                self.0.idle.lock().pop()?.connection,
+            ));
         }
         let mut all = self.0.multiplexed.lock();
         let open = all.iter_mut().find(|open| {
@@ -178,14 +180,16 @@ impl Lease {
                 && !open.connection.is_closed()
         })?;
         open.since = Instant::now();
-        Some(Link::http2(Arc::clone(&open.connection)))
+        Some(BackendConnection::http2(Arc::clone(&open.connection)))
     }
 
-    pub(crate) async fn connect(&self, http2: bool) -> Result<Link, Refusal> {
+    pub(crate) async fn connect(&self, http2: bool) -> Result<BackendConnection, Refusal> {
         let endpoint = &self.0;
         let connect = async {
             if !http2 {
-                return Ok(Link::Http1(link::connect_http1(endpoint.address).await?));
+                return Ok(BackendConnection::Http1(
+                    link::connect_http1(endpoint.address).await?,
+                ));
             }
             // Requests that arrive together share the first one's connection.
             let _connecting = endpoint.connecting.lock().await;
@@ -194,15 +198,15 @@ impl Lease {
             }
             let connection = Arc::new(link::connect_http2(endpoint.address).await?);
             endpoint.pool(&endpoint.multiplexed, Arc::clone(&connection));
-            Ok(Link::http2(connection))
+            Ok(BackendConnection::http2(connection))
         };
         let connected = timeout(CONNECT_TIMEOUT, connect).await;
         connected.unwrap_or(Err(Refusal::CONNECT_TIMEOUT))
     }
 
     /// Keeps a connection for later requests, if its exchange is complete.
-    pub(crate) fn release(&self, link: Link) {
-        if let Link::Http1(connection) = link
+    pub(crate) fn release(&self, link: BackendConnection) {
+        if let BackendConnection::Http1(connection) = link
             && connection.detach()
         {
             self.0.pool(&self.0.idle, connection);
@@ -210,8 +214,8 @@ impl Lease {
     }
 
     /// Sends no further requests over a connection on which one failed. Those in flight go on.
-    pub(crate) fn discard(&self, link: Link) {
-        if let Link::Http2(failed, _) = link {
+    pub(crate) fn discard(&self, link: BackendConnection) {
+        if let BackendConnection::Http2(failed, _) = link {
             self.0
                 .multiplexed
                 .lock()

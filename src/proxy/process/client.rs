@@ -47,10 +47,11 @@ impl Client {
     /// Creates the handle. A running process is left alone until the first call to
     /// [`configure`](Self::configure). Must be called in a tokio runtime.
     pub fn new(launch: Launch) -> Self {
-        let (desired, desires) = watch::channel((0, Desired::Unknown));
-        let (statuses, status) = watch::channel(Status::default());
-        let (queries, queried) = mpsc::channel(1);
-        let supervising = tokio::spawn(Supervisor::new(launch).run(desires, statuses, queried));
+        let (desired, desired_rx) = watch::channel((0, Desired::Unknown));
+        let (status_tx, status) = watch::channel(Status::default());
+        let (queries, queries_rx) = mpsc::channel(1);
+        let supervising =
+            tokio::spawn(Supervisor::new(launch).run(desired_rx, status_tx, queries_rx));
         Self {
             desired,
             status,

@@ -58,7 +58,7 @@ impl Instance {
         ports: &mut Ports,
         changed: Arc<Notify>,
     ) -> io::Result<Self> {
-        let greeting = async {
+        let handshake = async {
             let mut control = folder::connect(&socket).await?;
             let watching = folder::connect(&socket).await?;
             match exchange(&mut control, &Request::Hello, &[], DEADLINE).await? {
@@ -75,15 +75,15 @@ impl Instance {
                 _ => Err(unexpected()),
             }
         };
-        let (control, watching, identity, is_retiring) = match greeting.await {
-            Ok(greeted) => greeted,
+        let (control, watching, identity, is_retiring) = match handshake.await {
+            Ok(result) => result,
             Err(error) => {
                 kill_process(&socket).await;
                 return Err(error);
             }
         };
         let (sender, activity) = watch::channel(Activity::default());
-        let watching = tokio::spawn(follow(watching, socket.clone(), sender, changed));
+        let watching = tokio::spawn(watch_activity(watching, socket.clone(), sender, changed));
         Ok(Self {
             socket,
             identity,
@@ -193,7 +193,7 @@ impl Instance {
 }
 
 /// Publishes the activity of a process until it dies or hangs.
-async fn follow(
+async fn watch_activity(
     mut stream: UnixStream,
     socket: PathBuf,
     activity: watch::Sender<Activity>,

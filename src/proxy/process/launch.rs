@@ -14,7 +14,7 @@ use super::folder;
 /// The environment variable that holds [`Launch::identity`], which the process reports back.
 pub(super) const IDENTITY_VARIABLE: &str = "SWARMR_PROXY_IDENTITY";
 /// The variables that affect logging. The daemon's others may hold credentials.
-const INHERITED: [&str; 4] = ["RUST_LOG", "RUST_BACKTRACE", "JOURNAL_STREAM", "NO_COLOR"];
+const INHERITED_VARIABLES: [&str; 4] = ["RUST_LOG", "RUST_BACKTRACE", "JOURNAL_STREAM", "NO_COLOR"];
 
 /// How the daemon runs the proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Launch {
 
     /// Starts a process, and returns the path of its control socket once it listens there.
     pub(super) async fn start(&self, identity: &str) -> io::Result<PathBuf> {
-        let inherited = INHERITED
+        let inherited = INHERITED_VARIABLES
             .iter()
             .filter_map(|it| Some((it, env::var_os(it)?)));
         let mut command = Command::new(&self.program);

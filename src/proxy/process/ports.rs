@@ -29,7 +29,7 @@ impl Ports {
     }
 
     /// Binds the ports of `config` that are not bound yet, and releases all others.
-    pub(super) fn hold(&mut self, config: &Config, ips: &[IpAddr]) {
+    pub(super) fn bind_all(&mut self, config: &Config, ips: &[IpAddr]) {
         let mut known = std::mem::take(self).sockets;
         let ports = [("http", config.http_port), ("https", config.https_port)];
         for ((scheme, port), ip) in ports

@@ -26,7 +26,7 @@ const RETIRE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The longest delay of the response to [`Request::Watch`], which thus serves as a heartbeat.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Interval between checks that the control socket still exists.
-const SOCKET_CHECK: Duration = Duration::from_secs(1);
+const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECTIONS_MAX: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -46,14 +46,14 @@ pub fn prepare(folder: &Path) -> io::Result<ControlSocket> {
     let _ = nix::unistd::setsid();
     let path = folder::socket_of(folder, std::process::id());
     let listener = folder::listen(folder, &path)
-        .map_err(|error| explain(&format!("cannot listen on {}", path.display()), &error))?;
+        .map_err(|error| with_context(&format!("cannot listen on {}", path.display()), &error))?;
     listener.set_nonblocking(true)?;
     let file = rustix::fs::open(&path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-    privileges::drop_all().map_err(|error| explain("cannot drop privileges", &error))?;
+    privileges::drop_all().map_err(|error| with_context("cannot drop privileges", &error))?;
     Ok(ControlSocket { listener, file })
 }
 
-fn explain(what: &str, error: &io::Error) -> io::Error {
+fn with_context(what: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{what}: {error}"))
 }
 
@@ -73,8 +73,8 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
     tokio::select! {
         () = server.accept(listener) => {}
         () = server.track_draining() => {}
-        () = server.retired() => {}
-        () = deleted(&socket.file) => {
+        () = server.wait_until_retired() => {}
+        () = wait_until_deleted(&socket.file) => {
             tracing::warn!("the proxy's control socket was deleted; exiting");
         }
     }
@@ -83,9 +83,9 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
 
 /// Waits until `file` is deleted. No daemon can find the process after that, and it would keep the
 /// ports from its replacement.
-async fn deleted(file: &OwnedFd) {
+async fn wait_until_deleted(file: &OwnedFd) {
     while !fstat(file).is_ok_and(|stat| stat.st_nlink == 0) {
-        sleep(SOCKET_CHECK).await;
+        sleep(SOCKET_CHECK_INTERVAL).await;
     }
 }
 
@@ -257,7 +257,7 @@ impl Server {
         }
     }
 
-    async fn retired(&self) {
+    async fn wait_until_retired(&self) {
         self.retiring.cancelled().await;
         self.serving.close();
         tracing::info!("the proxy accepts no more connections, and exits when its last one ends");

@@ -14,13 +14,13 @@ use super::{Launch, Status, folder};
 use crate::{Config, Stats};
 
 /// Interval between attempts to bind a port or to start the process.
-const RETRY: Duration = Duration::from_millis(500);
-/// The delay of a start grows by `RETRY` with each consecutive failure, up to this many times.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay of a start grows by `RETRY_INTERVAL` with each consecutive failure, up to this many times.
 const RETRY_STEPS_MAX: u32 = 10;
 /// A process that ends sooner counts as a failed start.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Number of consecutive failed starts from which they are reported even while a process runs.
-const CRASH_LOOP: u32 = 3;
+const CRASH_LOOP_THRESHOLD: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Desired {
@@ -72,12 +72,12 @@ impl Supervisor {
 
     pub(super) async fn run(
         mut self,
-        mut desires: watch::Receiver<(u64, Desired)>,
+        mut desired_rx: watch::Receiver<(u64, Desired)>,
         status: watch::Sender<Status>,
         mut queries: mpsc::Receiver<StatsQuery>,
     ) {
         loop {
-            let (version, desired) = desires.borrow_and_update().clone();
+            let (version, desired) = desired_rx.borrow_and_update().clone();
             if desired != Desired::Unknown {
                 self.reconcile(&desired).await;
                 self.publish(&status, version, &desired);
@@ -85,9 +85,9 @@ impl Supervisor {
             let is_incomplete = matches!(desired, Desired::Serving(_))
                 && (self.current().is_none() || !self.ports.problems().is_empty());
             tokio::select! {
-                Ok(()) = desires.changed() => {}
+                Ok(()) = desired_rx.changed() => {}
                 () = self.changed.notified() => {}
-                () = sleep(RETRY), if is_incomplete => {}
+                () = sleep(RETRY_INTERVAL), if is_incomplete => {}
                 // Without an answer, the caller knows that the counters are unknown.
                 Some(reply) = queries.recv() => if self.has_adopted {
                     drop(reply.send(self.stats().await));
@@ -132,7 +132,7 @@ impl Supervisor {
     async fn serve(&mut self, config: &Arc<Config>) {
         let is_start_due = self.current().is_none() && Instant::now() >= self.start_at;
         if is_start_due || self.is_accepting() {
-            self.ports.hold(config, &self.launch.addresses);
+            self.ports.bind_all(config, &self.launch.addresses);
         }
         // Replaced processes too: their open connections need the current backends.
         for instance in &mut self.instances {
@@ -188,7 +188,7 @@ impl Supervisor {
 
     /// Delays the next start, except after the first failure.
     fn record_failure(&mut self) {
-        self.start_at = Instant::now() + RETRY * self.failures.min(RETRY_STEPS_MAX);
+        self.start_at = Instant::now() + RETRY_INTERVAL * self.failures.min(RETRY_STEPS_MAX);
         self.failures = self.failures.saturating_add(1);
     }
 
@@ -248,7 +248,8 @@ impl Supervisor {
     fn problems(&self) -> Vec<String> {
         let failure = match &self.start_error {
             Some(error) => Some(format!("cannot start the proxy process ({error})")),
-            None => (self.failures >= CRASH_LOOP).then(|| "the proxy process keeps ending".into()),
+            None => (self.failures >= CRASH_LOOP_THRESHOLD)
+                .then(|| "the proxy process keeps ending".into()),
         };
         let failure = failure.map(|what| format!("{what}: see the daemon's log on that node"));
         let accepting = self.instances.iter().filter(|it| it.is_accepting());

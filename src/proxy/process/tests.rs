@@ -128,7 +128,7 @@ async fn backend() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
 }
 
-async fn status_when(client: &Client, is_reached: impl FnMut(&Status) -> bool) -> Status {
+async fn wait_for_status(client: &Client, is_reached: impl FnMut(&Status) -> bool) -> Status {
     let mut status = client.status();
     let reached = timeout(WAIT_LIMIT, status.wait_for(is_reached)).await;
     reached.unwrap().unwrap().clone()
@@ -136,12 +136,14 @@ async fn status_when(client: &Client, is_reached: impl FnMut(&Status) -> bool) -
 
 async fn apply(client: &Client, config: Config) -> Status {
     let version = client.configure(Some(Arc::new(config)));
-    status_when(client, |status| status.configured == version).await
+    wait_for_status(client, |status| status.configured == version).await
 }
 
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
     WaitLimit(WAIT_LIMIT)
-        .eventually("the proxy changes", async || holds().await.then_some(()))
+        .eventually("the proxy changes", async || {
+            condition().await.then_some(())
+        })
         .await;
 }
 
@@ -277,7 +279,7 @@ async fn an_upgrade_hands_the_sockets_over_and_the_old_process_finishes_its_requ
     round_trip(host.http, &second).await;
     respond(upstream, &mut slow).await;
     drop(slow);
-    status_when(&client, |it| it.drained == status.configured).await;
+    wait_for_status(&client, |it| it.drained == status.configured).await;
     eventually(async || !host.pids().contains(&old)).await;
     round_trip(host.http, &second).await;
 }
@@ -289,14 +291,14 @@ async fn a_replaced_process_still_gets_new_backends() {
     let client = Client::new(host.launch("1"));
     apply(&client, host.config(&[])).await;
     let mut held = request(host.http).await;
-    status_when(&client, |it| it.waiting.contains("web")).await;
+    wait_for_status(&client, |it| it.waiting.contains("web")).await;
     drop(client);
     let client = Client::new(host.launch("2"));
     apply(&client, host.config(&[])).await;
-    status_when(&client, |it| it.waiting.contains("web")).await;
+    wait_for_status(&client, |it| it.waiting.contains("web")).await;
     apply(&client, host.config(&[&backend])).await;
     respond(accept_request(&backend).await, &mut held).await;
-    status_when(&client, |it| it.waiting.is_empty()).await;
+    wait_for_status(&client, |it| it.waiting.is_empty()).await;
 }
 
 #[tokio::test]
@@ -342,7 +344,7 @@ async fn a_taken_port_is_reported_and_bound_when_it_is_free() {
     let expected = format!("port {} is in use by another program", host.http.port());
     assert!(problems[0].starts_with(&expected), "{problems:?}");
     drop(other);
-    status_when(&client, |it| it.problems.is_empty()).await;
+    wait_for_status(&client, |it| it.problems.is_empty()).await;
     round_trip(host.http, &backend).await;
 }
 

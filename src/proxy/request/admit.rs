@@ -21,7 +21,7 @@ use crate::table::Route;
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 pub(super) enum Admission {
-    Answer(Response<Bytes>),
+    Respond(Response<Bytes>),
     Forward(Arc<Route>, ProtocolRequirements),
 }
 
@@ -50,10 +50,10 @@ pub(super) fn admit(
 
     // An unknown token goes to the route, whose application may order certificates of its own.
     if let Some(token) = head.uri.path().strip_prefix(CHALLENGE_PATH)
-        && let Some(answer) = table.challenges.get(token)
+        && let Some(key_authorization) = table.challenges.get(token)
     {
-        let response = text(StatusCode::OK, answer.clone().into());
-        return Ok(Admission::Answer(response));
+        let response = text(StatusCode::OK, key_authorization.clone().into());
+        return Ok(Admission::Respond(response));
     }
 
     let path = Path::parse(head.uri.path()).ok_or(Refusal::BAD_PATH)?;
@@ -69,7 +69,7 @@ pub(super) fn admit(
     }
     // Before authentication, so that no browser is asked for a password in the clear.
     if route.redirect && !origin.https && !client.tls {
-        return redirect(&host, table.https_port, &head.uri).map(Admission::Answer);
+        return redirect(&host, table.https_port, &head.uri).map(Admission::Respond);
     }
 
     if let Some(mut target) = path.for_backend(&route.prefix, route.strip_prefix) {
@@ -79,7 +79,7 @@ pub(super) fn admit(
         }
         head.uri = target.try_into().map_err(|_| Refusal::BAD_PATH)?;
     }
-    let needs = ProtocolRequirements {
+    let requirements = ProtocolRequirements {
         grpc: head.version == Version::HTTP_2 && headers::is_grpc(&head.headers),
         upgrade: headers::prepare_request(head, origin.is_trusted),
         https: origin.https,
@@ -88,7 +88,7 @@ pub(super) fn admit(
     origin.write(&mut head.headers, client, &authority, host.port, stripped);
     head.headers.insert(HOST, authority);
     head.extensions.clear();
-    Ok(Admission::Forward(Arc::clone(route), needs))
+    Ok(Admission::Forward(Arc::clone(route), requirements))
 }
 
 /// Adds to hyper's checks, so that the proxy and a backend cannot disagree about where a request ends.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Exchange;
 use super::upload::Progress;
-use crate::backend::{Lease, Link};
+use crate::backend::{BackendConnection, Lease};
 
 type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 
@@ -20,7 +20,7 @@ type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 pub(super) struct Download {
     body: Incoming,
     /// `None` only while it is dropped.
-    link: Option<Link>,
+    link: Option<BackendConnection>,
     lease: Lease,
     upload: Option<Arc<Progress>>,
     idle_timeout: Option<Duration>,
@@ -30,7 +30,7 @@ pub(super) struct Download {
 impl Download {
     pub(super) fn new(
         body: Incoming,
-        link: Link,
+        link: BackendConnection,
         lease: Lease,
         upload: Option<Arc<Progress>>,
         idle_timeout: Option<Duration>,

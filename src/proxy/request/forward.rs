@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::admit::ProtocolRequirements;
 use super::upload::Progress;
 use super::{Download, Exchange, Reply, Upload, headers};
-use crate::backend::{Failure, Lease, Link};
+use crate::backend::{BackendConnection, Failure, Lease};
 use crate::hold::hold;
 use crate::limits::{CONNECT_TIMEOUT, MAX_BACKENDS_TRIED};
 use crate::proxy::Shared;
@@ -22,14 +22,14 @@ use crate::timer::Timer;
 
 /// Besides attempts on different backends, this allows for a hold, a stale connection, and backends
 /// that are removed just as they are chosen.
-const MAX_ROUNDS: usize = MAX_BACKENDS_TRIED + 5;
+const MAX_ATTEMPTS: usize = MAX_BACKENDS_TRIED + 5;
 
 pub(super) async fn forward(
     shared: &Shared,
     exchange: &mut Exchange,
     mut route: Arc<Route>,
     mut request: Request<Upload>,
-    needs: ProtocolRequirements,
+    requirements: ProtocolRequirements,
 ) -> Result<Response<Reply>, Refusal> {
     let cookie = route.cookie.as_ref();
     let cookie = cookie.and_then(|name| Affinity::from_cookie(request.headers(), name));
@@ -42,8 +42,8 @@ pub(super) async fn forward(
     let mut refusal = Refusal::NO_BACKEND;
     let mut now = exchange.started;
 
-    for round in 0..MAX_ROUNDS {
-        if round > 0 {
+    for attempt in 0..MAX_ATTEMPTS {
+        if attempt > 0 {
             let table = shared.table.load();
             let current = table.route(&route.host, &route.prefix);
             route = Arc::clone(current.ok_or(Refusal::NO_ROUTE)?);
@@ -80,7 +80,7 @@ pub(super) async fn forward(
             entry.task.clone_from(&backend.task);
         }
 
-        let http2 = needs.grpc || (target.h2c && !needs.upgrade);
+        let http2 = requirements.grpc || (target.h2c && !requirements.upgrade);
         headers::convert(&mut request, http2).ok_or(Refusal::BAD_HOST)?;
         let pooled = use_pool.then(|| lease.pooled(http2)).flatten();
         let was_pooled = pooled.is_some();
@@ -88,7 +88,7 @@ pub(super) async fn forward(
             Some(link) => Ok(link),
             None => Box::pin(lease.connect(http2)).await,
         };
-        let again = match link {
+        let retry_request = match link {
             Err(reason) => {
                 refusal = reason;
                 Some(request)
@@ -101,12 +101,13 @@ pub(super) async fn forward(
                 };
                 let failure = match link.send(request, poll_timeout).await {
                     Ok(response) => {
-                        let reply = reply(response, link, lease, &route, needs, progress).await;
+                        let reply =
+                            reply(response, link, lease, &route, requirements, progress).await;
                         let status = reply.as_ref().map_or_else(|r| r.status, Response::status);
                         backend.counters.record(status);
                         let mut reply = reply?;
                         if let Some(name) = route.cookie.as_ref().filter(|_| cookie != affinity)
-                            && let Some(cookie) = chosen.to_cookie(name, needs.https)
+                            && let Some(cookie) = chosen.to_cookie(name, requirements.https)
                         {
                             reply.headers_mut().append(SET_COOKIE, cookie);
                         }
@@ -114,8 +115,8 @@ pub(super) async fn forward(
                     }
                     Err(failure) => failure,
                 };
-                let clients_fault = progress.as_ref().and_then(|progress| progress.failure());
-                match clients_fault.map_or(failure, Failure::Final) {
+                let client_error = progress.as_ref().and_then(|progress| progress.failure());
+                match client_error.map_or(failure, Failure::Final) {
                     Failure::Final(reason) => {
                         if reason.status.is_server_error() {
                             lease.discard(link);
@@ -139,11 +140,11 @@ pub(super) async fn forward(
             backend.endpoint.avoid();
             tried.push(backend.endpoint.address);
         }
-        if !was_pooled || again.is_none() {
+        if !was_pooled || retry_request.is_none() {
             backend.counters.record(refusal.status);
         }
-        match again {
-            Some(again) if tried.len() < MAX_BACKENDS_TRIED => request = again,
+        match retry_request {
+            Some(retry_request) if tried.len() < MAX_BACKENDS_TRIED => request = retry_request,
             _ => break,
         }
     }
@@ -184,13 +185,13 @@ fn poll_timeout(
 
 async fn reply(
     mut response: Response<Incoming>,
-    link: Link,
+    link: BackendConnection,
     lease: Lease,
     route: &Route,
-    needs: ProtocolRequirements,
+    requirements: ProtocolRequirements,
     upload: Option<Arc<Progress>>,
 ) -> Result<Response<Reply>, Refusal> {
-    headers::prepare_response(&mut response, needs.upgrade)?;
+    headers::prepare_response(&mut response, requirements.upgrade)?;
     let idle_timeout = route.idle_timeout;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let download = |body| Download::new(body, link, lease, upload, idle_timeout);

@@ -123,7 +123,7 @@ impl Origin {
 pub(super) fn is_forged(name: &HeaderName, is_trusted: bool) -> bool {
     let name = name.as_str().as_bytes();
     let starts_with = |start: &[u8]| {
-        let same = |(&found, &wanted)| found == wanted || (found, wanted) == (b'_', b'-');
+        let same = |(&found, &expected)| found == expected || (found, expected) == (b'_', b'-');
         name.len() >= start.len() && name.iter().zip(start).all(same)
     };
     let is_ours = name == b"forwarded"

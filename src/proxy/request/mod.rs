@@ -24,7 +24,7 @@ use crate::refusal::Refusal;
 use crate::server::tunnel::{Tunnel, TunnelSlot};
 
 enum Reply {
-    Own(Bytes),
+    Generated(Bytes),
     Backend(Download),
     Upgrade(Box<Tunnel>),
 }
@@ -37,7 +37,7 @@ pub(crate) async fn handle(
 ) -> Result<Response<ResponseBody>, Infallible> {
     let version = request.version();
     let response = respond(&mut exchange, request).await;
-    let response = response.unwrap_or_else(|refusal| refusal.response().map(Reply::Own));
+    let response = response.unwrap_or_else(|refusal| refusal.response().map(Reply::Generated));
     let (mut head, reply) = response.into_parts();
     exchange.record_response(head.status);
 
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
         head.headers.insert(CONNECTION, close);
     }
     let body = match reply {
-        Reply::Own(text) => ResponseBody::new(Source::Text(text), exchange),
+        Reply::Generated(text) => ResponseBody::new(Source::Text(text), exchange),
         Reply::Backend(download) => ResponseBody::new(Source::Backend(download), exchange),
         Reply::Upgrade(backend) => {
             if let Some(slot) = tunnel {
@@ -70,9 +70,9 @@ async fn respond(
 ) -> Result<Response<Reply>, Refusal> {
     let client = Arc::clone(&exchange.client);
     let (mut head, body) = request.into_parts();
-    let (route, needs) = match admit(exchange, &client, &mut head, &body)? {
-        Admission::Answer(response) => return Ok(response.map(Reply::Own)),
-        Admission::Forward(route, needs) => (route, needs),
+    let (route, requirements) = match admit(exchange, &client, &mut head, &body)? {
+        Admission::Respond(response) => return Ok(response.map(Reply::Generated)),
+        Admission::Forward(route, requirements) => (route, requirements),
     };
     if let Some(passwords) = &route.passwords {
         let header = head.headers.get(AUTHORIZATION);
@@ -80,5 +80,5 @@ async fn respond(
         Box::pin(client.shared.verifier.verify(passwords, header)).await?;
     }
     let request = Request::from_parts(head, Upload::new(body, route.max_body_bytes)?);
-    forward::forward(&client.shared, exchange, route, request, needs).await
+    forward::forward(&client.shared, exchange, route, request, requirements).await
 }

@@ -19,7 +19,7 @@ pub(crate) struct Upload(Option<Box<Stream>>);
 struct Stream {
     body: Incoming,
     /// How many more bytes the route allows.
-    allowance: u64,
+    remaining_bytes: u64,
     progress: Arc<Progress>,
 }
 
@@ -50,8 +50,8 @@ impl Upload {
         if body.is_end_stream() {
             return Ok(Self(None));
         }
-        let allowance = max_bytes.unwrap_or(u64::MAX);
-        if body.size_hint().lower() > allowance {
+        let remaining_bytes = max_bytes.unwrap_or(u64::MAX);
+        if body.size_hint().lower() > remaining_bytes {
             return Err(Refusal::BODY_TOO_LARGE);
         }
         let status = Status {
@@ -62,7 +62,7 @@ impl Upload {
         };
         Ok(Self(Some(Box::new(Stream {
             body,
-            allowance,
+            remaining_bytes,
             progress: Arc::new(Progress(Mutex::new(status))),
         }))))
     }
@@ -98,8 +98,8 @@ impl Body for Upload {
             }
             Some(Ok(frame)) => {
                 let size = frame.data_ref().map_or(0, |data| data.len() as u64);
-                if let Some(rest) = stream.allowance.checked_sub(size) {
-                    stream.allowance = rest;
+                if let Some(rest) = stream.remaining_bytes.checked_sub(size) {
+                    stream.remaining_bytes = rest;
                     status.is_complete = frame.is_trailers() || stream.body.is_end_stream();
                     return Poll::Ready(Some(Ok(frame)));
                 }

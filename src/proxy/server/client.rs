@@ -35,7 +35,7 @@ pub(crate) struct Client {
     task: AtomicWaker,
 }
 
-pub(super) enum Verdict {
+pub(super) enum TickAction {
     Keep,
     /// Close in the way that the protocol provides.
     Close,
@@ -125,33 +125,33 @@ impl Client {
         (self.active.load(Relaxed) == 0).then(|| self.inactivity.load(Relaxed))
     }
 
-    pub(super) fn tick(&self) -> Verdict {
+    pub(super) fn tick(&self) -> TickAction {
         let limits = &self.shared.limits;
         let inactivity = limits.tick * self.inactivity.fetch_add(1, Relaxed);
         if self.active.load(Relaxed) > 0 {
             let is_stalled = self.sending.load(Relaxed) > 0 && inactivity >= limits.send_timeout;
             return if is_stalled {
-                Verdict::Abort
+                TickAction::Abort
             } else {
-                Verdict::Keep
+                TickAction::Keep
             };
         }
         let older = |age: u32| (age > 0).then(|| age + 1);
         if let Ok(age) = self.head_age.fetch_update(Relaxed, Relaxed, older) {
             return if limits.tick * (age - 1) >= limits.header_timeout {
-                Verdict::Abort
+                TickAction::Abort
             } else {
-                Verdict::Keep
+                TickAction::Keep
             };
         }
         if self.closing.load(Relaxed) && inactivity >= limits.send_timeout + limits.stop_delay {
-            Verdict::Abort
+            TickAction::Abort
         } else if inactivity >= limits.idle_timeout
             || (self.is_stopping() && inactivity >= limits.stop_delay)
         {
-            Verdict::Close
+            TickAction::Close
         } else {
-            Verdict::Keep
+            TickAction::Keep
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, Id, JoinSet};
 
-use super::client::Verdict;
+use super::client::TickAction;
 use super::{Client, connection};
 use crate::proxy::Shared;
 use crate::tls::Settings;
@@ -19,12 +19,12 @@ pub(super) struct Connections<'a> {
     shared: &'a Arc<Shared>,
     tls: Option<Settings>,
     tasks: JoinSet<()>,
-    open: HashMap<Id, Open>,
+    open: HashMap<Id, OpenConnection>,
     /// Each connection holds a reference to its source's entry, which thereby counts them.
     sources: HashMap<IpAddr, Arc<()>>,
 }
 
-struct Open {
+struct OpenConnection {
     client: Arc<Client>,
     task: AbortHandle,
     /// `None` for a trusted proxy, whose connections stand for many clients.
@@ -85,7 +85,7 @@ impl<'a> Connections<'a> {
                     .spawn(connection::serve_tls(socket, config, served))
             }
         };
-        let open = Open {
+        let open = OpenConnection {
             client,
             task,
             source,
@@ -119,9 +119,9 @@ impl<'a> Connections<'a> {
     pub(super) fn tick(&mut self) {
         for open in self.open.values() {
             match open.client.tick() {
-                Verdict::Keep => {}
-                Verdict::Close => open.client.close(),
-                Verdict::Abort => open.task.abort(),
+                TickAction::Keep => {}
+                TickAction::Close => open.client.close(),
+                TickAction::Abort => open.task.abort(),
             }
         }
         self.sources.retain(|_, source| share(Some(&*source)) > 0);

@@ -38,14 +38,14 @@ impl Tunnel {
             copy.await.ok();
             return;
         };
-        let mut silence = pin!(sleep(limit));
+        let mut idle_timer = pin!(sleep(limit));
         poll_fn(|cx| {
-            if silence.is_elapsed() || copy.as_mut().poll(cx).is_ready() {
+            if idle_timer.is_elapsed() || copy.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }
             // The timer did not wake the task, so one of the sockets did.
-            silence.as_mut().reset(Instant::now() + limit);
-            silence.as_mut().poll(cx)
+            idle_timer.as_mut().reset(Instant::now() + limit);
+            idle_timer.as_mut().poll(cx)
         })
         .await;
     }

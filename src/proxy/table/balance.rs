@@ -24,10 +24,10 @@ impl Route {
     ) -> Choice<'_> {
         let eligible = || self.targets.iter().filter(|target| target.weight > 0);
         let preferred = affinity.and_then(|a| eligible().find(|target| target.token == a.target));
-        let Some(first) = preferred.or_else(|| self.targets.get(self.rotation.next()?)) else {
+        let Some(first) = preferred.or_else(|| self.targets.get(self.round_robin.next()?)) else {
             return Choice::Unavailable(self.targets.first());
         };
-        if first.rotation.is_empty() {
+        if first.round_robin.is_empty() {
             return Choice::Sleeping(first);
         }
 
@@ -53,7 +53,7 @@ impl Route {
 
     pub(crate) fn lacks_backends(&self, service: &str) -> bool {
         self.targets.iter().any(|target| {
-            target.service == service && target.weight > 0 && target.rotation.is_empty()
+            target.service == service && target.weight > 0 && target.round_robin.is_empty()
         })
     }
 }
@@ -62,7 +62,7 @@ impl Target {
     fn choose(&self, filter: &dyn Fn(&Backend) -> bool) -> Option<&Backend> {
         // Further turns spread a failed backend's share by weight, but may keep missing a light one.
         let turns =
-            (0..self.backends.len()).map_while(|_| self.backends.get(self.rotation.next()?));
+            (0..self.backends.len()).map_while(|_| self.backends.get(self.round_robin.next()?));
         turns.chain(&self.backends).find(|backend| filter(backend))
     }
 }
@@ -72,7 +72,7 @@ impl Target {
 /// The weights divide a circle into arcs, and each turn moves on by a stride that is coprime to its
 /// length. A full cycle therefore visits every position once, which gives exact shares. With a stride
 /// near the golden section of the circle, short runs are close to those shares too.
-pub(super) struct Rotation {
+pub(super) struct RoundRobin {
     /// Where each arc ends.
     ends: Vec<u64>,
     length: u64,
@@ -80,7 +80,7 @@ pub(super) struct Rotation {
     turn: AtomicU64,
 }
 
-impl Rotation {
+impl RoundRobin {
     pub(super) fn new(weights: impl Iterator<Item = u32> + Clone) -> Self {
         let unit = weights.clone().map(u64::from).fold(0, gcd).max(1);
         let mut length = 0;
@@ -126,13 +126,13 @@ fn gcd(a: u64, b: u64) -> u64 {
 mod tests {
     use proptest::prelude::*;
 
-    use super::Rotation;
+    use super::RoundRobin;
 
     fn counts(weights: &[u32], turns: u32) -> Vec<u32> {
-        let rotation = Rotation::new(weights.iter().copied());
+        let round_robin = RoundRobin::new(weights.iter().copied());
         let mut counts = vec![0; weights.len()];
         for _ in 0..turns {
-            counts[rotation.next().unwrap()] += 1;
+            counts[round_robin.next().unwrap()] += 1;
         }
         counts
     }

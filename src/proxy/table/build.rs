@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::affinity::{cookie_name, token};
-use super::{Backend, Networks, Rotation, Route, Table, Target};
+use super::{Backend, Networks, RoundRobin, Route, Table, Target};
 use crate::backend::Endpoints;
 use crate::config::{self, Config};
 use crate::passwords::Passwords;
@@ -123,7 +123,7 @@ impl Builder<'_> {
         let rank = |it: &Prefix| (it.segments(), it.is_exact());
         let position = routes.partition_point(|other| rank(&other.prefix) >= rank(&prefix));
         let route = Route {
-            rotation: Rotation::new(targets.iter().map(|target| target.weight)),
+            round_robin: RoundRobin::new(targets.iter().map(|target| target.weight)),
             targets,
             cookie: route.sticky.then(|| cookie_name(&prefix.text)),
             strip_prefix: route.strip_prefix && prefix.segments() > 0,
@@ -153,15 +153,15 @@ impl Builder<'_> {
             task: backend.task,
         };
         let backends: Vec<Backend> = target.backends.into_iter().map(backend).collect();
-        let rotation = Rotation::new(backends.iter().map(|backend| backend.weight));
-        let is_skipped = rotation.is_empty() && !target.wakes;
+        let round_robin = RoundRobin::new(backends.iter().map(|backend| backend.weight));
+        let is_skipped = round_robin.is_empty() && !target.wakes;
         Target {
             token: token(&target.service),
             service: target.service,
             weight: if is_skipped { 0 } else { target.weight },
             h2c: target.h2c,
             backends,
-            rotation,
+            round_robin,
             counters: previous.map_or_else(Arc::default, |old| Arc::clone(&old.counters)),
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub(crate) use affinity::Affinity;
 pub(crate) use balance::Choice;
-use balance::Rotation;
+use balance::RoundRobin;
 pub(crate) use networks::Networks;
 
 use crate::backend::Endpoint;
@@ -41,7 +41,7 @@ pub(crate) struct Route {
     path: String,
     pub(crate) prefix: Prefix,
     targets: Vec<Target>,
-    rotation: Rotation,
+    round_robin: RoundRobin,
     /// The name of the affinity cookie, if the route is sticky.
     pub(crate) cookie: Option<String>,
     pub(crate) strip_prefix: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Target {
     weight: u32,
     pub(crate) h2c: bool,
     backends: Vec<Backend>,
-    rotation: Rotation,
+    round_robin: RoundRobin,
     pub(crate) counters: Arc<TargetCounters>,
 }
 

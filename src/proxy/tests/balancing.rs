@@ -6,8 +6,8 @@ use super::support::*;
 use crate::limits::Limits;
 use crate::{Route, Target};
 
-async fn shares(running: &Running, requests: usize, request: &str) -> Vec<(String, usize)> {
-    let mut client = Wire::connect(running.http).await;
+async fn shares(fixture: &TestProxy, requests: usize, request: &str) -> Vec<(String, usize)> {
+    let mut client = RawConnection::connect(fixture.http).await;
     let mut counts = BTreeMap::new();
     for _ in 0..requests {
         let response = client.round_trip(request).await;
@@ -33,9 +33,9 @@ async fn each_request_is_balanced_by_weight() {
         targets: vec![off, blue, target("empty", &[]), green],
         ..route("a.test", &[])
     };
-    let running = Running::new(vec![route]).await;
+    let fixture = TestProxy::new(vec![route]).await;
     let expected = [("a", 30), ("b", 10), ("c", 10)].map(|(name, n)| (name.to_owned(), n));
-    assert_eq!(shares(&running, 50, GET).await, expected);
+    assert_eq!(shares(&fixture, 50, GET).await, expected);
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn a_cookie_keeps_the_task_on_any_node_and_then_the_service() {
         targets: vec![blue, green],
         ..route("a.test", &[])
     };
-    let first = Running::new(vec![route.clone()]).await.raw(GET).await;
+    let first = TestProxy::new(vec![route.clone()]).await.raw(GET).await;
     let backend = first.header("backend");
     let set_cookie = first.header("set-cookie");
     let (cookie, attributes) = set_cookie.split_once("; ").unwrap();
@@ -55,7 +55,7 @@ async fn a_cookie_keeps_the_task_on_any_node_and_then_the_service() {
     assert!(!cookie.contains("task"));
     let request = format!("GET / HTTP/1.1\r\nHost: a.test\r\nCookie: x=1; {cookie}\r\n\r\n");
 
-    let other = Running::new(vec![route.clone()]).await;
+    let other = TestProxy::new(vec![route.clone()]).await;
     assert_eq!(shares(&other, 8, &request).await, [(backend.clone(), 8)]);
     assert_eq!(other.raw(&request).await.header("set-cookie"), "");
 
@@ -71,13 +71,13 @@ async fn a_cookie_keeps_the_task_on_any_node_and_then_the_service() {
 
 #[tokio::test]
 async fn an_unsent_request_is_retried_and_the_failed_backend_avoided() {
-    let (_socket, dead) = refusing();
+    let (_socket, dead) = refusing_socket();
     let routes = vec![
         route("a.test", &[dead, echo("web").await]),
         route("b.test", &[dead]),
     ];
-    let running = Running::new(routes).await;
-    let mut client = Wire::connect(running.http).await;
+    let fixture = TestProxy::new(routes).await;
+    let mut client = RawConnection::connect(fixture.http).await;
     for _ in 0..8 {
         assert_eq!(
             client
@@ -87,12 +87,12 @@ async fn an_unsent_request_is_retried_and_the_failed_backend_avoided() {
             "ab"
         );
     }
-    let stats = &running.proxy.stats().targets[0];
+    let stats = &fixture.proxy.stats().targets[0];
     assert_eq!((stats.requests, stats.errors), (8, 0));
     let tasks: Vec<_> = stats.tasks.iter().map(|t| (t.requests, t.errors)).collect();
     assert_eq!(tasks, [(1, 1), (8, 0)]);
 
-    let response = running.get("b.test", "/", "").await;
+    let response = fixture.get("b.test", "/", "").await;
     assert_eq!(response.status, 502);
     assert!(response.body.contains("does not accept connections"));
 }
@@ -107,17 +107,17 @@ async fn a_sent_request_is_retried_only_if_it_is_idempotent_and_has_no_body() {
     ] {
         let (one, first) = listen().await;
         let (two, second) = listen().await;
-        let running = Running::new(vec![route("a.test", &[first, second])]).await;
-        let mut client = running.begin(request).await;
+        let fixture = TestProxy::new(vec![route("a.test", &[first, second])]).await;
+        let mut client = fixture.begin(request).await;
         let other = tokio::select! {
-            accepted = one.accept() => (Wire(accepted.unwrap().0), &two),
-            accepted = with_timeout(two.accept()) => (Wire(accepted.unwrap().0), &one),
+            accepted = one.accept() => (RawConnection(accepted.unwrap().0), &two),
+            accepted = with_timeout(two.accept()) => (RawConnection(accepted.unwrap().0), &one),
         };
         let (mut failing, other) = other;
         failing.head().await;
         drop(failing);
         if status == 200 {
-            let (mut backend, retried) = Wire::accept(other).await;
+            let (mut backend, retried) = RawConnection::accept(other).await;
             assert_eq!(retried.header("x-forwarded-for"), "127.0.0.1");
             backend.send(OK).await;
         }
@@ -128,28 +128,28 @@ async fn a_sent_request_is_retried_only_if_it_is_idempotent_and_has_no_body() {
 #[tokio::test]
 async fn connections_are_reused_and_a_stale_one_is_no_error() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
-    let mut client = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let mut client = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend.send(OK).await;
     client.message().await;
 
     // The backend closes the connection just as the next request arrives.
-    client = running.begin(GET).await;
+    client = fixture.begin(GET).await;
     backend.head().await;
     drop(backend);
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend.send(OK).await;
     assert_eq!(client.message().await.body, "ok");
 
     // It closed the connection earlier, so even a POST is safe.
     drop(backend);
     client.send(&post("Content-Length: 1", "a")).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     assert_eq!(backend.read_through("a").await, "a");
     backend.send(OK).await;
     assert_eq!(client.message().await.body, "ok");
-    let task = &running.proxy.stats().targets[0].tasks[0];
+    let task = &fixture.proxy.stats().targets[0].tasks[0];
     assert_eq!((task.requests, task.errors), (3, 0));
 }
 
@@ -161,15 +161,15 @@ async fn unused_connections_close_when_they_expire_or_their_backend_is_removed()
     };
     for (limits, remove) in [(expiring, false), (limits(), true)] {
         let (listener, address) = listen().await;
-        let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
-        let mut client = running.begin(GET).await;
-        let (mut backend, _) = Wire::accept(&listener).await;
+        let fixture = TestProxy::with(limits, config(vec![route("a.test", &[address])])).await;
+        let mut client = fixture.begin(GET).await;
+        let (mut backend, _) = RawConnection::accept(&listener).await;
         backend.send(OK).await;
         client.message().await;
         if remove {
-            running.configure(config(Vec::new()));
+            fixture.configure(config(Vec::new()));
         }
-        assert_eq!(backend.rest().await, "");
+        assert_eq!(backend.read_until_closed().await, "");
     }
 }
 
@@ -190,19 +190,19 @@ async fn a_limited_number_of_requests_wait_for_a_sleeping_service() {
         held_requests: 1,
         ..limits()
     };
-    let running = Running::with(limits, config(vec![sleeping()])).await;
-    let mut waiting = running.proxy.waiting();
-    let mut held = running.begin(&post("Content-Length: 2", "ab")).await;
+    let fixture = TestProxy::with(limits, config(vec![sleeping()])).await;
+    let mut waiting = fixture.proxy.waiting();
+    let mut held = fixture.begin(&post("Content-Length: 2", "ab")).await;
     with_timeout(waiting.wait_for(|services| services.contains("web")))
         .await
         .unwrap();
-    assert_eq!(running.proxy.stats().targets[0].active, 1);
-    let refused = running.raw(GET).await;
+    assert_eq!(fixture.proxy.stats().targets[0].active, 1);
+    let refused = fixture.raw(GET).await;
     assert_eq!(refused.status, 503);
     assert!(refused.body.contains("too many requests are waiting"));
 
-    running.configure(config(vec![sleeping()]));
-    running.configure(config(vec![route("a.test", &[echo("web").await])]));
+    fixture.configure(config(vec![sleeping()]));
+    fixture.configure(config(vec![route("a.test", &[echo("web").await])]));
     assert_eq!(held.message().await.body, "ab");
     assert!(waiting.borrow().is_empty());
 }
@@ -211,30 +211,30 @@ async fn a_limited_number_of_requests_wait_for_a_sleeping_service() {
 async fn a_service_without_backends_is_unavailable() {
     let mut sleeping = sleeping();
     sleeping.timeout = Some(SHORT);
-    let running = Running::new(vec![sleeping, route("b.test", &[])]).await;
+    let fixture = TestProxy::new(vec![sleeping, route("b.test", &[])]).await;
     for (host, reason) in [
         ("a.test", "did not start in time"),
         ("b.test", "has no task"),
     ] {
-        let response = running.get(host, "/", "").await;
+        let response = fixture.get(host, "/", "").await;
         assert_eq!(response.status, 503);
         assert!(response.body.contains(reason), "{}", response.body);
     }
-    assert!(running.proxy.waiting().borrow().is_empty());
-    assert!(running.proxy.stats().targets.iter().all(|t| t.errors == 1));
+    assert!(fixture.proxy.waiting().borrow().is_empty());
+    assert!(fixture.proxy.stats().targets.iter().all(|t| t.errors == 1));
 }
 
 #[tokio::test]
 async fn counters_survive_changes_and_go_with_their_route_or_task() {
     let (listener, address) = listen().await;
     let routes = vec![route("a.test", &[address])];
-    let running = Running::new(routes.clone()).await;
-    let mut client = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
-    running.configure(config(routes));
+    let fixture = TestProxy::new(routes.clone()).await;
+    let mut client = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
+    fixture.configure(config(routes));
     backend.send(&OK.replace("200 OK", "500 Oops")).await;
     client.message().await;
-    let stats = running.proxy.stats();
+    let stats = fixture.proxy.stats();
     let target = &stats.targets[0];
     assert_eq!(
         (&*target.host, &*target.path, &*target.service),
@@ -248,9 +248,9 @@ async fn counters_survive_changes_and_go_with_their_route_or_task() {
     assert!(target.latency_sum_us > 0);
     assert_eq!((target.tasks[0].errors, stats.connections), (1, 1));
 
-    running.configure(config(vec![route("a.test", &[])]));
-    let target = &running.proxy.stats().targets[0];
+    fixture.configure(config(vec![route("a.test", &[])]));
+    let target = &fixture.proxy.stats().targets[0];
     assert_eq!((target.requests, target.tasks.len()), (1, 0));
-    running.configure(config(Vec::new()));
-    assert_eq!(running.proxy.stats().targets, []);
+    fixture.configure(config(Vec::new()));
+    assert_eq!(fixture.proxy.stats().targets, []);
 }

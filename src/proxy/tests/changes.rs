@@ -17,7 +17,7 @@ use crate::limits::Limits;
 
 /// Clients of both versions that send POSTs, which nobody may retry, and fail on any error.
 struct Load {
-    answered: Arc<[AtomicUsize; 4]>,
+    response_counts: Arc<[AtomicUsize; 4]>,
     stop: CancellationToken,
     clients: JoinSet<()>,
 }
@@ -25,15 +25,15 @@ struct Load {
 impl Load {
     fn start(address: SocketAddr) -> Self {
         let mut load = Self {
-            answered: Arc::default(),
+            response_counts: Arc::default(),
             stop: CancellationToken::new(),
             clients: JoinSet::new(),
         };
         for index in 0..4 {
-            let answered = Arc::clone(&load.answered);
+            let response_counts = Arc::clone(&load.response_counts);
             let stop = load.stop.clone();
             let count_and_continue = move || {
-                answered[index].fetch_add(1, Relaxed);
+                response_counts[index].fetch_add(1, Relaxed);
                 !stop.is_cancelled()
             };
             if index % 2 == 0 {
@@ -49,9 +49,9 @@ impl Load {
 
     /// Waits until each client has had a few more responses.
     async fn advance(&self) {
-        for answered in self.answered.iter() {
-            let goal = answered.load(Relaxed) + 3;
-            until(|| answered.load(Relaxed) >= goal).await;
+        for response_counts in self.response_counts.iter() {
+            let goal = response_counts.load(Relaxed) + 3;
+            until(|| response_counts.load(Relaxed) >= goal).await;
         }
     }
 
@@ -62,18 +62,18 @@ impl Load {
 }
 
 async fn http1_client(address: SocketAddr, count_and_continue: impl Fn() -> bool) {
-    let mut client = Wire::connect(address).await;
+    let mut client = RawConnection::connect(address).await;
     while count_and_continue() {
         let response = client.round_trip(&post("Content-Length: 2", "ab")).await;
         assert_eq!((response.status, &*response.body), (200, "ab"));
         if response.header("connection") == "close" {
-            client = Wire::connect(address).await;
+            client = RawConnection::connect(address).await;
         }
     }
 }
 
 async fn http2_client(address: SocketAddr, count_and_continue: impl Fn() -> bool) {
-    let mut client = http2(Wire::connect(address).await.0).await;
+    let mut client = http2(RawConnection::connect(address).await.0).await;
     while count_and_continue() {
         let body = http_body_util::Full::from("ab");
         let request = Request::post("http://a.test/").body(body).unwrap();
@@ -83,7 +83,7 @@ async fn http2_client(address: SocketAddr, count_and_continue: impl Fn() -> bool
                 // After GOAWAY, the client itself declines to send the request.
                 let is_declined = format!("{:?}", error.error()).contains("NO_ERROR, Remote");
                 assert!(error.message().is_some() || is_declined, "{error:?}");
-                client = http2(Wire::connect(address).await.0).await;
+                client = http2(RawConnection::connect(address).await.0).await;
             }
         }
     }
@@ -93,41 +93,41 @@ async fn http2_client(address: SocketAddr, count_and_continue: impl Fn() -> bool
 async fn a_removed_backend_is_drained_when_its_response_ends() {
     let (listener, address) = listen().await;
     let routes = vec![route("a.test", &[address])];
-    let running = Running::new(routes.clone()).await;
-    let mut client = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(routes.clone()).await;
+    let mut client = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend.send(OK.trim_end_matches("ok")).await;
     client.head().await;
-    let is_drained = || running.proxy.drained().now_or_never().is_some();
-    running.configure(config(Vec::new()));
+    let is_drained = || fixture.proxy.drained().now_or_never().is_some();
+    fixture.configure(config(Vec::new()));
     assert!(!is_drained());
-    running.configure(config(routes));
+    fixture.configure(config(routes));
     assert!(is_drained());
 
-    running.configure(config(Vec::new()));
-    tokio::join!(with_timeout(running.proxy.drained()), backend.send("ok"));
+    fixture.configure(config(Vec::new()));
+    tokio::join!(with_timeout(fixture.proxy.drained()), backend.send("ok"));
     assert_eq!(client.read_through("ok").await, "ok");
-    assert_eq!(backend.rest().await, "");
+    assert_eq!(backend.read_until_closed().await, "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replacing_backends_under_load_loses_no_request() {
     // Each backend is a proxy too, because dropping one's future closes its connections at once.
     let application = vec![route("a.test", &[echo("web").await])];
-    let mut old = Running::new(application.clone()).await;
-    let running = Running::new(vec![route("a.test", &[old.http])]).await;
-    let load = Load::start(running.http);
+    let mut old = TestProxy::new(application.clone()).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[old.http])]).await;
+    let load = Load::start(fixture.http);
     for round in 0..20 {
         load.advance().await;
-        let new = Running::new(application.clone()).await;
+        let new = TestProxy::new(application.clone()).await;
         let mut route = route("a.test", &[new.http]);
         route.targets[0].h2c = round % 2 == 0;
-        running.configure(config(vec![route]));
-        with_timeout(running.proxy.drained()).await;
+        fixture.configure(config(vec![route]));
+        with_timeout(fixture.proxy.drained()).await;
         std::mem::replace(&mut old, new).serving.abort();
     }
     load.finish().await;
-    assert_eq!(running.proxy.stats().targets[0].errors, 0);
+    assert_eq!(fixture.proxy.stats().targets[0].errors, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,15 +162,15 @@ async fn a_stopping_proxy_announces_the_close_or_waits_before_it() {
         stop_delay: SHORT * 5,
         ..limits()
     };
-    let running = Running::with(limits, config(Vec::new())).await;
-    let mut used = running.begin(GET).await;
-    let mut unused = running.begin(GET).await;
+    let fixture = TestProxy::with(limits, config(Vec::new())).await;
+    let mut used = fixture.begin(GET).await;
+    let mut unused = fixture.begin(GET).await;
     assert_eq!(used.message().await.header("connection"), "");
     unused.message().await;
-    running.stop.cancel();
+    fixture.stop.cancel();
     assert_eq!(used.round_trip(GET).await.header("connection"), "close");
-    assert_eq!(used.rest().await, "");
-    assert_eq!(unused.rest().await, "");
+    assert_eq!(used.read_until_closed().await, "");
+    assert_eq!(unused.read_until_closed().await, "");
     drop((used, unused));
-    with_timeout(running.serving).await.unwrap();
+    with_timeout(fixture.serving).await.unwrap();
 }

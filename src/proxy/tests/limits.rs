@@ -10,8 +10,8 @@ use crate::limits::{Limits, MAX_HEADER_BYTES, MAX_HEADERS, MAX_STREAMS};
 
 #[tokio::test]
 async fn oversized_headers_are_refused() {
-    let running = Running::new(Vec::new()).await;
-    let mut client = running.http2().await;
+    let fixture = TestProxy::new(Vec::new()).await;
+    let mut client = fixture.http2().await;
     for (count, size, status) in [
         (1, MAX_HEADER_BYTES - 1000, 404),
         (1, MAX_HEADER_BYTES, 431),
@@ -20,7 +20,7 @@ async fn oversized_headers_are_refused() {
     ] {
         let value = "a".repeat(size);
         let lines = format!("A: {value}\r\n").repeat(count);
-        assert_eq!(running.get("a.test", "/", &lines).await.status, status);
+        assert_eq!(fixture.get("a.test", "/", &lines).await.status, status);
         let request = Request::get("http://a.test/");
         let request = (0..count).fold(request, |request, _| request.header("a", &value));
         assert_eq!(fetch(&mut client, request, "").await.status, status);
@@ -29,8 +29,8 @@ async fn oversized_headers_are_refused() {
 
 #[tokio::test]
 async fn http2_streams_are_limited() {
-    let running = Running::new(Vec::new()).await;
-    let mut client = running.begin("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+    let fixture = TestProxy::new(Vec::new()).await;
+    let mut client = fixture.begin("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
     // The identifier of SETTINGS_MAX_CONCURRENT_STREAMS.
     client.read_through("\0\x03").await;
     assert_eq!(client.0.read_u32().await.unwrap(), MAX_STREAMS);
@@ -38,7 +38,7 @@ async fn http2_streams_are_limited() {
 
 #[tokio::test]
 async fn conflicting_lengths_are_refused() {
-    let running = Running::new(vec![route("a.test", &[echo("web").await])]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[echo("web").await])]).await;
     for (headers, status) in [
         ("Content-Length: 5\r\nContent-Length: 6", 400),
         ("Content-Length: +5", 400),
@@ -48,8 +48,8 @@ async fn conflicting_lengths_are_refused() {
         ("Transfer-Encoding: gzip, chunked", 501),
     ] {
         let request = post(headers, "0\r\n\r\n");
-        assert_eq!(running.raw(&request).await.status, status, "{headers}");
-        let mut pipelined = running.begin(&format!("{GET}{request}")).await;
+        assert_eq!(fixture.raw(&request).await.status, status, "{headers}");
+        let mut pipelined = fixture.begin(&format!("{GET}{request}")).await;
         assert_eq!(pipelined.message().await.status, 200);
         assert_eq!(pipelined.message().await.status, status, "{headers}");
     }
@@ -57,14 +57,14 @@ async fn conflicting_lengths_are_refused() {
     let request = Request::post("http://a.test/").header("content-length", 1);
     let request = request.header("content-length", 2).body("a".into());
     // hyper may reset the stream before the proxy sees it.
-    match with_timeout(running.http2().await.send_request(request.unwrap())).await {
+    match with_timeout(fixture.http2().await.send_request(request.unwrap())).await {
         Ok(response) => assert_eq!(response.status(), 400),
         Err(error) => assert!(format!("{error:?}").contains("PROTOCOL_ERROR, Remote")),
     }
 
     // Neither an earlier request nor a body counts against a request.
     let both = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let mut client = Wire::connect(running.http).await;
+    let mut client = RawConnection::connect(fixture.http).await;
     let length = format!("Content-Length: {}", both.len());
     assert_eq!(client.round_trip(&post(&length, both)).await.body, both);
     let chunks = format!("{:x}\r\n{both}\r\n0\r\n\r\n", both.len());
@@ -80,7 +80,7 @@ async fn conflicting_lengths_are_refused() {
             .status,
         400
     );
-    assert_eq!(client.rest().await, "");
+    assert_eq!(client.read_until_closed().await, "");
 }
 
 #[tokio::test]
@@ -88,18 +88,18 @@ async fn a_body_over_the_limit_never_arrives_complete() {
     let (listener, address) = listen().await;
     let mut route = route("a.test", &[address]);
     route.max_body_bytes = Some(4);
-    let running = Running::new(vec![route]).await;
+    let fixture = TestProxy::new(vec![route]).await;
     // The response must survive the unread rest of the body.
     let large = post("Content-Length: 9000000", &"a".repeat(9_000_000));
-    assert_eq!(running.raw(&large).await.status, 413);
+    assert_eq!(fixture.raw(&large).await.status, 413);
 
     let request = post("Transfer-Encoding: chunked", "4\r\nabcd\r\n");
-    let mut client = running.begin(&request).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let mut client = fixture.begin(&request).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend.read_through("abcd\r\n").await;
     assert_eq!(client.round_trip("1\r\ne\r\n0\r\n\r\n").await.status, 413);
-    assert_eq!(backend.rest().await, "");
-    assert_eq!(running.proxy.stats().targets[0].tasks[0].errors, 0);
+    assert_eq!(backend.read_until_closed().await, "");
+    assert_eq!(fixture.proxy.stats().targets[0].tasks[0].errors, 0);
 }
 
 #[tokio::test]
@@ -110,16 +110,16 @@ async fn timeout_is_attributed_to_the_stalled_side() {
     let mut h2c = route.clone();
     h2c.host = "b.test".to_owned();
     h2c.targets[0].h2c = true;
-    let running = Running::new(vec![route, h2c]).await;
+    let fixture = TestProxy::new(vec![route, h2c]).await;
     for host in ["a.test", "b.test"] {
-        assert_eq!(running.get(host, "/", "").await.status, 504);
+        assert_eq!(fixture.get(host, "/", "").await.status, 504);
     }
     assert_eq!(
-        running.raw(&post("Content-Length: 1", "a")).await.status,
+        fixture.raw(&post("Content-Length: 1", "a")).await.status,
         504
     );
     assert_eq!(
-        running.raw(&post("Content-Length: 2", "a")).await.status,
+        fixture.raw(&post("Content-Length: 2", "a")).await.status,
         408
     );
 }
@@ -129,9 +129,9 @@ async fn an_upload_may_take_longer_than_the_timeout() {
     let (listener, address) = listen().await;
     let mut route = route("a.test", &[address]);
     route.timeout = Some(SHORT * 10);
-    let running = Running::new(vec![route]).await;
-    let mut client = running.begin(&post("Content-Length: 12", "")).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route]).await;
+    let mut client = fixture.begin(&post("Content-Length: 12", "")).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     for _ in 0..12 {
         tokio::time::sleep(SHORT).await;
         client.send("a").await;
@@ -148,14 +148,14 @@ async fn idle_bodies_and_tunnels_are_closed() {
         idle_timeout: Some(SHORT),
         ..route("a.test", &[address])
     };
-    let running = Running::new(vec![route]).await;
+    let fixture = TestProxy::new(vec![route]).await;
     for (request, reply) in [(GET, OK.trim_end_matches("ok")), (UPGRADE, SWITCH)] {
-        let mut client = running.begin(request).await;
-        let (mut backend, _) = Wire::accept(&listener).await;
+        let mut client = fixture.begin(request).await;
+        let (mut backend, _) = RawConnection::accept(&listener).await;
         backend.send(reply).await;
         client.head().await;
-        assert_eq!(client.rest().await, "");
-        assert_eq!(backend.rest().await, "");
+        assert_eq!(client.read_until_closed().await, "");
+        assert_eq!(backend.read_until_closed().await, "");
     }
 }
 
@@ -165,19 +165,31 @@ async fn slow_handshakes_and_headers_are_cut_off() {
         handshake_timeout: SHORT,
         ..limits()
     };
-    let running = Running::with(slow_handshake, config(Vec::new())).await;
-    assert_eq!(Wire::connect(running.https).await.rest().await, "");
+    let fixture = TestProxy::with(slow_handshake, config(Vec::new())).await;
+    assert_eq!(
+        RawConnection::connect(fixture.https)
+            .await
+            .read_until_closed()
+            .await,
+        ""
+    );
 
     let slow_head = Limits {
         header_timeout: SHORT * 3,
         ..limits()
     };
-    let running = Running::with(slow_head, config(Vec::new())).await;
-    let mut kept = running.begin(GET).await;
-    let mut trickling = running.begin(GET).await;
+    let fixture = TestProxy::with(slow_head, config(Vec::new())).await;
+    let mut kept = fixture.begin(GET).await;
+    let mut trickling = fixture.begin(GET).await;
     kept.message().await;
     trickling.message().await;
-    assert_eq!(Wire::connect(running.http).await.rest().await, "");
+    assert_eq!(
+        RawConnection::connect(fixture.http)
+            .await
+            .read_until_closed()
+            .await,
+        ""
+    );
     trickling.send("GET /").await;
     with_timeout(async {
         while trickling.0.write_all(b"a").await.is_ok() {
@@ -196,16 +208,16 @@ async fn idle_connections_are_closed_and_busy_ones_are_not() {
         ..limits()
     };
     let (listener, address) = listen().await;
-    let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
-    let mut busy = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::with(limits, config(vec![route("a.test", &[address])])).await;
+    let mut busy = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend.send(OK.trim_end_matches("ok")).await;
     busy.head().await;
 
-    let multiplexed = running.http2().await;
-    let mut idle = running.begin(&GET.replace("a.test", "b.test")).await;
+    let multiplexed = fixture.http2().await;
+    let mut idle = fixture.begin(&GET.replace("a.test", "b.test")).await;
     assert_eq!(idle.message().await.status, 404);
-    assert_eq!(idle.rest().await, "");
+    assert_eq!(idle.read_until_closed().await, "");
     until(|| multiplexed.is_closed()).await;
     backend.send("ok").await;
     assert_eq!(busy.read_through("ok").await, "ok");
@@ -218,29 +230,29 @@ async fn a_client_that_stops_reading_is_cut_off() {
         ..limits()
     };
     let (listener, address) = listen().await;
-    let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
-    let _plain = running.begin(GET).await;
-    let mut multiplexed = running.http2().await;
+    let fixture = TestProxy::with(limits, config(vec![route("a.test", &[address])])).await;
+    let _plain = fixture.begin(GET).await;
+    let mut multiplexed = fixture.http2().await;
     let request = Request::get("http://a.test/").body(Default::default());
     let _unread = multiplexed.send_request(request.unwrap());
     for _ in 0..2 {
-        let (mut backend, _) = Wire::accept(&listener).await;
+        let (mut backend, _) = RawConnection::accept(&listener).await;
         backend.send("HTTP/1.1 200 OK\r\n\r\n").await;
         let chunk = vec![0; 1 << 16];
         with_timeout(async { while backend.0.write_all(&chunk).await.is_ok() {} }).await;
     }
-    assert_eq!(running.proxy.stats().targets[0].active, 0);
+    assert_eq!(fixture.proxy.stats().targets[0].active, 0);
 }
 
 #[tokio::test]
 async fn a_client_that_leaves_releases_the_backend() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
-    let client = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let client = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     drop(client);
-    assert_eq!(backend.rest().await, "");
-    let target = &running.proxy.stats().targets[0];
+    assert_eq!(backend.read_until_closed().await, "");
+    let target = &fixture.proxy.stats().targets[0];
     assert_eq!((target.requests, target.errors, target.active), (1, 0, 0));
 }
 
@@ -251,18 +263,27 @@ async fn one_address_cannot_take_all_connections() {
         ..limits()
     };
     let (listener, address) = listen().await;
-    let running = Running::with(limits, config(vec![route("a.test", &[address])])).await;
+    let fixture = TestProxy::with(limits, config(vec![route("a.test", &[address])])).await;
     let unrouted = GET.replace("a.test", "b.test");
-    let mut idle = Wire::connect_from(2, running.http).await;
+    let mut idle = RawConnection::connect_from(2, fixture.http).await;
     idle.round_trip(&unrouted).await;
     let mut busy = Vec::new();
     for _ in 0..3 {
-        busy.push((running.begin(GET).await, Wire::accept(&listener).await));
+        busy.push((
+            fixture.begin(GET).await,
+            RawConnection::accept(&listener).await,
+        ));
     }
-    assert_eq!(Wire::connect(running.http).await.rest().await, "");
-    let mut newcomer = Wire::connect_from(3, running.http).await;
-    assert_eq!(newcomer.round_trip(&unrouted).await.status, 404);
+    assert_eq!(
+        RawConnection::connect(fixture.http)
+            .await
+            .read_until_closed()
+            .await,
+        ""
+    );
+    let mut new_client = RawConnection::connect_from(3, fixture.http).await;
+    assert_eq!(new_client.round_trip(&unrouted).await.status, 404);
     assert_eq!(idle.round_trip(&unrouted).await.status, 404);
-    let stats = running.proxy.stats();
+    let stats = fixture.proxy.stats();
     assert_eq!((stats.refused, stats.targets[0].active), (2, 2));
 }

@@ -13,11 +13,11 @@ use super::support::*;
 #[tokio::test]
 async fn hop_by_hop_headers_stay_on_their_connection() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
     let headers = "Connection: a, upgrade\r\nA: 1\r\nB: 2\r\nKeep-Alive: 1\r\nTE: gzip\r\n\
         Upgrade: h2c\r\nProxy-Authorization: x";
-    let mut client = running.begin(&post(headers, "")).await;
-    let (mut backend, request) = Wire::accept(&listener).await;
+    let mut client = fixture.begin(&post(headers, "")).await;
+    let (mut backend, request) = RawConnection::accept(&listener).await;
     let reply = "HTTP/1.0 200 OK\r\nConnection: a\r\nA: 1\r\nB: 2\r\nKeep-Alive: 1\r\n\r\nend";
     backend.send(reply).await;
     drop(backend);
@@ -44,10 +44,10 @@ async fn hop_by_hop_headers_stay_on_their_connection() {
 #[tokio::test]
 async fn bodies_stream_in_both_directions_at_once() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
     let request = "GET / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let mut client = running.begin(request).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let mut client = fixture.begin(request).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend
         .send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         .await;
@@ -63,23 +63,23 @@ async fn bodies_stream_in_both_directions_at_once() {
 #[tokio::test]
 async fn a_truncated_response_is_not_completed() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
-    let mut client = running.begin(GET).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let mut client = fixture.begin(GET).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend
         .send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n")
         .await;
     client.read_through("1\r\na\r\n").await;
     drop(backend);
-    assert_eq!(client.rest().await, "");
+    assert_eq!(client.read_until_closed().await, "");
 }
 
 #[tokio::test]
 async fn head_keeps_the_length_and_the_connection() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
-    let mut client = running.begin(&GET.replace("GET", "HEAD")).await;
-    let (mut backend, _) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let mut client = fixture.begin(&GET.replace("GET", "HEAD")).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
     backend
         .send("HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n")
         .await;
@@ -94,15 +94,15 @@ async fn head_keeps_the_length_and_the_connection() {
 async fn continue_is_sent_only_for_a_request_that_is_forwarded() {
     let mut route = route("a.test", &[echo("web").await]);
     route.max_body_bytes = Some(2);
-    let running = Running::new(vec![route]).await;
+    let fixture = TestProxy::new(vec![route]).await;
     let expecting = |length| {
         post(
             &format!("Expect: 100-continue\r\nContent-Length: {length}"),
             "",
         )
     };
-    assert_eq!(running.raw(&expecting(3)).await.status, 413);
-    let mut client = running.begin(&expecting(2)).await;
+    assert_eq!(fixture.raw(&expecting(3)).await.status, 413);
+    let mut client = fixture.begin(&expecting(2)).await;
     assert_eq!(client.head().await.status, 100);
     let response = client.round_trip("ab").await;
     assert_eq!(
@@ -116,8 +116,8 @@ async fn http2_reaches_both_kinds_of_backend() {
     let backend = [echo("web").await];
     let mut h2c = route("b.test", &backend);
     h2c.targets[0].h2c = true;
-    let running = Running::new(vec![route("a.test", &backend), h2c]).await;
-    let mut client = running.http2().await;
+    let fixture = TestProxy::new(vec![route("a.test", &backend), h2c]).await;
+    let mut client = fixture.http2().await;
     let body = "0123456789".repeat(300_000);
     for (uri, version, target, host) in [
         ("http://a.test/x?q", "HTTP/1.1", "/x?q", "a.test"),
@@ -134,8 +134,8 @@ async fn http2_reaches_both_kinds_of_backend() {
         assert!(response.body == body);
     }
     let (first, second) = tokio::join!(
-        running.get("b.test", "/", ""),
-        running.get("b.test", "/", "")
+        fixture.get("b.test", "/", ""),
+        fixture.get("b.test", "/", "")
     );
     assert_eq!(first.header("version"), "HTTP/2.0");
     assert_eq!(first.header("peer"), second.header("peer"));
@@ -143,8 +143,8 @@ async fn http2_reaches_both_kinds_of_backend() {
 
 #[tokio::test]
 async fn grpc_streams_over_http2_with_trailers() {
-    let running = Running::new(vec![route("a.test", &[echo("web").await])]).await;
-    let mut client = http2(Wire::connect(running.http).await.0).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[echo("web").await])]).await;
+    let mut client = http2(RawConnection::connect(fixture.http).await.0).await;
     let (frames, body) = mpsc::unbounded::<Result<Frame<Bytes>, Infallible>>();
     let request = Request::post("http://a.test/pkg.Service/Method")
         .header("content-type", "application/grpc+proto")
@@ -172,9 +172,9 @@ pub(super) const SWITCH: &str =
 #[tokio::test]
 async fn an_upgraded_connection_carries_bytes_and_outlives_its_route() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
-    let mut client = running.begin(&format!("{UPGRADE}early.")).await;
-    let (mut backend, request) = Wire::accept(&listener).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let mut client = fixture.begin(&format!("{UPGRADE}early.")).await;
+    let (mut backend, request) = RawConnection::accept(&listener).await;
     backend.send(&format!("{SWITCH}hello.")).await;
     let response = client.head().await;
     assert_eq!(response.status, 101);
@@ -184,27 +184,27 @@ async fn an_upgraded_connection_carries_bytes_and_outlives_its_route() {
     }
     assert_eq!(client.read_through(".").await, "hello.");
     assert_eq!(backend.read_through(".").await, "early.");
-    assert_eq!(running.proxy.stats().targets[0].active, 1);
+    assert_eq!(fixture.proxy.stats().targets[0].active, 1);
 
-    running.configure(config(Vec::new()));
-    with_timeout(running.proxy.drained()).await;
-    running.stop.cancel();
+    fixture.configure(config(Vec::new()));
+    with_timeout(fixture.proxy.drained()).await;
+    fixture.stop.cancel();
     client.send("late.").await;
     assert_eq!(backend.read_through(".").await, "late.");
-    assert!(!running.serving.is_finished());
+    assert!(!fixture.serving.is_finished());
     drop(client);
-    assert_eq!(backend.rest().await, "");
+    assert_eq!(backend.read_until_closed().await, "");
     drop(backend);
-    with_timeout(running.serving).await.unwrap();
+    with_timeout(fixture.serving).await.unwrap();
 }
 
 #[tokio::test]
 async fn invalid_responses_are_errors_and_are_not_retried() {
     let (listener, address) = listen().await;
-    let running = Running::new(vec![route("a.test", &[address])]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
     for reply in ["nonsense\r\n\r\n", SWITCH] {
-        let mut client = running.begin(GET).await;
-        let (mut backend, _) = Wire::accept(&listener).await;
+        let mut client = fixture.begin(GET).await;
+        let (mut backend, _) = RawConnection::accept(&listener).await;
         backend.send(reply).await;
         let response = client.message().await;
         assert_eq!(response.status, 502);

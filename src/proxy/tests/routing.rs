@@ -9,7 +9,7 @@ use crate::{Config, Route};
 #[tokio::test]
 async fn the_exact_host_and_then_the_longest_path_win() {
     let mut routes = Vec::new();
-    for place in [
+    for host_and_path in [
         "*.test",
         "*.test/x/y/z",
         "a.test",
@@ -17,9 +17,9 @@ async fn the_exact_host_and_then_the_longest_path_win() {
         "a.test/x",
         "b.test/x",
     ] {
-        routes.push(route(place, &[echo(place).await]));
+        routes.push(route(host_and_path, &[echo(host_and_path).await]));
     }
-    let running = Running::new(routes).await;
+    let fixture = TestProxy::new(routes).await;
     for (host, path, backend) in [
         ("a.test", "/xy", "a.test"),
         ("A.Test.:8080", "/x?q=/y", "a.test/x"),
@@ -27,44 +27,44 @@ async fn the_exact_host_and_then_the_longest_path_win() {
         ("b.test", "/", "*.test"),
         ("c.test", "/x/y/z/", "*.test/x/y/z"),
     ] {
-        let response = running.get(host, path, "").await;
+        let response = fixture.get(host, path, "").await;
         assert_eq!(response.header("backend"), backend);
         assert_eq!(response.header("target"), path);
         assert_eq!(response.header("got-host"), host);
     }
     for (uri, target) in [("http://a.test?q", "/?q"), ("http://a.test", "/")] {
-        let response = running.get("c.test", uri, "").await;
+        let response = fixture.get("c.test", uri, "").await;
         assert_eq!(response.header("got-host"), "a.test");
         assert_eq!(response.header("target"), target);
     }
     for host in ["test", "a.b.test", "a.localhost"] {
-        let response = running.get(host, "/", "").await;
+        let response = fixture.get(host, "/", "").await;
         assert_eq!(response.status, 404);
         assert_eq!(response.body, "No route matches this host and path.\n");
         let status = response.header("proxy-status");
         assert_eq!(status, "swarmr; error=destination_not_found");
     }
-    assert_eq!(running.raw("GET / HTTP/1.1\r\n\r\n").await.status, 400);
-    let twice = running.get("a.test", "/", "Host: b.test\r\n").await;
+    assert_eq!(fixture.raw("GET / HTTP/1.1\r\n\r\n").await.status, 400);
+    let twice = fixture.get("a.test", "/", "Host: b.test\r\n").await;
     assert_eq!(twice.status, 400);
     let connect = "CONNECT a.test:80 HTTP/1.1\r\nHost: a.test\r\n\r\n";
-    assert_eq!(running.raw(connect).await.status, 501);
+    assert_eq!(fixture.raw(connect).await.status, 501);
 }
 
 #[tokio::test]
 async fn an_exact_path_matches_only_itself_and_the_catch_all_only_unknown_hosts() {
     let mut routes = Vec::new();
-    for (place, exact, name) in [
+    for (host_and_path, exact, name) in [
         ("a.test/x", false, "prefix"),
         ("a.test/x", true, "exact"),
         ("a.test/y/", true, "slash"),
         ("a.test/", true, "root"),
         ("*", false, "any"),
     ] {
-        let route = route(place, &[echo(name).await]);
+        let route = route(host_and_path, &[echo(name).await]);
         routes.push(Route { exact, ..route });
     }
-    let running = Running::new(routes).await;
+    let fixture = TestProxy::new(routes).await;
     for (host, path, backend) in [
         ("a.test", "/x?q", "exact"),
         ("a.test", "/./%78", "exact"),
@@ -75,11 +75,11 @@ async fn an_exact_path_matches_only_itself_and_the_catch_all_only_unknown_hosts(
         ("b.test", "/x", "any"),
         ("127.0.0.1", "/", "any"),
     ] {
-        let response = running.get(host, path, "").await;
+        let response = fixture.get(host, path, "").await;
         assert_eq!(response.header("backend"), backend, "{host}{path}");
     }
     for path in ["/y", "/y/z", "/z"] {
-        assert_eq!(running.get("a.test", path, "").await.status, 404, "{path}");
+        assert_eq!(fixture.get("a.test", path, "").await.status, 404, "{path}");
     }
 }
 
@@ -91,7 +91,7 @@ async fn no_spelling_of_an_exact_path_bypasses_its_protection() {
         allow: vec!["192.0.2.0/24".to_owned()],
         ..route("a.test/admin", &backend)
     };
-    let running = Running::new(vec![route("a.test", &backend), protected]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &backend), protected]).await;
     for (path, status) in [
         ("//admin", 403),
         ("/admin/", 400),
@@ -100,7 +100,7 @@ async fn no_spelling_of_an_exact_path_bypasses_its_protection() {
         ("/admin/help", 200),
     ] {
         assert_eq!(
-            running.get("a.test", path, "").await.status,
+            fixture.get("a.test", path, "").await.status,
             status,
             "{path}"
         );
@@ -115,7 +115,7 @@ async fn no_spelling_of_a_path_bypasses_its_protection() {
         ..route("a.test/admin", &backend)
     };
     let open = route("a.test/admin/open", &backend);
-    let running = Running::new(vec![route("a.test", &backend), protected, open]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &backend), protected, open]).await;
     for (path, status) in [
         ("/admin", 403),
         ("//admin/", 403),
@@ -133,12 +133,12 @@ async fn no_spelling_of_a_path_bypasses_its_protection() {
         ("/projects/a%2Fb", 200),
     ] {
         assert_eq!(
-            running.get("a.test", path, "").await.status,
+            fixture.get("a.test", path, "").await.status,
             status,
             "{path}"
         );
     }
-    let resolved = running.get("a.test", "/admin/../x?a=/../b", "").await;
+    let resolved = fixture.get("a.test", "/admin/../x?a=/../b", "").await;
     assert_eq!(resolved.header("target"), "/x?a=/../b");
 }
 
@@ -148,9 +148,9 @@ async fn a_stripped_prefix_is_reported() {
         strip_prefix: true,
         ..route("a.test/app", &[echo("web").await])
     };
-    let running = Running::new(vec![route]).await;
+    let fixture = TestProxy::new(vec![route]).await;
     for (path, target) in [("/app?q", "/?q"), ("/app/a%20b/", "/a%20b/")] {
-        let response = running.get("a.test", path, "").await;
+        let response = fixture.get("a.test", path, "").await;
         assert_eq!(response.header("target"), target);
         assert_eq!(response.header("got-x-forwarded-prefix"), "/app");
     }
@@ -162,9 +162,9 @@ const CLAIMS: &str = "X-Forwarded-For: 192.0.2.1, 198.51.100.7\r\nX-Forwarded-Fo
 
 #[tokio::test]
 async fn forwarding_headers_from_clients_are_replaced() {
-    let running = Running::new(vec![route("a.test", &[echo("web").await])]).await;
+    let fixture = TestProxy::new(vec![route("a.test", &[echo("web").await])]).await;
     let claims = format!("{CLAIMS}Connection: x-real-ip, host\r\n");
-    let response = running.get("a.test:81", "/", &claims).await;
+    let response = fixture.get("a.test:81", "/", &claims).await;
     for (name, value) in [
         ("forwarded", r#"for=127.0.0.1;host="a.test:81";proto=http"#),
         ("host", "a.test:81"),
@@ -192,8 +192,8 @@ async fn a_trusted_proxy_decides_the_client_and_the_scheme() {
         certificates: vec![certificate("a.test")],
         ..config(vec![route])
     };
-    let running = Running::with(limits(), config).await;
-    let response = running.get("a.test", "/", CLAIMS).await;
+    let fixture = TestProxy::with(limits(), config).await;
+    let response = fixture.get("a.test", "/", CLAIMS).await;
     for (name, value) in [
         (
             "forwarded",
@@ -218,10 +218,10 @@ async fn a_trusted_proxy_decides_the_client_and_the_scheme() {
         ("X-Forwarded-For: 198.51.100.7, 192.0.2.1", 403),
         ("X-Forwarded-For: 198.51.100.7, unknown", 403),
     ] {
-        let response = running.get("a.test", "/", &format!("{claim}\r\n")).await;
+        let response = fixture.get("a.test", "/", &format!("{claim}\r\n")).await;
         assert_eq!(response.status, status, "{claim}");
     }
-    let mut other_client = Wire::connect_from(2, running.http).await;
+    let mut other_client = RawConnection::connect_from(2, fixture.http).await;
     let request = format!("GET / HTTP/1.1\r\nHost: a.test\r\n{CLAIMS}\r\n");
     assert_eq!(other_client.round_trip(&request).await.status, 403);
 }
@@ -236,26 +236,26 @@ async fn basic_authentication_follows_the_secret() {
             ..route("a.test", &backend)
         }])
     };
-    let running = Running::with(limits(), with_password("one")).await;
-    let anonymous = running.raw(GET).await;
+    let fixture = TestProxy::with(limits(), with_password("one")).await;
+    let anonymous = fixture.raw(GET).await;
     assert_eq!(anonymous.status, 401);
     assert!(anonymous.header("www-authenticate").starts_with("Basic "));
     let statuses = async || {
-        let one = running.get("a.test", "/", "Authorization: Basic YW5uOm9uZQ==\r\n");
-        let two = running.get("a.test", "/", "Authorization: Basic YW5uOnR3bw==\r\n");
+        let one = fixture.get("a.test", "/", "Authorization: Basic YW5uOm9uZQ==\r\n");
+        let two = fixture.get("a.test", "/", "Authorization: Basic YW5uOnR3bw==\r\n");
         (one.await.status, two.await.status)
     };
     assert_eq!(statuses().await, (200, 401));
-    running.configure(with_password("two"));
+    fixture.configure(with_password("two"));
     assert_eq!(statuses().await, (401, 200));
-    assert_eq!(running.proxy.stats().targets[0].requests, 2);
+    assert_eq!(fixture.proxy.stats().targets[0].requests, 2);
 }
 
 #[tokio::test]
 async fn invalid_access_rules_are_reported_and_deny_all() {
     let backend = [echo("web").await];
-    let running = Running::new(Vec::new()).await;
-    let problems = running.proxy.configure(config(vec![
+    let fixture = TestProxy::new(Vec::new()).await;
+    let problems = fixture.proxy.configure(config(vec![
         Route {
             passwords: Some("ann:one".to_owned()),
             ..route("a.test/a", &backend)
@@ -270,7 +270,7 @@ async fn invalid_access_rules_are_reported_and_deny_all() {
     assert_eq!(problems.len(), 3, "{problems:?}");
     assert!(problems[0].starts_with("The route a.test/a admits nobody"));
     for (path, status) in [("/a", 401), ("/b", 403), ("/c", 200)] {
-        let response = running.get("a.test", path, "Authorization: Basic YW5uOm9uZQ==\r\n");
+        let response = fixture.get("a.test", path, "Authorization: Basic YW5uOm9uZQ==\r\n");
         assert_eq!(response.await.status, status);
     }
 }
@@ -283,8 +283,8 @@ async fn redirects_need_a_certificate_and_yield_to_challenges() {
         ..route("a.test", &[])
     }]);
     config.challenges.insert("t".to_owned(), "t.key".to_owned());
-    let running = Running::with(limits(), config.clone()).await;
-    assert_eq!(running.raw(GET).await.status, 401);
+    let fixture = TestProxy::with(limits(), config.clone()).await;
+    assert_eq!(fixture.raw(GET).await.status, 401);
 
     config.certificates.push(certificate("a.test"));
     for (port, location) in [
@@ -292,18 +292,18 @@ async fn redirects_need_a_certificate_and_yield_to_challenges() {
         (8443, "https://a.test:8443/x?q"),
     ] {
         config.https_port = port;
-        running.configure(config.clone());
-        let response = running.get("a.test:8080", "/x?q", "").await;
+        fixture.configure(config.clone());
+        let response = fixture.get("a.test:8080", "/x?q", "").await;
         assert_eq!(
             (response.status, &*response.header("location")),
             (308, location)
         );
     }
     config.routes[0].allow.push("192.0.2.1".to_owned());
-    running.configure(config);
-    let known = running.get("a.test", "/.well-known/acme-challenge/t", "");
+    fixture.configure(config);
+    let known = fixture.get("a.test", "/.well-known/acme-challenge/t", "");
     assert_eq!(known.await.body, "t.key");
-    let unknown = running.get("a.test", "/.well-known/acme-challenge/u", "");
+    let unknown = fixture.get("a.test", "/.well-known/acme-challenge/u", "");
     assert_eq!(unknown.await.status, 403);
 }
 
@@ -330,12 +330,12 @@ async fn the_access_log_is_optional_and_escaped() {
     let subscriber = subscriber.with_writer(move || writer.clone()).finish();
     let _guard = tracing::subscriber::set_default(subscriber);
     let mut config = config(vec![route("a.test", &[echo("web").await])]);
-    let running = Running::with(limits(), config.clone()).await;
-    running.get("a.test", "/unlogged", "").await;
+    let fixture = TestProxy::with(limits(), config.clone()).await;
+    fixture.get("a.test", "/unlogged", "").await;
     config.access_log = true;
-    running.configure(config);
+    fixture.configure(config);
     let agent = "User-Agent: \u{9b}2J\t\r\n";
-    running.get("b.test", "/x?token=1", agent).await;
+    fixture.get("b.test", "/x?token=1", agent).await;
 
     let line: serde_json::Value = serde_json::from_str(&log.0.lock().unwrap()).unwrap();
     assert_eq!(line["target"], "swarmr::access");

@@ -59,9 +59,9 @@ pub(super) fn target(service: &str, addresses: &[SocketAddr]) -> Target {
     }
 }
 
-/// `place` is a host and, optionally, a path.
-pub(super) fn route(place: &str, addresses: &[SocketAddr]) -> Route {
-    let (host, path) = place.split_once('/').unwrap_or((place, ""));
+/// `host_and_path` is a host and, optionally, a path.
+pub(super) fn route(host_and_path: &str, addresses: &[SocketAddr]) -> Route {
+    let (host, path) = host_and_path.split_once('/').unwrap_or((host_and_path, ""));
     Route {
         host: host.to_owned(),
         path: format!("/{path}"),
@@ -82,7 +82,7 @@ pub(super) fn config(routes: Vec<Route>) -> Config {
     }
 }
 
-pub(super) struct Running {
+pub(super) struct TestProxy {
     pub(super) proxy: Proxy,
     pub(super) http: SocketAddr,
     pub(super) https: SocketAddr,
@@ -90,7 +90,7 @@ pub(super) struct Running {
     pub(super) serving: JoinHandle<()>,
 }
 
-impl Running {
+impl TestProxy {
     pub(super) async fn new(routes: Vec<Route>) -> Self {
         Self::with(limits(), config(routes)).await
     }
@@ -125,10 +125,10 @@ impl Running {
         self.begin(request).await.message().await
     }
 
-    pub(super) async fn begin(&self, request: &str) -> Wire {
-        let mut wire = Wire::connect(self.http).await;
-        wire.send(request).await;
-        wire
+    pub(super) async fn begin(&self, request: &str) -> RawConnection {
+        let mut connection = RawConnection::connect(self.http).await;
+        connection.send(request).await;
+        connection
     }
 
     pub(super) async fn get(&self, host: &str, path: &str, headers: &str) -> Message {
@@ -137,7 +137,7 @@ impl Running {
     }
 
     pub(super) async fn http2(&self) -> SendRequest<Full<Bytes>> {
-        http2(Wire::connect(self.http).await.0).await
+        http2(RawConnection::connect(self.http).await.0).await
     }
 }
 
@@ -156,7 +156,7 @@ pub(super) async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 /// An address that refuses connections for as long as the socket is kept.
-pub(super) fn refusing() -> (TcpSocket, SocketAddr) {
+pub(super) fn refusing_socket() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = socket.local_addr().unwrap();
@@ -209,9 +209,9 @@ impl Message {
 }
 
 /// One end of a connection, driven byte by byte.
-pub(super) struct Wire<T = TcpStream>(pub(super) T);
+pub(super) struct RawConnection<T = TcpStream>(pub(super) T);
 
-impl Wire {
+impl RawConnection {
     pub(super) async fn connect(address: SocketAddr) -> Self {
         Self::connect_from(1, address).await
     }
@@ -227,13 +227,13 @@ impl Wire {
 
     /// Accepts a connection, and reads a request's head.
     pub(super) async fn accept(listener: &TcpListener) -> (Self, Message) {
-        let mut wire = Self(with_timeout(listener.accept()).await.unwrap().0);
-        let head = wire.head().await;
-        (wire, head)
+        let mut connection = Self(with_timeout(listener.accept()).await.unwrap().0);
+        let head = connection.head().await;
+        (connection, head)
     }
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
+impl<T: AsyncRead + AsyncWrite + Unpin> RawConnection<T> {
     pub(super) async fn send(&mut self, text: &str) {
         with_timeout(self.0.write_all(text.as_bytes()))
             .await
@@ -250,7 +250,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     }
 
     /// What arrives until the other end closes or resets the connection.
-    pub(super) async fn rest(&mut self) -> String {
+    pub(super) async fn read_until_closed(&mut self) -> String {
         let mut bytes = Vec::new();
         with_timeout(self.0.read_to_end(&mut bytes)).await.ok();
         String::from_utf8_lossy(&bytes).into_owned()
@@ -360,9 +360,9 @@ pub(super) fn connector(version: &'static SupportedProtocolVersion, alpn: &str) 
 
 pub(super) async fn handshake(
     connector: &TlsConnector,
-    running: &Running,
+    fixture: &TestProxy,
     name: &'static str,
 ) -> std::io::Result<TlsStream<TcpStream>> {
-    let socket = Wire::connect(running.https).await.0;
+    let socket = RawConnection::connect(fixture.https).await.0;
     with_timeout(connector.connect(name.try_into().unwrap(), socket)).await
 }

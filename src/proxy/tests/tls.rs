@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::support::*;
 use crate::{Config, Route, check_certificate};
 
-async fn secure() -> (Running, Config) {
+async fn start_with_tls() -> (TestProxy, Config) {
     let backend = [echo("web").await];
     let plain = Route {
         tls: false,
@@ -19,42 +19,43 @@ async fn secure() -> (Running, Config) {
     config.routes[0].redirect = true;
     config.routes.push(plain);
     config.certificates = hosts.map(certificate).into();
-    (Running::with(limits(), config.clone()).await, config)
+    (TestProxy::with(limits(), config.clone()).await, config)
 }
 
 #[tokio::test]
 async fn both_versions_of_tls_are_served_and_resumed() {
-    let (running, config) = secure().await;
+    let (fixture, config) = start_with_tls().await;
     for version in [&TLS12, &TLS13] {
         let connector = connector(version, "http/1.1");
         for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
-            let mut client = Wire(handshake(&connector, &running, "a.test").await.unwrap());
+            let mut client =
+                RawConnection(handshake(&connector, &fixture, "a.test").await.unwrap());
             assert_eq!(client.0.get_ref().1.handshake_kind(), Some(kind));
             let response = client.round_trip(GET).await;
             assert_eq!(response.header("got-x-forwarded-proto"), "https");
             assert_eq!(response.header("got-x-forwarded-port"), "443");
-            running.configure(config.clone());
+            fixture.configure(config.clone());
         }
     }
 }
 
 #[tokio::test]
 async fn sni_selects_the_certificate() {
-    let (running, _) = secure().await;
+    let (fixture, _) = start_with_tls().await;
     let connector = connector(&TLS13, "http/1.1");
     for name in ["x.b.test", "127.0.0.1"] {
-        handshake(&connector, &running, name).await.unwrap();
+        handshake(&connector, &fixture, name).await.unwrap();
     }
     for name in ["c.test", "x.y.b.test"] {
-        let error = handshake(&connector, &running, name).await.unwrap_err();
+        let error = handshake(&connector, &fixture, name).await.unwrap_err();
         assert!(error.to_string().contains("fatal alert"), "{error}");
     }
 }
 
 #[tokio::test]
 async fn http2_cannot_reach_a_route_without_tls() {
-    let (running, _) = secure().await;
-    let socket = handshake(&connector(&TLS13, "h2"), &running, "x.b.test").await;
+    let (fixture, _) = start_with_tls().await;
+    let socket = handshake(&connector(&TLS13, "h2"), &fixture, "x.b.test").await;
     let mut client = http2(socket.unwrap()).await;
     for (host, status) in [("y.b.test", 200), ("plain.b.test", 421), ("c.test", 404)] {
         let request = Request::get(format!("https://{host}/"));
@@ -64,18 +65,18 @@ async fn http2_cannot_reach_a_route_without_tls() {
 
 #[tokio::test]
 async fn only_a_usable_certificate_replaces_the_previous_one() {
-    let (running, mut config) = secure().await;
+    let (fixture, mut config) = start_with_tls().await;
     let served = async || {
-        let socket = handshake(&connector(&TLS13, "h2"), &running, "a.test").await;
+        let socket = handshake(&connector(&TLS13, "h2"), &fixture, "a.test").await;
         socket.unwrap().get_ref().1.peer_certificates().unwrap()[0].clone()
     };
     let first = served().await;
     config.certificates[0].pem = "nonsense".to_owned();
-    let problems = running.proxy.configure(config.clone());
+    let problems = fixture.proxy.configure(config.clone());
     assert!(problems[0].starts_with("The certificate for a.test cannot be used"));
     assert_eq!(served().await, first);
     config.certificates[0] = certificate("a.test");
-    running.configure(config);
+    fixture.configure(config);
     assert_ne!(served().await, first);
 }
 
@@ -100,8 +101,8 @@ fn certificates_are_checked_against_their_key_and_host() {
 
 #[tokio::test]
 async fn large_bodies_pass_through_tls() {
-    let (running, _) = secure().await;
-    let socket = handshake(&connector(&TLS13, "http/1.1"), &running, "a.test").await;
+    let (fixture, _) = start_with_tls().await;
+    let socket = handshake(&connector(&TLS13, "http/1.1"), &fixture, "a.test").await;
     let (mut reader, mut writer) = tokio::io::split(socket.unwrap());
     let body = "0123456789".repeat(1_000_000);
     let request = post("Connection: close\r\nContent-Length: 10000000", &body);

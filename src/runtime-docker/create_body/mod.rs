@@ -15,17 +15,17 @@ use swarmr_runtime::container::{
     ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking,
 };
 use swarmr_spec::container::Healthcheck;
-use swarmr_spec::extension::HostConfig as HostConfigAsked;
+use swarmr_spec::extension::HostConfig as UserHostConfig;
 use swarmr_spec::service::PortConfig;
 
 use crate::mounts::mounts;
 
 /// First minor API version whose create request accepts several networks and MAC addresses.
-const MANY_NETWORKS: usize = 44;
+const MULTIPLE_NETWORKS_MIN_API: usize = 44;
 /// First minor API version with a separate health check interval for the start period.
-const START_INTERVAL: usize = 44;
+const START_INTERVAL_MIN_API: usize = 44;
 /// First minor API version that can select the network with the default route.
-const GATEWAY_PRIORITY: usize = 48;
+const GATEWAY_PRIORITY_MIN_API: usize = 48;
 
 /// The engine requests that create a container.
 #[derive(Debug)]
@@ -88,10 +88,10 @@ fn host_config(desired: &DesiredContainer, minor: usize) -> Result<HostConfig, R
             maximum_retry_count: None,
         }),
         mounts: mounts(&spec.mounts, minor)?,
-        nano_cpus: amount(desired.limits.nano_cpus),
-        memory: amount(desired.limits.memory_bytes),
-        pids_limit: amount(desired.limits.pids),
-        memory_reservation: amount(desired.reservations.memory_bytes),
+        nano_cpus: non_zero(desired.limits.nano_cpus),
+        memory: non_zero(desired.limits.memory_bytes),
+        pids_limit: non_zero(desired.limits.pids),
+        memory_reservation: non_zero(desired.reservations.memory_bytes),
         ulimits: list(&ulimits(desired)),
         cap_add: list(&spec.capability_add),
         cap_drop: list(&spec.capability_drop),
@@ -99,7 +99,7 @@ fn host_config(desired: &DesiredContainer, minor: usize) -> Result<HostConfig, R
         init: spec.init,
         readonly_rootfs: flag(spec.read_only),
         group_add: list(&spec.groups),
-        oom_score_adj: amount(spec.oom_score_adj),
+        oom_score_adj: non_zero(spec.oom_score_adj),
         extra_hosts: list(&extra_hosts(&spec.hosts)),
         dns: list(&desired.name_servers),
         dns_search: list(&dns.search),
@@ -122,17 +122,17 @@ fn host_config(desired: &DesiredContainer, minor: usize) -> Result<HostConfig, R
 }
 
 /// Converts the `HostConfig` that the user specified in the engine's own format.
-fn user_host_config(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
-    let words = serde_json::to_value(host_config).and_then(serde_json::from_value);
-    words.map_err(|error| RuntimeError::Refused(format!("invalid HostConfig: {error}")))
+fn user_host_config(host_config: &UserHostConfig) -> Result<HostConfig, RuntimeError> {
+    let converted = serde_json::to_value(host_config).and_then(serde_json::from_value);
+    converted.map_err(|error| RuntimeError::Refused(format!("invalid HostConfig: {error}")))
 }
 
 /// Returns the engine's `MemorySwap`, which is the total of memory and swap.
 fn memory_swap(desired: &DesiredContainer) -> Option<i64> {
-    let beyond = desired.swap.bytes?;
-    Some(match beyond {
+    let swap_bytes = desired.swap.bytes?;
+    Some(match swap_bytes {
         ..0 => -1,
-        _ => desired.limits.memory_bytes.saturating_add(beyond),
+        _ => desired.limits.memory_bytes.saturating_add(swap_bytes),
     })
 }
 
@@ -165,8 +165,8 @@ fn endpoints(
     let mut all: Vec<(String, EndpointSettings)> = networks
         .iter()
         .enumerate()
-        .map(|(place, network)| {
-            let settings = endpoint(network, Some(place) == gateway_index, minor);
+        .map(|(index, network)| {
+            let settings = endpoint(network, Some(index) == gateway_index, minor);
             (network.engine_name.clone(), settings)
         })
         .collect();
@@ -177,7 +177,7 @@ fn endpoints(
             local_endpoint(it, gateway_index, minor),
         )
     }));
-    let later = if minor < MANY_NETWORKS && !all.is_empty() {
+    let later = if minor < MULTIPLE_NETWORKS_MIN_API && !all.is_empty() {
         all.split_off(1)
     } else {
         Vec::new()
@@ -197,8 +197,9 @@ fn endpoint(network: &ContainerNetwork, gateway_index: bool, minor: usize) -> En
         }),
         // Older engines derive this same MAC address from the IP address. Newer ones would pick a
         // random one.
-        mac_address: (minor >= MANY_NETWORKS).then(|| mac_of(network.address).to_string()),
-        gw_priority: (gateway_index && minor >= GATEWAY_PRIORITY).then_some(1),
+        mac_address: (minor >= MULTIPLE_NETWORKS_MIN_API)
+            .then(|| mac_of(network.address).to_string()),
+        gw_priority: (gateway_index && minor >= GATEWAY_PRIORITY_MIN_API).then_some(1),
         ..EndpointSettings::default()
     }
 }
@@ -209,7 +210,7 @@ fn local_endpoint(local: &LocalEndpoint, overlay: Option<usize>, minor: usize) -
     EndpointSettings {
         aliases: list(&local.aliases),
         driver_opts: (!options.is_empty()).then(|| options.clone().into_iter().collect()),
-        gw_priority: (overlay.is_none() && minor >= GATEWAY_PRIORITY).then_some(1),
+        gw_priority: (overlay.is_none() && minor >= GATEWAY_PRIORITY_MIN_API).then_some(1),
         ..EndpointSettings::default()
     }
 }
@@ -217,11 +218,12 @@ fn local_endpoint(local: &LocalEndpoint, overlay: Option<usize>, minor: usize) -
 fn health_config(check: &Healthcheck, minor: usize) -> HealthConfig {
     HealthConfig {
         test: list(&check.test),
-        interval: amount(check.interval.0),
-        timeout: amount(check.timeout.0),
-        retries: amount(check.retries),
-        start_period: amount(check.start_period.0),
-        start_interval: amount(check.start_interval.0).filter(|_| minor >= START_INTERVAL),
+        interval: non_zero(check.interval.0),
+        timeout: non_zero(check.timeout.0),
+        retries: non_zero(check.retries),
+        start_period: non_zero(check.start_period.0),
+        start_interval: non_zero(check.start_interval.0)
+            .filter(|_| minor >= START_INTERVAL_MIN_API),
     }
 }
 
@@ -243,9 +245,9 @@ fn extra_hosts(lines: &[String]) -> Vec<String> {
     lines
         .iter()
         .flat_map(|line| {
-            let mut words = line.split_whitespace();
-            let address = words.next().unwrap_or_default();
-            words.map(move |name| format!("{name}:{address}"))
+            let mut converted = line.split_whitespace();
+            let address = converted.next().unwrap_or_default();
+            converted.map(move |name| format!("{name}:{address}"))
         })
         .collect()
 }
@@ -265,7 +267,7 @@ fn device_requests(desired: &DesiredContainer) -> Vec<ApiDeviceRequest> {
         .iter()
         .map(|request| ApiDeviceRequest {
             driver: text(&request.driver),
-            count: amount(request.count),
+            count: non_zero(request.count),
             device_ids: list(&request.device_ids),
             capabilities: list(&request.capabilities),
             options: (!request.options.is_empty())
@@ -354,7 +356,7 @@ pub(crate) fn list<T: Clone>(values: &[T]) -> Option<Vec<T>> {
 }
 
 /// Zero means "not set".
-fn amount(value: i64) -> Option<i64> {
+fn non_zero(value: i64) -> Option<i64> {
     (value != 0).then_some(value)
 }
 

@@ -109,12 +109,12 @@ impl Kernel {
             received_bytes: interfaces.map(|(received, _)| received),
             sent_bytes: interfaces.map(|(_, sent)| sent),
             accepted: connections.map(|(accepted, _)| accepted),
-            connections: connections.map(|(_, standing)| standing),
+            connections: connections.map(|(_, established)| established),
             ..Counters::default()
         }
     }
 
-    /// Returns the host's counters. Network traffic is summed over the interfaces in `ways_out`.
+    /// Returns the host's counters. Network traffic is summed over the interfaces in `uplinks`.
     pub fn machine(&self, uplinks: &[String]) -> Machine {
         let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
         let memory = self.host_memory();
@@ -129,7 +129,7 @@ impl Kernel {
         };
         Machine {
             counters: Counters {
-                cpu_ns: cores.map(|(worked, _)| worked.saturating_mul(NS_PER_TICK)),
+                cpu_ns: cores.map(|(busy_ticks, _)| busy_ticks.saturating_mul(NS_PER_TICK)),
                 memory_bytes: memory.map(|it| it.total_bytes.saturating_sub(it.available_bytes)),
                 received_bytes: sum_counter("rx_bytes"),
                 sent_bytes: sum_counter("tx_bytes"),

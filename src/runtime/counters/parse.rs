@@ -49,7 +49,7 @@ pub(crate) fn interfaces(text: &str) -> (u64, u64) {
             continue;
         }
         let metrics: Vec<&str> = metrics.split_whitespace().collect();
-        let value = |place: usize| metrics.get(place)?.parse::<u64>().ok();
+        let value = |index: usize| metrics.get(index)?.parse::<u64>().ok();
         received = received.saturating_add(value(0).unwrap_or(0));
         sent = sent.saturating_add(value(8).unwrap_or(0));
     }
@@ -63,7 +63,7 @@ pub(crate) fn connections(text: &str) -> Option<(u64, u64)> {
     let names = lines.next()?;
     let numbers = lines.next()?;
     let mut metrics = names.split_whitespace().zip(numbers.split_whitespace());
-    let mut value = |wanted| metrics.find(|(name, _)| *name == wanted)?.1.parse().ok();
+    let mut value = |column| metrics.find(|(name, _)| *name == column)?.1.parse().ok();
     // The lookups share one iterator, so they must follow the order of the file.
     Some((value("PassiveOpens")?, value("CurrEstab")?))
 }
@@ -85,9 +85,9 @@ pub(crate) fn cores(text: &str) -> Option<(u64, u64)> {
         let number = line.strip_prefix("cpu");
         number.is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
     });
-    let worked = [nice, system, irq, softirq];
-    let worked = worked.into_iter().fold(user, u64::saturating_add);
-    Some((worked, u64::try_from(lines.count()).ok()?))
+    let busy_ticks = [nice, system, irq, softirq];
+    let busy_ticks = busy_ticks.into_iter().fold(user, u64::saturating_add);
+    Some((busy_ticks, u64::try_from(lines.count()).ok()?))
 }
 
 /// Returns the interfaces with a default route in `/proc/net/route`, whose lines are `IFACE

@@ -20,7 +20,7 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
-use super::{FakeListeners, FakeRuntime, exited, lock, names_this_host, no_such};
+use super::{FakeListeners, FakeRuntime, exited, lock, names_this_host, no_such_container};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
@@ -38,7 +38,7 @@ const POLL_VOLUMES: Duration = Duration::from_millis(200);
 #[async_trait]
 impl Runtime for FakeRuntime {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         Ok(NodeDescription {
             hostname: String::new(),
             architecture: "x86_64".to_owned(),
@@ -60,7 +60,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let state = lock(&self.inner.state);
         let cluster = cluster.to_string();
         Ok(state
@@ -82,8 +82,8 @@ impl Runtime for FakeRuntime {
         _policy: PullPolicy,
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError> {
-        self.respond().await?;
-        if !is_let_in(image, login) {
+        self.wait_until_available().await?;
+        if !accepts_credentials(image, login) {
             return Err(RuntimeError::NoSuchImage(format!(
                 "pull access denied for {image}"
             )));
@@ -103,7 +103,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let user = match image {
             _ if image.contains("as-root") => "",
             _ if image.contains("as-nobody") => "nobody",
@@ -121,12 +121,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn create(&self, desired: &DesiredContainer) -> Result<String, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         if desired.spec.image.contains("hang-create") {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.create).await;
-        self.respond().await?;
+        self.wait_until_available().await?;
         for mount in desired.spec.mounts.iter().filter(|it| it.is_named_volume()) {
             self.inner.volumes.create(&EngineVolume::of_mount(mount))?;
         }
@@ -134,15 +134,15 @@ impl Runtime for FakeRuntime {
     }
 
     async fn start(&self, container: &str) -> Result<(), RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let found = lock(&self.inner.state).find(container).cloned();
-        let found = found.ok_or_else(|| no_such(container))?;
+        let found = found.ok_or_else(|| no_such_container(container))?;
         let image = &found.image;
         if image.contains("hang-start") {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(self.inner.delays.start).await;
-        self.respond().await?;
+        self.wait_until_available().await?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
         self.record_call("start", &found, &[]);
         self.emit(&id, task, EventKind::Started);
@@ -155,11 +155,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let found = lock(&self.inner.state)
             .find(container)
             .cloned()
-            .ok_or_else(|| no_such(container))?;
+            .ok_or_else(|| no_such_container(container))?;
         if !found.is_running() {
             return Ok(());
         }
@@ -171,12 +171,12 @@ impl Runtime for FakeRuntime {
             return Err(RuntimeError::Refused("permission denied".to_owned()));
         }
         self.emit(&found.id, found.task(), EventKind::Signalled);
-        let stubborn = found.image.contains("stubborn");
-        if stubborn {
+        let ignores_stop = found.image.contains("stubborn");
+        if ignores_stop {
             tokio::time::sleep(grace).await;
-            self.respond().await?;
+            self.wait_until_available().await?;
         }
-        let code = if stubborn { 137 } else { 143 };
+        let code = if ignores_stop { 137 } else { 143 };
         self.change(|state| {
             if let Some(container) = state.containers.get_mut(&found.id)
                 && container.is_running()
@@ -189,11 +189,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let found = lock(&self.inner.state)
             .find(container)
             .cloned()
-            .ok_or_else(|| no_such(container))?;
+            .ok_or_else(|| no_such_container(container))?;
         if found.is_running() {
             return Err(RuntimeError::Refused(format!(
                 "cannot remove container {container}: it is running"
@@ -205,18 +205,18 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         Ok(lock(&self.inner.state)
             .find(container)
             .map(FakeContainer::view))
     }
 
     async fn read_log(&self, container: &str) -> Result<LogStream, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let image = lock(&self.inner.state)
             .find(container)
             .map(|it| it.image.clone());
-        let image = image.ok_or_else(|| no_such(container))?;
+        let image = image.ok_or_else(|| no_such_container(container))?;
         let entry = image.contains("chatty").then(|| LogEntry {
             is_stderr: false,
             bytes: format!("{} output of {image}\n", SystemClock.now()).into(),
@@ -225,16 +225,18 @@ impl Runtime for FakeRuntime {
     }
 
     async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let state = lock(&self.inner.state);
-        let found = state.find(container).ok_or_else(|| no_such(container))?;
+        let found = state
+            .find(container)
+            .ok_or_else(|| no_such_container(container))?;
         Ok(u64::from(found.number_after("writes-").unwrap_or(0)) << 20)
     }
 
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let record = lock(&self.inner.state).find(container).map(|it| it.exit);
-        record.ok_or_else(|| no_such(container))
+        record.ok_or_else(|| no_such_container(container))
     }
 
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
@@ -242,15 +244,15 @@ impl Runtime for FakeRuntime {
         if lock(&self.inner.state).containers.values().any(is_closed) {
             return Some(ListenedPorts::default());
         }
-        let listened = lock(&self.inner.listened).clone();
-        match listened {
+        let listeners = lock(&self.inner.listeners).clone();
+        match listeners {
             FakeListeners::Everything => Some(both(among.iter().copied().collect())),
             FakeListeners::Ports(ports) => Some(both(ports)),
             FakeListeners::OverIpv4(ports) => Some(ListenedPorts {
                 all: ports,
                 ..ListenedPorts::default()
             }),
-            FakeListeners::TooLate(task) => {
+            FakeListeners::ExitsBeforeListening(task) => {
                 // A real engine learns of an exit after a delay.
                 let engine = self.clone();
                 tokio::spawn(async move {
@@ -263,24 +265,25 @@ impl Runtime for FakeRuntime {
     }
 
     async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
-        let pretended: Vec<Option<Counters>> = {
+        let simulated: Vec<Option<Counters>> = {
             let state = lock(&self.inner.state);
             let since = self.inner.since.elapsed();
             let counted = containers.iter().map(|container| {
                 let found = state.find(&container.id.to_string())?;
-                let pretends = found.is_running() && found.process().is_none();
-                pretends.then(|| found.counters(since))
+                let is_simulated = found.is_running() && found.process().is_none();
+                is_simulated.then(|| found.counters(since))
             });
             counted.collect()
         };
-        if pretended.iter().all(Option::is_some) {
-            return pretended;
+        if simulated.iter().all(Option::is_some) {
+            return simulated;
         }
         // Read the remaining containers' counters from the kernel, which returns `None` for
         // containers that have exited.
-        let seen = Kernel::default().containers(containers.to_vec()).await;
-        let both = pretended.into_iter().zip(seen);
-        both.map(|(pretended, seen)| pretended.or(seen)).collect()
+        let measured = Kernel::default().containers(containers.to_vec()).await;
+        let both = simulated.into_iter().zip(measured);
+        both.map(|(simulated, measured)| simulated.or(measured))
+            .collect()
     }
 
     async fn told(
@@ -325,27 +328,27 @@ impl Runtime for FakeRuntime {
         &self,
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let events = lock(&self.inner.events)
             .as_ref()
             .map(broadcast::Sender::subscribe)
             .ok_or_else(|| RuntimeError::Unavailable("connection refused".to_owned()))?;
         // All containers of a fake engine belong to its node's cluster, so no filter is needed.
         let _ = cluster;
-        let news = stream::unfold(events, |mut events| async move {
+        let event_stream = stream::unfold(events, |mut events| async move {
             // A lagging watcher is disconnected, which makes it resync.
             events.recv().await.ok().map(|event| (event, events))
         });
-        Ok(news.boxed())
+        Ok(event_stream.boxed())
     }
 
     async fn ensure_network(&self, desired: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         self.change(|state| state.ensure_network(desired))
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         if name.contains("hang-remove") {
             std::future::pending::<()>().await;
         }
@@ -362,7 +365,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let state = lock(&self.inner.state);
         Ok(state
             .networks
@@ -377,7 +380,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         Ok(self.change(|state| {
             let running = state
                 .containers
@@ -388,13 +391,13 @@ impl Runtime for FakeRuntime {
     }
 
     async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let paused = lock(&self.inner.state).find(container).map(|it| it.paused);
-        paused.ok_or_else(|| no_such(container))
+        paused.ok_or_else(|| no_such_container(container))
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let names = self.inner.volumes.names().into_iter();
         Ok(names
             .filter_map(|name| self.inner.volumes.find(&name))
@@ -402,12 +405,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         Ok(self.inner.volumes.find(name))
     }
 
     async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         self.inner.volumes.create(desired)
     }
 
@@ -425,7 +428,7 @@ impl Runtime for FakeRuntime {
     }
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let mut users = VolumeUsers::new();
         for container in lock(&self.inner.state).containers.values() {
             let volumes = container.volumes.iter();
@@ -442,12 +445,12 @@ impl Runtime for FakeRuntime {
     }
 
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
-        self.respond().await?;
+        self.wait_until_available().await?;
         let start = (self.clone(), self.inner.volumes.names());
         let changes = stream::unfold(start, |(engine, known)| async move {
             loop {
                 tokio::time::sleep(POLL_VOLUMES).await;
-                engine.respond().await.ok()?;
+                engine.wait_until_available().await.ok()?;
                 let names = engine.inner.volumes.names();
                 if names != known {
                     return Some(((), (engine, names)));
@@ -467,7 +470,7 @@ fn both(ports: BTreeSet<u16>) -> ListenedPorts {
 }
 
 /// Returns whether the image's registry accepts these credentials.
-fn is_let_in(image: &str, login: Option<&SecretPayload>) -> bool {
+fn accepts_credentials(image: &str, login: Option<&SecretPayload>) -> bool {
     let Some((_, rest)) = image.split_once("private") else {
         return true;
     };
@@ -475,11 +478,11 @@ fn is_let_in(image: &str, login: Option<&SecretPayload>) -> bool {
         let login: serde_json::Value = serde_json::from_slice(login.expose()).ok()?;
         Some(login["password"].as_str()?.to_owned())
     });
-    let wanted = rest
+    let expected = rest
         .strip_prefix('-')
         .and_then(|rest| rest.split([':', '@']).next());
-    match wanted {
+    match expected {
         None => login.is_some(),
-        Some(wanted) => password.as_deref() == Some(wanted),
+        Some(expected) => password.as_deref() == Some(expected),
     }
 }

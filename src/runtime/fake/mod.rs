@@ -73,7 +73,7 @@ use volumes::FakeVolumes;
 const FLEETING_RUN_TIME: Duration = Duration::from_secs(3);
 /// Capacity of the event channel. A watcher that falls further behind is disconnected and must
 /// resync.
-const EVENTS: usize = 1024;
+const EVENT_CHANNEL_CAPACITY: usize = 1024;
 /// Interval at which a hung engine checks whether it may continue.
 const POLL_HUNG: Duration = Duration::from_millis(100);
 
@@ -93,7 +93,7 @@ struct Inner {
     is_marked_down: AtomicBool,
     volumes: FakeVolumes,
     delays: Delays,
-    listened: Mutex<FakeListeners>,
+    listeners: Mutex<FakeListeners>,
     history: Mutex<VecDeque<String>>,
     /// The time from which containers' resource counters accumulate.
     since: Instant,
@@ -107,7 +107,7 @@ enum FakeListeners {
     Ports(BTreeSet<u16>),
     OverIpv4(BTreeSet<u16>),
     /// This task exits just before its ports are checked, and the engine notices shortly after.
-    TooLate(TaskId),
+    ExitsBeforeListening(TaskId),
 }
 
 /// Simulated latencies of engine calls.
@@ -140,7 +140,7 @@ impl FakeRuntime {
         Self {
             inner: Arc::new(Inner {
                 state: Mutex::new(state),
-                events: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
+                events: Mutex::new(Some(broadcast::Sender::new(EVENT_CHANNEL_CAPACITY))),
                 volumes: match &file {
                     Some(file) => FakeVolumes::Persistent(file.with_file_name("fake-volumes")),
                     None => FakeVolumes::Temporary(OnceLock::new()),
@@ -148,7 +148,7 @@ impl FakeRuntime {
                 file,
                 is_marked_down: AtomicBool::new(false),
                 delays,
-                listened: Mutex::default(),
+                listeners: Mutex::default(),
                 history: Mutex::default(),
                 since: Instant::now(),
             }),
@@ -194,7 +194,8 @@ impl FakeRuntime {
 
     /// Makes the engine available again.
     pub fn come_back(&self) {
-        lock(&self.inner.events).get_or_insert_with(|| broadcast::Sender::new(EVENTS));
+        lock(&self.inner.events)
+            .get_or_insert_with(|| broadcast::Sender::new(EVENT_CHANNEL_CAPACITY));
     }
 
     /// Makes all containers of a task exit with `code`.
@@ -209,17 +210,17 @@ impl FakeRuntime {
 
     /// Sets the ports that all containers listen on. By default they listen on every port.
     pub fn listen(&self, ports: impl IntoIterator<Item = u16>) {
-        *lock(&self.inner.listened) = FakeListeners::Ports(ports.into_iter().collect());
+        *lock(&self.inner.listeners) = FakeListeners::Ports(ports.into_iter().collect());
     }
 
     /// Like `listen`, but over IPv4 only.
     pub fn listen_over_ipv4(&self, ports: impl IntoIterator<Item = u16>) {
-        *lock(&self.inner.listened) = FakeListeners::OverIpv4(ports.into_iter().collect());
+        *lock(&self.inner.listeners) = FakeListeners::OverIpv4(ports.into_iter().collect());
     }
 
     /// Makes a task's container exit just before its listening ports are checked.
     pub fn end_before_listening(&self, task: TaskId) {
-        *lock(&self.inner.listened) = FakeListeners::TooLate(task);
+        *lock(&self.inner.listeners) = FakeListeners::ExitsBeforeListening(task);
     }
 
     /// Removes a task's container without the agent's involvement, as a user might.
@@ -307,7 +308,7 @@ impl FakeRuntime {
     }
 
     /// Waits while the engine is hung, and fails while it is down.
-    async fn respond(&self) -> Result<(), RuntimeError> {
+    async fn wait_until_available(&self) -> Result<(), RuntimeError> {
         if let Some(file) = &self.inner.file {
             while file.with_extension("hung").exists() {
                 tokio::time::sleep(POLL_HUNG).await;
@@ -365,7 +366,7 @@ fn names_this_host(image: &str, marker: &str) -> Option<bool> {
     Some(own.is_ok_and(|own| own.trim() == host))
 }
 
-fn no_such(container: &str) -> RuntimeError {
+fn no_such_container(container: &str) -> RuntimeError {
     RuntimeError::NoSuchContainer(format!("No such container: {container}"))
 }
 

@@ -8,7 +8,7 @@ use swarmr_spec::container::LABEL_CONTAINER;
 use swarmr_spec::{ContainerSpec, TaskId};
 
 use super::state::FakeContainer;
-use super::{FakeRuntime, exited, lock, no_such};
+use super::{FakeRuntime, exited, lock, no_such_container};
 use crate::probe::{Exec, ExecOutcome};
 use crate::{EventKind, RuntimeError};
 
@@ -18,7 +18,7 @@ const HISTORY_MAX: usize = 256;
 impl FakeRuntime {
     /// Makes the running container called `name` in a task exit with `code`.
     pub fn exit_container(&self, task: TaskId, name: &str, code: i64) {
-        if let Some(id) = self.change_member(task, name, |it| it.phase = exited(code)) {
+        if let Some(id) = self.change_container(task, name, |it| it.phase = exited(code)) {
             self.emit(&id, Some(task), EventKind::Exited);
         }
     }
@@ -26,7 +26,7 @@ impl FakeRuntime {
     /// Makes all probes and commands of the running container called `name` in a task pass or fail,
     /// whatever its image.
     pub fn set_responsive(&self, task: TaskId, name: &str, responds: bool) {
-        self.change_member(task, name, |it| it.responds = Some(responds));
+        self.change_container(task, name, |it| it.responds = Some(responds));
     }
 
     /// Returns the spec with which this process created a container.
@@ -57,7 +57,7 @@ impl FakeRuntime {
     ) -> Result<ExecOutcome, RuntimeError> {
         self.check_available()?;
         let found = lock(&self.inner.state).find(container).cloned();
-        let found = found.ok_or_else(|| no_such(container))?;
+        let found = found.ok_or_else(|| no_such_container(container))?;
         if !found.is_running() || found.paused {
             let why = format!("container {container} is not running, or is paused");
             return Err(RuntimeError::Refused(why));
@@ -85,7 +85,7 @@ impl FakeRuntime {
     }
 
     /// Changes a running container, and returns its ID.
-    fn change_member(
+    fn change_container(
         &self,
         task: TaskId,
         name: &str,

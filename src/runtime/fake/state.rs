@@ -266,7 +266,7 @@ impl FakeState {
         container: &str,
     ) -> Result<(String, Option<TaskId>, bool), RuntimeError> {
         let Some(found) = self.find(container).cloned() else {
-            return Err(super::no_such(container));
+            return Err(super::no_such_container(container));
         };
         if found.is_running() {
             return Ok((found.id.clone(), found.task(), true));
@@ -284,13 +284,13 @@ impl FakeState {
                 "cannot join network of a non running container: {owner}"
             )));
         }
-        let taken = self
+        let conflict = self
             .containers
             .values()
             .filter(|other| other.id != found.id && other.is_running())
             .flat_map(|other| other.addresses.values())
             .find(|address| found.addresses.values().any(|own| own == *address));
-        if let Some(address) = taken {
+        if let Some(address) = conflict {
             return Err(RuntimeError::Refused(format!(
                 "Address already in use: {address}"
             )));
@@ -298,7 +298,7 @@ impl FakeState {
         self.started += 1;
         let pid = found.process().map_or(self.started, i64::from);
         let Some(started) = self.containers.get_mut(&found.id) else {
-            return Err(super::no_such(container));
+            return Err(super::no_such_container(container));
         };
         started.pid = pid;
         started.started_at = SystemClock.now();
@@ -317,12 +317,12 @@ impl FakeState {
             self.remove_network(&desired.name)?;
         }
         let others = self.networks.values().map(|network| network.subnet);
-        let taken = others
+        let conflict = others
             .chain(self.foreign_subnets.iter().copied())
             .find(|other| other.overlaps(&desired.subnet));
-        if let Some(taken) = taken {
+        if let Some(conflict) = conflict {
             return Err(RuntimeError::NetworkConflict(format!(
-                "cannot create network {} on this node: subnet {} overlaps {taken}",
+                "cannot create network {} on this node: subnet {} overlaps {conflict}",
                 desired.name, desired.subnet
             )));
         }
@@ -353,7 +353,7 @@ impl FakeState {
     }
 }
 
-/// Returns the container whose network namespace `want` joins, and refuses the settings that
+/// Returns the container whose network namespace `desired` joins, and refuses the settings that
 /// conflict with that.
 fn joined_container(desired: &DesiredContainer) -> Result<Option<String>, RuntimeError> {
     let Networking::Container(owner) = &desired.networking else {

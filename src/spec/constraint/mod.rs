@@ -39,7 +39,7 @@ enum Key {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operator {
     Equal,
-    Different,
+    NotEqual,
     In,
     NotIn,
     Exists,
@@ -95,7 +95,7 @@ impl Constraint {
         let mut values = self.values.iter();
         match self.operator {
             Operator::Equal | Operator::In => values.any(|it| self.key.has(it, node) == Some(true)),
-            Operator::Different | Operator::NotIn => {
+            Operator::NotEqual | Operator::NotIn => {
                 values.all(|it| self.key.has(it, node) == Some(false))
             }
             Operator::Exists => label().is_some(),
@@ -163,7 +163,9 @@ impl Platform {
     /// Returns whether this platform matches a node's architecture and OS. An empty field matches
     /// anything.
     pub fn runs_on(&self, architecture: &str, os: &str) -> bool {
-        let same = |wanted: &str, has: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(has);
+        let same = |expected: &str, actual: &str| {
+            expected.is_empty() || expected.eq_ignore_ascii_case(actual)
+        };
         same(&self.os, os)
             && same(
                 canonical_architecture(&self.architecture),
@@ -191,17 +193,17 @@ impl FromStr for Constraint {
         let got = || text.to_owned();
         let at = |operator: &str| text.find(operator).unwrap_or(text.len());
         let equal = at("==");
-        let different = at("!=");
-        let (place, operator) = if equal <= different {
+        let not_equal = at("!=");
+        let (index, operator) = if equal <= not_equal {
             (equal, Operator::Equal)
         } else {
-            (different, Operator::Different)
+            (not_equal, Operator::NotEqual)
         };
         // Both operators are two ASCII bytes, so the slice starts at a character boundary.
-        let Some(value) = text.get(place + 2..) else {
+        let Some(value) = text.get(index + 2..) else {
             return Err(ParseConstraintError::NoOperator { got: got() });
         };
-        let key = text[..place].trim();
+        let key = text[..index].trim();
         let value = value.trim();
         let Some(parsed) = parse_key(key, is_label_character) else {
             return Err(ParseConstraintError::Key {
@@ -334,7 +336,7 @@ impl fmt::Display for Constraint {
         let values = self.values.join(",");
         match self.operator {
             Operator::Equal => write!(f, "=={values}"),
-            Operator::Different => write!(f, "!={values}"),
+            Operator::NotEqual => write!(f, "!={values}"),
             Operator::In => write!(f, " in ({values})"),
             Operator::NotIn => write!(f, " notin ({values})"),
             Operator::Exists => f.write_str(" exists"),

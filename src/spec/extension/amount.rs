@@ -74,13 +74,13 @@ impl<'de> Deserialize<'de> for Amount {
             untagged,
             expecting = "expected a number of tasks, such as 2 or \"25%\""
         )]
-        enum Written {
+        enum RawAmount {
             Count(u64),
             Text(String),
         }
-        match Written::deserialize(deserializer)? {
-            Written::Count(count) => Ok(Self::Count(count)),
-            Written::Text(text) => text.parse().map_err(de::Error::custom),
+        match RawAmount::deserialize(deserializer)? {
+            RawAmount::Count(count) => Ok(Self::Count(count)),
+            RawAmount::Text(text) => text.parse().map_err(de::Error::custom),
         }
     }
 }

@@ -68,12 +68,12 @@ mod tests {
             connections.weight(&Labels::from([(name.to_owned(), value.to_owned())]))
         };
         let value = [("size", "3", 3), ("size", "100", 100), ("other", "3", 1)];
-        let unheard = [("size", "0", 1), ("size", "101", 1), ("size", "big", 1)];
-        for (name, text, expected) in value.into_iter().chain(unheard) {
+        let invalid = [("size", "0", 1), ("size", "101", 1), ("size", "big", 1)];
+        for (name, text, expected) in value.into_iter().chain(invalid) {
             assert_eq!(weight(name, text), expected, "{name}={text}");
             let labels = Labels::from([(name.to_owned(), text.to_owned())]);
-            let unheard = connections.no_weight(&labels).is_some();
-            assert_eq!(unheard, name == "size" && expected == 1, "{name}={text}");
+            let invalid = connections.no_weight(&labels).is_some();
+            assert_eq!(invalid, name == "size" && expected == 1, "{name}={text}");
         }
     }
 }

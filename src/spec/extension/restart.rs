@@ -32,9 +32,9 @@ pub struct RestartExtension {
 /// The effective restart backoff, with defaults filled in.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Backoff {
-    first: Nanos,
+    initial_delay: Nanos,
     factor: f64,
-    longest: Nanos,
+    max_delay: Nanos,
     reset: Nanos,
 }
 
@@ -54,14 +54,16 @@ impl Backoff {
     /// and no maximum delay is set, the default is a constant delay as in Docker, because users
     /// choose their restart windows on that basis.
     pub fn new(policy: &RestartPolicy, extension: Option<&RestartExtension>) -> Self {
-        let first = policy.delay();
-        let longest = extension.and_then(|it| it.max_delay);
+        let initial_delay = policy.delay();
+        let max_delay = extension.and_then(|it| it.max_delay);
         let factor = extension.and_then(|it| it.backoff);
-        let grows = policy.max_attempts().is_none() || longest.is_some();
+        let grows = policy.max_attempts().is_none() || max_delay.is_some();
         Self {
-            first,
+            initial_delay,
             factor: factor.unwrap_or(if grows { 2.0 } else { 1.0 }).max(1.0),
-            longest: longest.unwrap_or(Self::DEFAULT_MAX_DELAY).max(first),
+            max_delay: max_delay
+                .unwrap_or(Self::DEFAULT_MAX_DELAY)
+                .max(initial_delay),
             reset: extension.and_then(|it| it.reset).unwrap_or(Self::RESET),
         }
     }
@@ -73,15 +75,15 @@ impl Backoff {
             self.factor.powi(exponent)
         };
         if streak == 0 || self.factor <= 1.0 {
-            return self.first;
+            return self.initial_delay;
         }
-        let grown = self.first.0 as f64 * power(streak);
+        let grown = self.initial_delay.0 as f64 * power(streak);
         let seeded = Self::SEED.0 as f64 * power(streak - 1);
         let delay = grown.max(seeded);
-        if delay >= self.longest.0 as f64 {
-            self.longest
+        if delay >= self.max_delay.0 as f64 {
+            self.max_delay
         } else {
-            // The value is below `longest`, so it fits in an i64.
+            // The value is below `max_delay`, so it fits in an i64.
             Nanos(delay as i64)
         }
     }
@@ -90,7 +92,7 @@ impl Backoff {
     /// first delay of a streak can be zero, whatever the policy.
     pub fn delay_after_failed_start(&self, streak: u64) -> Nanos {
         match streak {
-            0 => self.first,
+            0 => self.initial_delay,
             _ => self.delay(streak).max(Self::SEED),
         }
     }
@@ -98,8 +100,8 @@ impl Backoff {
     /// Returns the restart delay after a node rejected a task, where `streak` is the number of
     /// consecutive rejections before this one.
     pub fn delay_after_rejection(&self, streak: u64) -> Nanos {
-        let longest = Self::MAX_DELAY_AFTER_REJECTION.max(self.first);
-        self.delay_after_failed_start(streak).min(longest)
+        let max_delay = Self::MAX_DELAY_AFTER_REJECTION.max(self.initial_delay);
+        self.delay_after_failed_start(streak).min(max_delay)
     }
 
     /// Returns whether a task that ran for this long resets the backoff.
@@ -165,8 +167,8 @@ mod tests {
             max_delay: Some(Nanos::from_secs(30)),
             ..RestartExtension::default()
         };
-        let want = [5, 15, 30, 30, 30, 30, 30, 30];
-        assert_eq!(delays(&policy, Some(&extension)), want);
+        let expected = [5, 15, 30, 30, 30, 30, 30, 30];
+        assert_eq!(delays(&policy, Some(&extension)), expected);
     }
 
     #[test]

@@ -254,8 +254,8 @@ mod tests {
         let known = spec.autoscale().cloned().unwrap();
         assert_eq!((known.max, known.schedules.len()), (5, 2));
         // The user then changes the settings directly and leaves the labels as they are.
-        let own = spec.swarmr.as_mut().unwrap();
-        own.autoscale.as_mut().unwrap().max = 9;
+        let extension = spec.swarmr.as_mut().unwrap();
+        extension.autoscale.as_mut().unwrap().max = 9;
         let same = spec.labels.clone();
         spec.heed_autoscale_labels(&same).unwrap();
         assert_eq!(spec.autoscale().map(|it| it.max), Some(9));

@@ -125,13 +125,13 @@ mod tests {
         let read = |text: &str| {
             device(text).map(|it| (it.path_on_host, it.path_in_container, it.cgroup_permissions))
         };
-        let want = |path: &str, target: &str, permissions: &str| {
+        let expected = |path: &str, target: &str, permissions: &str| {
             Ok((path.to_owned(), target.to_owned(), permissions.to_owned()))
         };
-        assert_eq!(read("/dev/a"), want("/dev/a", "/dev/a", "rwm"));
-        assert_eq!(read("/dev/a:/dev/b"), want("/dev/a", "/dev/b", "rwm"));
-        assert_eq!(read("/dev/a:r"), want("/dev/a", "/dev/a", "r"));
-        assert_eq!(read("/dev/a:/dev/b:rw"), want("/dev/a", "/dev/b", "rw"));
+        assert_eq!(read("/dev/a"), expected("/dev/a", "/dev/a", "rwm"));
+        assert_eq!(read("/dev/a:/dev/b"), expected("/dev/a", "/dev/b", "rwm"));
+        assert_eq!(read("/dev/a:r"), expected("/dev/a", "/dev/a", "r"));
+        assert_eq!(read("/dev/a:/dev/b:rw"), expected("/dev/a", "/dev/b", "rw"));
         for invalid in [
             "",
             "dev/a",

@@ -36,11 +36,11 @@ mod tests {
 
     #[test]
     fn numbers_are_counts_and_anything_else_is_a_name() {
-        for (text, want) in [
+        for (text, expected) in [
             ("ssd=3", GenericResource::discrete("ssd", 3)),
             ("gpu=UUID1", GenericResource::named("gpu", "UUID1")),
         ] {
-            assert_eq!(generic_resource(text), Ok(want));
+            assert_eq!(generic_resource(text), Ok(expected));
         }
         for invalid in ["", "ssd", "ssd=", "=1", "ssd=0", "ssd=-1", "gpu=a,b"] {
             let error = generic_resource(invalid).unwrap_err().to_string();

@@ -172,8 +172,8 @@ mod tests {
             ("''", &[""]),
             (r#"a"b"'c'"#, &["abc"]),
         ];
-        for (text, want) in table {
-            assert_eq!(&words(text).unwrap(), want, "{text}");
+        for (text, expected) in table {
+            assert_eq!(&words(text).unwrap(), expected, "{text}");
         }
         assert_eq!(words("'open").unwrap_err().allowed, "a closing quote");
         assert_eq!(words("\"open").unwrap_err().allowed, "a closing quote");

@@ -200,9 +200,9 @@ mod tests {
                             "Options": {"type": "nfs", "o": "addr=1,rw"}}}}),
             ),
         ];
-        for (text, want) in table {
+        for (text, expected) in table {
             let got = serde_json::to_value(mount(text).unwrap()).unwrap();
-            assert_eq!(got, want, "{text}");
+            assert_eq!(got, expected, "{text}");
         }
     }
 

@@ -63,13 +63,13 @@ struct ParsedPorts {
 
 fn parsed(text: &str) -> Result<ParsedPorts, ParseError> {
     if text.contains('=') {
-        long(text)
+        parse_long_syntax(text)
     } else {
-        short(text)
+        parse_short_syntax(text)
     }
 }
 
-fn long(text: &str) -> Result<ParsedPorts, ParseError> {
+fn parse_long_syntax(text: &str) -> Result<ParsedPorts, ParseError> {
     let invalid = |allowed: &str| ParseError::new("port", text, allowed);
     let mut port = PortConfig::default();
     let mut extension = PortExtension::default();
@@ -112,7 +112,7 @@ fn long(text: &str) -> Result<ParsedPorts, ParseError> {
     Ok(ParsedPorts { ports, mode })
 }
 
-fn short(text: &str) -> Result<ParsedPorts, ParseError> {
+fn parse_short_syntax(text: &str) -> Result<ParsedPorts, ParseError> {
     let invalid = |allowed: &str| ParseError::new("port", text, allowed);
     let (ports, protocol_name) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol(protocol_name).ok_or_else(|| invalid(ALLOWED))?;
@@ -169,10 +169,10 @@ fn pairs(
     }
     let published = published.unwrap_or_else(|| vec![0; targets.len()]);
     if targets.len() != published.len() && targets.len() != 1 {
-        let many = published.len();
-        let few = targets.len();
+        let published_count = published.len();
+        let target_count = targets.len();
         return Err(invalid(&format!(
-            "as many published ports as targets, or one target (got {many} published ports and {few} targets)"
+            "as many published ports as targets, or one target (got {published_count} published ports and {target_count} targets)"
         )));
     }
     let both = published.into_iter().zip(targets.iter().cycle());
@@ -268,8 +268,8 @@ mod tests {
                 &["8000:80/Tcp/Host", "8001:81/Tcp/Host"],
             ),
         ];
-        for (text, want) in table {
-            assert_eq!(&written(text), want, "{text}");
+        for (text, expected) in table {
+            assert_eq!(&written(text), expected, "{text}");
         }
     }
 

@@ -44,8 +44,8 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
         rest = tail;
     }
     // The result must fit in 64 bits of nanoseconds.
-    let most = || ParseError::new("duration", text, "at most 2562047h");
-    i64::try_from(total).map(Nanos).map_err(|_| most())
+    let too_long = || ParseError::new("duration", text, "at most 2562047h");
+    i64::try_from(total).map(Nanos).map_err(|_| too_long())
 }
 
 /// Parses a size such as `512m`, `1.5g` or `1024` into bytes. The optional units b, k, m, g, t and
@@ -167,8 +167,8 @@ mod tests {
             ("7ns", 7),
             ("2160h", 7_776_000_000_000_000),
         ];
-        for (text, want) in table {
-            assert_eq!(duration(text), Ok(Nanos(want)), "{text}");
+        for (text, expected) in table {
+            assert_eq!(duration(text), Ok(Nanos(expected)), "{text}");
         }
         for (text, reason) in [
             ("", "numbers with a unit"),
@@ -206,8 +206,8 @@ mod tests {
             ("1t", 1 << 40),
             ("1p", 1 << 50),
         ];
-        for (text, want) in table {
-            assert_eq!(bytes(text), Ok(want), "{text}");
+        for (text, expected) in table {
+            assert_eq!(bytes(text), Ok(expected), "{text}");
         }
         for (text, reason) in [
             ("", "an optional unit"),

@@ -86,10 +86,10 @@ impl HttpRoute {
     }
 
     pub(super) fn address_problems(&self) -> Vec<Problem> {
-        let mut found = Vec::new();
+        let mut problems = Vec::new();
         let name = self.host.strip_prefix("*.").unwrap_or(&self.host);
         if self.host != ANY_HOST && !is_dns_name(name) && self.host.parse::<Ipv4Addr>().is_err() {
-            found.push(problem(
+            problems.push(problem(
                 "Host",
                 quoted(&self.host),
                 "an ASCII host name, a wildcard such as *.example.com or an IPv4 address, without a port",
@@ -97,7 +97,7 @@ impl HttpRoute {
             ));
         }
         if !is_path_prefix(&self.path) {
-            found.push(problem(
+            problems.push(problem(
                 "Path",
                 quoted(&self.path),
                 &format!(
@@ -107,7 +107,7 @@ impl HttpRoute {
                 "use a prefix such as /api, which also matches everything below it",
             ));
         }
-        found
+        problems
     }
 
     fn certificate_problem(&self) -> Option<Problem> {
@@ -145,16 +145,16 @@ impl HttpRoute {
     }
 
     fn number_problems(&self) -> Vec<Problem> {
-        let mut found = Vec::new();
+        let mut problems = Vec::new();
         if self.port == 0 {
             let fix = "set the port that the container listens on";
             let expected = "a port from 1 to 65535";
-            found.push(problem("Port", "0".to_owned(), expected, fix));
+            problems.push(problem("Port", "0".to_owned(), expected, fix));
         }
         if let Some(weight) = self.weight.filter(|weight| *weight > MAX_WEIGHT) {
             let expected = format!("a weight from 0 to {MAX_WEIGHT}");
             let fix = "use weights such as 90 and 10";
-            found.push(problem("Weight", weight.to_string(), &expected, fix));
+            problems.push(problem("Weight", weight.to_string(), &expected, fix));
         }
         for (field, limit) in [
             ("Timeout", self.timeout),
@@ -163,7 +163,7 @@ impl HttpRoute {
             if let Some(limit) = limit.filter(|limit| limit.0 < 0) {
                 let expected = "a duration of 0 or more";
                 let fix = "use a duration such as 30s, or 0 for no limit";
-                found.push(problem(field, limit.to_string(), expected, fix));
+                problems.push(problem(field, limit.to_string(), expected, fix));
             }
         }
         if let Some(bytes) = self.max_body_bytes
@@ -171,9 +171,9 @@ impl HttpRoute {
         {
             let expected = "a body limit of at least 1 byte and less than 8192p";
             let fix = "omit it to accept bodies of any size";
-            found.push(problem("MaxBodyBytes", bytes.to_string(), expected, fix));
+            problems.push(problem("MaxBodyBytes", bytes.to_string(), expected, fix));
         }
-        found
+        problems
     }
 
     fn secret_problems(&self) -> impl Iterator<Item = Problem> {

@@ -105,7 +105,7 @@ impl Routing {
     }
 
     fn port_problems(&self, api_port: Option<u16>) -> Vec<Problem> {
-        let mut found = Vec::new();
+        let mut problems = Vec::new();
         let fix = "choose another port";
         for (field, port) in [("HttpPort", self.http_port), ("HttpsPort", self.https_port)] {
             let (port, expected) = match port {
@@ -115,40 +115,40 @@ impl Routing {
                 }
                 _ => continue,
             };
-            found.push(problem(field, port.to_string(), expected, fix));
+            problems.push(problem(field, port.to_string(), expected, fix));
         }
-        if found.is_empty() && self.http_port() == self.https_port() {
+        if problems.is_empty() && self.http_port() == self.https_port() {
             let got = self.https_port();
             let expected = "different ports for HTTP and HTTPS";
-            found.push(problem("HttpsPort", got.to_string(), expected, fix));
+            problems.push(problem("HttpsPort", got.to_string(), expected, fix));
         }
-        found
+        problems
     }
 
     fn acme_problems(&self) -> Vec<Problem> {
-        let mut found = Vec::new();
+        let mut problems = Vec::new();
         let directory = self.acme_directory.as_deref();
         if let Some(url) = directory.filter(|url| !is_https_url(url)) {
             let expected = "an https:// URL without credentials";
             let fix = "use the URL of the ACME server's directory";
             // Everything up to an @ could be a password.
-            let shown = quoted(url.rsplit('@').next().unwrap_or_default());
-            found.push(problem("AcmeDirectory", shown, expected, fix));
+            let redacted = quoted(url.rsplit('@').next().unwrap_or_default());
+            problems.push(problem("AcmeDirectory", redacted, expected, fix));
         }
         if let Some(email) = self.acme_email.as_deref().filter(|it| !is_email(it)) {
             let fix = "use an address such as ops@example.com";
-            found.push(problem("AcmeEmail", quoted(email), "an email address", fix));
+            problems.push(problem("AcmeEmail", quoted(email), "an email address", fix));
         }
         // The text is not quoted, because it could contain a private key.
         if let Some(pem) = self.acme_root.as_deref().filter(|it| !is_certificates(it)) {
-            found.push(problem(
+            problems.push(problem(
                 "AcmeRoot",
                 format!("{} bytes", pem.len()),
                 &format!("only certificates in PEM format, at most {MAX_ROOT_BYTES} bytes"),
                 "use the CA's root certificate without its key",
             ));
         }
-        found
+        problems
     }
 }
 

@@ -62,12 +62,13 @@ impl Clock {
         // may still be in the future.
         let mut day = local.date().yesterday().ok()?;
         for _ in 0..HORIZON_DAYS {
-            let suits = u8::try_from(day.month()).is_ok_and(|month| self.cron.has_month(month))
+            let matches_day = u8::try_from(day.month())
+                .is_ok_and(|month| self.cron.has_month(month))
                 && u8::try_from(day.day()).is_ok_and(|number| {
                     let weekday = day.weekday().to_sunday_zero_offset();
                     u8::try_from(weekday).is_ok_and(|weekday| self.cron.has_day(number, weekday))
                 });
-            if suits && let Some(found) = self.first_on_day(day, at, local) {
+            if matches_day && let Some(found) = self.first_on_day(day, at, local) {
                 return i64::try_from(found.as_nanosecond()).ok().map(Timestamp);
             }
             day = day.tomorrow().ok()?;
@@ -85,9 +86,9 @@ impl Clock {
         const HOUR: i64 = 3_600 * 1_000_000_000;
         // Search in growing windows. A frequent schedule matches in a short one, so long windows
         // are scanned only for sparse schedules.
-        let reaches = [HOUR, 24 * HOUR, 32 * 24 * HOUR, 366 * 24 * HOUR, i64::MAX];
-        reaches.into_iter().find_map(|reach| {
-            let start = Timestamp(until.0.saturating_sub(reach)).max(from);
+        let lookbacks = [HOUR, 24 * HOUR, 32 * 24 * HOUR, 366 * 24 * HOUR, i64::MAX];
+        lookbacks.into_iter().find_map(|lookback| {
+            let start = Timestamp(until.0.saturating_sub(lookback)).max(from);
             self.times_after(start)
                 .take_while(|time| *time <= until)
                 .last()
@@ -177,8 +178,8 @@ impl Clock {
                 // with the later offset, the time falls just before that transition, which is
                 // therefore the next one.
                 let before = time.earlier().ok();
-                let leap = before.and_then(|before| self.zone.following(before).next());
-                [leap.map(|leap| leap.timestamp()), None]
+                let transition = before.and_then(|before| self.zone.following(before).next());
+                [transition.map(|transition| transition.timestamp()), None]
             }
         }
     }

@@ -23,7 +23,7 @@ pub struct Cron {
 struct Field {
     bits: u64,
     /// Whether the field started with `*`.
-    open: bool,
+    is_wildcard: bool,
 }
 
 impl Field {
@@ -122,7 +122,7 @@ impl Cron {
     /// Returns whether the hour field starts with `*`, in which case the schedule follows elapsed
     /// time.
     pub const fn every_hour(&self) -> bool {
-        self.hours.open
+        self.hours.is_wildcard
     }
 
     pub const fn has_month(&self, month: u8) -> bool {
@@ -133,7 +133,7 @@ impl Cron {
     pub const fn has_day(&self, day: u8, weekday: u8) -> bool {
         let in_month = self.days.has(day);
         let in_week = self.weekdays.has(weekday);
-        if self.days.open || self.weekdays.open {
+        if self.days.is_wildcard || self.weekdays.is_wildcard {
             in_month && in_week
         } else {
             in_month || in_week
@@ -154,7 +154,7 @@ impl Cron {
 
     /// Returns whether the expression matches any day in any year.
     fn can_fire(&self) -> bool {
-        let by_weekday = !self.days.open && !self.weekdays.open;
+        let by_weekday = !self.days.is_wildcard && !self.weekdays.is_wildcard;
         by_weekday
             || (1..=MONTH.high).any(|month| {
                 let last = DAYS[usize::from(month - 1)];
@@ -214,7 +214,7 @@ fn field(text: &str, kind: &FieldSpec) -> Result<Field, CronError> {
     }
     Ok(Field {
         bits,
-        open: text.starts_with('*'),
+        is_wildcard: text.starts_with('*'),
     })
 }
 
@@ -254,7 +254,7 @@ fn number(text: &str, kind: &FieldSpec) -> Option<u8> {
         .iter()
         .position(|name| text == *name || text == name[..3]);
     let number = match named {
-        Some(place) => kind.low + u8::try_from(place).ok()?,
+        Some(index) => kind.low + u8::try_from(index).ok()?,
         None => digits(&text)?,
     };
     (kind.low..=kind.high).contains(&number).then_some(number)
@@ -278,12 +278,12 @@ impl fmt::Display for Cron {
             (self.months, &MONTH),
             (self.weekdays, &WEEKDAY),
         ];
-        for (place, (field, kind)) in fields.into_iter().enumerate() {
+        for (index, (field, kind)) in fields.into_iter().enumerate() {
             let numbers: Vec<String> = (kind.low..=kind.high.min(60))
                 .filter(|number| field.has(*number))
                 .map(|number| number.to_string())
                 .collect();
-            let space = if place == 0 { "" } else { " " };
+            let space = if index == 0 { "" } else { " " };
             write!(f, "{space}{}", numbers.join(","))?;
         }
         Ok(())
@@ -348,11 +348,12 @@ mod tests {
 
     #[test]
     fn day_and_weekday_are_ored_only_if_both_are_restricted() {
-        let suits = |text: &str, day, weekday| text.parse::<Cron>().unwrap().has_day(day, weekday);
-        assert!(suits("0 0 13 * *", 13, 2) && !suits("0 0 13 * *", 12, 5));
-        assert!(suits("0 0 * * fri", 12, 5) && !suits("0 0 * * fri", 12, 4));
-        assert!(suits("0 0 13 * fri", 12, 5) && suits("0 0 13 * fri", 13, 1));
-        assert!(!suits("0 0 13 * fri", 14, 1));
-        assert!(suits("0 0 */2 * fri", 1, 5) && !suits("0 0 */2 * fri", 2, 5));
+        let matches_day =
+            |text: &str, day, weekday| text.parse::<Cron>().unwrap().has_day(day, weekday);
+        assert!(matches_day("0 0 13 * *", 13, 2) && !matches_day("0 0 13 * *", 12, 5));
+        assert!(matches_day("0 0 * * fri", 12, 5) && !matches_day("0 0 * * fri", 12, 4));
+        assert!(matches_day("0 0 13 * fri", 12, 5) && matches_day("0 0 13 * fri", 13, 1));
+        assert!(!matches_day("0 0 13 * fri", 14, 1));
+        assert!(matches_day("0 0 */2 * fri", 1, 5) && !matches_day("0 0 */2 * fri", 2, 5));
     }
 }

@@ -13,10 +13,10 @@ const FIELD: &str = "Swarmr.Autoscale";
 /// reservation.
 const MAX_PERCENT: u64 = 1_000;
 
-pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings) {
-    check_unknown_fields(FIELD, &autoscale.other, found);
+pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, findings: &mut Findings) {
+    check_unknown_fields(FIELD, &autoscale.other, findings);
     if !matches!(spec.mode, Mode::Replicated(_)) {
-        found.add(
+        findings.add(
             FIELD,
             "a service that is not replicated".to_owned(),
             "only replicated services can autoscale: a global service has one task per node, and a job has a \
@@ -25,13 +25,13 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: 
         );
         return;
     }
-    check_bounds(autoscale, found);
-    check_targets(spec, autoscale, found);
-    if let Some(length) = autoscale.scale_down_after {
-        found.length(format!("{FIELD}.ScaleDownAfter"), length);
+    check_bounds(autoscale, findings);
+    check_targets(spec, autoscale, findings);
+    if let Some(duration) = autoscale.scale_down_after {
+        findings.non_negative_duration(format!("{FIELD}.ScaleDownAfter"), duration);
     }
     if autoscale.sleeps() && !can_be_woken(spec) {
-        found.add(
+        findings.add(
             format!("{FIELD}.Min"),
             "0 for a service that cannot be woken".to_owned(),
             "a service at zero replicas is woken by a routed request, or a TCP connection to its virtual IP or routing mesh port",
@@ -40,16 +40,16 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: 
     }
 }
 
-fn check_bounds(autoscale: &Autoscale, found: &mut Findings) {
+fn check_bounds(autoscale: &Autoscale, findings: &mut Findings) {
     let base_bounds = Bounds {
         min: autoscale.min.unwrap_or(1),
         max: autoscale.max,
     };
-    check_pair(FIELD, base_bounds, found);
-    for (place, schedule) in autoscale.schedules.iter().enumerate() {
-        let at = format!("{FIELD}.Schedules[{place}]");
+    check_pair(FIELD, base_bounds, findings);
+    for (index, schedule) in autoscale.schedules.iter().enumerate() {
+        let at = format!("{FIELD}.Schedules[{index}]");
         if schedule.min.or(schedule.max).is_none() {
-            found.add(
+            findings.add(
                 &*at,
                 "a schedule without bounds".to_owned(),
                 "a schedule must change the replica bounds",
@@ -61,22 +61,22 @@ fn check_bounds(autoscale: &Autoscale, found: &mut Findings) {
             max: schedule.max.unwrap_or(base_bounds.max),
         };
         if bounds != base_bounds {
-            check_pair(&at, bounds, found);
+            check_pair(&at, bounds, findings);
         }
-        check_scheduled_bounds(&at, schedule, found);
+        check_scheduled_bounds(&at, schedule, findings);
     }
 }
 
-fn check_pair(at: &str, bounds: Bounds, found: &mut Findings) {
+fn check_pair(at: &str, bounds: Bounds, findings: &mut Findings) {
     if bounds.max == 0 || bounds.max > MAX_REPLICAS {
-        found.add(
+        findings.add(
             format!("{at}.Max"),
             bounds.max.to_string(),
             &format!("expected 1 to {MAX_REPLICAS} replicas"),
             "set the maximum, such as max=10",
         );
     } else if bounds.min > bounds.max {
-        found.add(
+        findings.add(
             format!("{at}.Min"),
             bounds.min.to_string(),
             &format!("must not exceed the maximum of {}", bounds.max),
@@ -85,7 +85,7 @@ fn check_pair(at: &str, bounds: Bounds, found: &mut Findings) {
     }
 }
 
-fn check_scheduled_bounds(at: &str, schedule: &ScheduledBounds, found: &mut Findings) {
+fn check_scheduled_bounds(at: &str, schedule: &ScheduledBounds, findings: &mut Findings) {
     let Err(error) = Clock::new(&schedule.cron, &schedule.time_zone) else {
         return;
     };
@@ -94,13 +94,13 @@ fn check_scheduled_bounds(at: &str, schedule: &ScheduledBounds, found: &mut Find
         ClockError::Zone(_) => ("TimeZone", &schedule.time_zone),
     };
     let fix = "use a schedule such as \"0 8 * * mon-fri min=10 zone=Europe/Rome\"";
-    found.add(format!("{at}.{name}"), quoted(got), &error.to_string(), fix);
+    findings.add(format!("{at}.{name}"), quoted(got), &error.to_string(), fix);
 }
 
-fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings) {
+fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, findings: &mut Findings) {
     let targets = autoscale.targets();
     if targets.is_empty() && autoscale.schedules.is_empty() && !autoscale.sleeps() {
-        found.add(
+        findings.add(
             FIELD,
             "no target or schedule".to_owned(),
             "autoscaling needs one to compute the replica count",
@@ -118,15 +118,15 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
         if flags.is_empty() {
             if !(target.is_finite() && target > 0.0) {
                 let allowed = "the target must be greater than 0";
-                found.add(at, target.to_string(), allowed, "use a value such as 100");
+                findings.add(at, target.to_string(), allowed, "use a value such as 100");
             }
-        } else if found.is_workload && target >= 1.0 {
+        } else if findings.is_workload && target >= 1.0 {
             // As in Kubernetes, a target has no effect while the pods request nothing.
         } else if !(1.0..=MAX_PERCENT as f64).contains(&target) {
             let allowed = format!("expected 1 to {MAX_PERCENT} percent");
-            found.add(at, target.to_string(), &allowed, "use a value such as 60%");
+            findings.add(at, target.to_string(), &allowed, "use a value such as 60%");
         } else if spec.share_of(measure).is_none() {
-            found.add(
+            findings.add(
                 at,
                 format!("{target}% without a limit or reservation"),
                 "the target is a percentage of the limit, or else of the reservation",
@@ -136,7 +136,7 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
     }
     for metric in autoscale.metrics.iter().filter(|it| it.name.is_empty()) {
         let got = format!("a target of {} without a name", metric.target);
-        found.add(
+        findings.add(
             format!("{FIELD}.Metrics"),
             got,
             "a metric name is required",
@@ -145,7 +145,7 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
     }
     let endpoint = autoscale.metrics_from.as_ref();
     if !autoscale.metrics.is_empty() && endpoint.is_none() {
-        found.add(
+        findings.add(
             format!("{FIELD}.MetricsFrom"),
             "metric targets without an endpoint".to_owned(),
             "custom metrics are scraped from each task's Prometheus endpoint",
@@ -155,7 +155,7 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
     if let Some(endpoint) = endpoint
         && (endpoint.port == 0 || !endpoint.path().starts_with('/'))
     {
-        found.add(
+        findings.add(
             format!("{FIELD}.MetricsFrom"),
             quoted(&format!(":{}{}", endpoint.port, endpoint.path())),
             "expected a container port and a path that starts with /",
@@ -250,8 +250,8 @@ mod tests {
             ),
         ] {
             let messages = problems(&autoscale, json!({}));
-            let fits = messages.len() == 1 && messages[0].contains(part);
-            assert!(fits, "{autoscale}: {messages:?}");
+            let is_valid = messages.len() == 1 && messages[0].contains(part);
+            assert!(is_valid, "{autoscale}: {messages:?}");
         }
     }
 
@@ -264,8 +264,8 @@ mod tests {
             ]}})
         };
         assert_eq!(problems(&scale_to_zero, port("tcp", "vip")), [""; 0]);
-        for deaf in [json!({}), port("udp", "vip")] {
-            let messages = problems(&scale_to_zero, deaf);
+        for unwakeable in [json!({}), port("udp", "vip")] {
+            let messages = problems(&scale_to_zero, unwakeable);
             assert!(
                 messages.len() == 1 && messages[0].contains("set min=1"),
                 "{messages:?}"

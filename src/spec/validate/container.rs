@@ -10,25 +10,25 @@ use crate::container::{ContainerSpec, Healthcheck};
 use crate::service::{ResourceRequirements, Resources};
 use crate::{Nanos, ServiceSpec, image};
 
-pub(super) fn check_containers(spec: &ServiceSpec, found: &mut Findings) {
+pub(super) fn check_containers(spec: &ServiceSpec, findings: &mut Findings) {
     for (container, fields) in spec.containers_with_fields() {
-        check_container(&fields.spec, container.spec, found);
+        check_container(&fields.spec, container.spec, findings);
         if let Some(resources) = container.resources {
-            check_resources(&fields.resources, resources, found);
+            check_resources(&fields.resources, resources, findings);
         }
-        check_host_config(&fields.host_config, container, found);
+        check_host_config(&fields.host_config, container, findings);
         check_pins(
             &fields.spec,
             &container.spec.mounts,
             spec.is_global(),
-            found,
+            findings,
         );
     }
 }
 
-fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
+fn check_container(at: &str, container: &ContainerSpec, findings: &mut Findings) {
     if let Err(error) = image::check_reference(&container.image) {
-        found.add(
+        findings.add(
             format!("{at}.Image"),
             quoted(&container.image),
             &format!("invalid image reference: {error}"),
@@ -36,18 +36,20 @@ fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
         );
     }
     if let Some(grace) = container.stop_grace_period {
-        found.as_warnings(|found| found.length(format!("{at}.StopGracePeriod"), grace));
+        findings.as_warnings(|findings| {
+            findings.non_negative_duration(format!("{at}.StopGracePeriod"), grace)
+        });
     }
     if let Some(health) = &container.healthcheck {
-        check_healthcheck(&format!("{at}.Healthcheck"), health, found);
+        check_healthcheck(&format!("{at}.Healthcheck"), health, findings);
     }
-    check_mounts(at, &container.mounts, found);
-    check_references(at, container, found);
-    check_ignored(at, container, found);
-    for (place, entry) in container.env.iter().enumerate() {
+    check_mounts(at, &container.mounts, findings);
+    check_references(at, container, findings);
+    check_ignored(at, container, findings);
+    for (index, entry) in container.env.iter().enumerate() {
         if entry.is_empty() || entry.starts_with('=') {
-            found.warn(
-                format!("{at}.Env[{place}]"),
+            findings.warn(
+                format!("{at}.Env[{index}]"),
                 "a variable without a name".to_owned(),
                 "expected NAME=VALUE",
                 "give it a name",
@@ -56,25 +58,25 @@ fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
     }
 }
 
-fn check_healthcheck(at: &str, health: &Healthcheck, found: &mut Findings) {
+fn check_healthcheck(at: &str, health: &Healthcheck, findings: &mut Findings) {
     const MIN_DURATION: Nanos = Nanos::from_millis(1);
-    for (name, length) in [
+    for (name, duration) in [
         ("Interval", health.interval),
         ("Timeout", health.timeout),
         ("StartPeriod", health.start_period),
         ("StartInterval", health.start_interval),
     ] {
-        if length != Nanos::ZERO && length < MIN_DURATION {
-            found.add(
+        if duration != Nanos::ZERO && duration < MIN_DURATION {
+            findings.add(
                 format!("{at}.{name}"),
-                format!("{} ns", length.0),
+                format!("{} ns", duration.0),
                 "expected 0 (inherit from the image) or at least 1 ms",
                 "use a duration such as 10s",
             );
         }
     }
     if health.retries < 0 {
-        found.add(
+        findings.add(
             format!("{at}.Retries"),
             health.retries.to_string(),
             "expected 0 (inherit from the image) or more",
@@ -83,17 +85,17 @@ fn check_healthcheck(at: &str, health: &Healthcheck, found: &mut Findings) {
     }
 }
 
-fn check_resources(at: &str, resources: &ResourceRequirements, found: &mut Findings) {
+fn check_resources(at: &str, resources: &ResourceRequirements, findings: &mut Findings) {
     for (kind, amounts) in [
         ("Limits", &resources.limits),
         ("Reservations", &resources.reservations),
     ] {
         if let Some(amounts) = amounts {
-            check_amounts(&format!("{at}.{kind}"), amounts, found);
-            check_generic(at, kind, &amounts.generic_resources, found);
+            check_amounts(&format!("{at}.{kind}"), amounts, findings);
+            check_generic(at, kind, &amounts.generic_resources, findings);
         }
     }
-    check_swap(at, resources, found);
+    check_swap(at, resources, findings);
     let (Some(limits), Some(reservations)) = (&resources.limits, &resources.reservations) else {
         return;
     };
@@ -106,7 +108,7 @@ fn check_resources(at: &str, resources: &ResourceRequirements, found: &mut Findi
         ),
     ] {
         if limit > 0 && reserved > limit {
-            found.warn(
+            findings.warn(
                 format!("{at}.Reservations.{name}"),
                 reserved.to_string(),
                 &format!("it exceeds the limit of {limit}"),
@@ -116,13 +118,13 @@ fn check_resources(at: &str, resources: &ResourceRequirements, found: &mut Findi
     }
 }
 
-fn check_swap(at: &str, resources: &ResourceRequirements, found: &mut Findings) {
+fn check_swap(at: &str, resources: &ResourceRequirements, findings: &mut Findings) {
     let limits = resources.limits.as_ref();
     let is_limited = limits.is_some_and(|limits| limits.memory_bytes > 0);
     if let Some(bytes) = resources.swap_bytes
         && (bytes < -1 || !is_limited)
     {
-        found.add(
+        findings.add(
             format!("{at}.SwapBytes"),
             bytes.to_string(),
             "expected 0 or more bytes, or -1 for unlimited, together with a memory limit",
@@ -132,7 +134,7 @@ fn check_swap(at: &str, resources: &ResourceRequirements, found: &mut Findings) 
     if let Some(share) = resources.memory_swappiness
         && !(-1..=100).contains(&share)
     {
-        found.add(
+        findings.add(
             format!("{at}.MemorySwappiness"),
             share.to_string(),
             "expected 0 to 100, or -1 for the host's default",
@@ -141,16 +143,16 @@ fn check_swap(at: &str, resources: &ResourceRequirements, found: &mut Findings) 
     }
 }
 
-pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings) {
+pub(super) fn check_amounts(at: &str, amounts: &Resources, findings: &mut Findings) {
     // Kubernetes has no minimum.
-    let is_small = |amount: i64, least: i64| amount != 0 && amount < least;
-    let (least_cpus, least_memory) = if found.is_workload {
+    let is_small = |amount: i64, min: i64| amount != 0 && amount < min;
+    let (min_cpus, min_memory) = if findings.is_workload {
         (1, 1)
     } else {
         (MIN_NANO_CPUS, MIN_MEMORY_BYTES)
     };
-    if is_small(amounts.nano_cpus, least_cpus) {
-        found.add(
+    if is_small(amounts.nano_cpus, min_cpus) {
+        findings.add(
             format!("{at}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at least 1000000 (0.001 CPUs)",
@@ -158,15 +160,15 @@ pub(super) fn check_amounts(at: &str, amounts: &Resources, found: &mut Findings)
         );
     }
     if amounts.nano_cpus > MAX_NANO_CPUS {
-        found.warn(
+        findings.warn(
             format!("{at}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at most 8192000000000 (8192 CPUs)",
             "use a number of CPUs such as 0.5",
         );
     }
-    if is_small(amounts.memory_bytes, least_memory) {
-        found.add(
+    if is_small(amounts.memory_bytes, min_memory) {
+        findings.add(
             format!("{at}.MemoryBytes"),
             amounts.memory_bytes.to_string(),
             "invalid memory value: Must be at least 4MiB (4194304 bytes)",

@@ -15,22 +15,22 @@ use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
 const MAX_REVISIONS: u64 = 100;
 
-pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
-    check_unknown_fields("Swarmr", &extension.other, found);
-    check_affinities("Affinities", &extension.affinities, found);
-    check_affinities("AntiAffinities", &extension.anti_affinities, found);
-    check_devices(&extension.devices, found);
-    check_device_requests(&extension.device_requests, found);
-    check_ports(spec, extension, found);
+pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
+    check_unknown_fields("Swarmr", &extension.other, findings);
+    check_affinities("Affinities", &extension.affinities, findings);
+    check_affinities("AntiAffinities", &extension.anti_affinities, findings);
+    check_devices(&extension.devices, findings);
+    check_device_requests(&extension.device_requests, findings);
+    check_ports(spec, extension, findings);
     if let Some(update) = &extension.update {
-        check_rolling("Swarmr.Update", update, found);
-        check_steps(spec, update, found);
-        check_routed_update(spec, update, found);
+        check_rolling("Swarmr.Update", update, findings);
+        check_steps(spec, update, findings);
+        check_routed_update(spec, update, findings);
     }
     if let Some(rollback) = &extension.rollback {
-        check_rolling("Swarmr.Rollback", rollback, found);
+        check_rolling("Swarmr.Rollback", rollback, findings);
         if !rollback.steps.is_empty() || rollback.step_delay.is_some() {
-            found.add(
+            findings.add(
                 "Swarmr.Rollback",
                 "steps".to_owned(),
                 "a rollback cannot be staged",
@@ -38,7 +38,7 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
             );
         }
         if rollback.steps_by != StepUnit::Tasks || rollback.max_error_rate.is_some() {
-            found.add(
+            findings.add(
                 "Swarmr.Rollback",
                 "StepsBy or MaxErrorRate".to_owned(),
                 "these settings apply only to updates",
@@ -47,24 +47,24 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
         }
     }
     if let Some(restart) = &extension.restart {
-        check_restart(spec, restart, found);
+        check_restart(spec, restart, findings);
     }
     if let Some(connections) = &extension.connections {
-        check_connections(spec, connections, found);
+        check_connections(spec, connections, findings);
     }
     if let Some(setting) = extension.replace_after {
-        check_replace_after(spec, setting, found);
+        check_replace_after(spec, setting, findings);
     }
     if extension.strict_single {
-        check_strict(spec, found);
+        check_strict(spec, findings);
     }
     if let Some(autoscale) = &extension.autoscale {
-        check_autoscale(spec, autoscale, found);
+        check_autoscale(spec, autoscale, findings);
     }
     if let Some(limit) = extension.revisions_limit
         && !(1..=MAX_REVISIONS).contains(&limit)
     {
-        found.add(
+        findings.add(
             "Swarmr.RevisionsLimit",
             limit.to_string(),
             "expected 1 to 100 revisions",
@@ -76,10 +76,10 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
 pub(super) fn check_unknown_fields(
     field: &str,
     other: &BTreeMap<String, serde_json::Value>,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     for name in other.keys() {
-        found.add(
+        findings.add(
             match field {
                 "" => name.clone(),
                 _ => format!("{field}.{name}"),
@@ -92,11 +92,11 @@ pub(super) fn check_unknown_fields(
 }
 
 /// Rejects a load-balancing policy on a `dnsrr` service, whose clients choose a task themselves.
-fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut Findings) {
+fn check_connections(spec: &ServiceSpec, connections: &Connections, findings: &mut Findings) {
     let field = "Swarmr.Connections";
-    check_unknown_fields(field, &connections.other, found);
+    check_unknown_fields(field, &connections.other, findings);
     if !spec.wants_vip() {
-        found.add(
+        findings.add(
             field,
             "a load-balancing policy on a dnsrr service".to_owned(),
             "only connections to the virtual IP and to routing mesh ports are load-balanced",
@@ -105,13 +105,13 @@ fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut 
     }
 }
 
-fn check_replace_after(spec: &ServiceSpec, setting: ReplaceAfter, found: &mut Findings) {
+fn check_replace_after(spec: &ServiceSpec, setting: ReplaceAfter, findings: &mut Findings) {
     let field = "Swarmr.ReplaceAfter";
     if let ReplaceAfter::Silence(silence) = setting {
-        found.length(field.to_owned(), silence);
+        findings.non_negative_duration(field.to_owned(), silence);
     }
     if spec.is_global() {
-        found.add(
+        findings.add(
             field,
             setting.to_string(),
             "the tasks of a global service are never replaced on another node",
@@ -121,10 +121,10 @@ fn check_replace_after(spec: &ServiceSpec, setting: ReplaceAfter, found: &mut Fi
 }
 
 /// Rejects settings that would run two tasks of a slot at once.
-fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
+fn check_strict(spec: &ServiceSpec, findings: &mut Findings) {
     let field = "Swarmr.StrictSingle";
     if spec.mode.is_job() {
-        found.add(
+        findings.add(
             field,
             "a job".to_owned(),
             "only long-running services can be strict-single",
@@ -136,7 +136,7 @@ fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
         ("rollbacks", spec.rollback_policy().order),
     ] {
         if order == UpdateOrder::StartFirst {
-            found.add(
+            findings.add(
                 field,
                 format!("start-first {name}"),
                 "a new task must not run at the same time as the task that it replaces",
@@ -146,37 +146,37 @@ fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
     }
 }
 
-fn check_rolling(field: &str, rolling: &RollingExtension, found: &mut Findings) {
-    check_unknown_fields(field, &rolling.other, found);
+fn check_rolling(field: &str, rolling: &RollingExtension, findings: &mut Findings) {
+    check_unknown_fields(field, &rolling.other, findings);
     if let Some(timeout) = rolling
         .drain_timeout
         .filter(|_| field.ends_with("Rollback"))
     {
-        found.add(
+        findings.add(
             format!("{field}.DrainTimeout"),
             timeout.to_string(),
             "a service has one drain timeout",
             "set Swarmr.Update.DrainTimeout instead",
         );
     }
-    for (name, length) in [
+    for (name, duration) in [
         ("ProgressDeadline", rolling.progress_deadline),
         ("DrainTimeout", rolling.drain_timeout),
         ("StepDelay", rolling.step_delay),
     ] {
-        if let Some(length) = length {
-            found.length(format!("{field}.{name}"), length);
+        if let Some(duration) = duration {
+            findings.non_negative_duration(format!("{field}.{name}"), duration);
         }
     }
 }
 
 /// Checks that each update step is larger than the previous one. A percentage next to a count is
 /// not checked, because they cannot be compared before tasks exist.
-fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findings) {
+fn check_steps(spec: &ServiceSpec, update: &RollingExtension, findings: &mut Findings) {
     let field = "Swarmr.Update.Steps";
     let is_job = matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_));
     if is_job && !update.steps.is_empty() {
-        found.add(
+        findings.add(
             field,
             "steps for a job".to_owned(),
             "jobs have no rolling updates",
@@ -190,7 +190,7 @@ fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findin
             _ => true,
         };
         if !grows {
-            found.add(
+            findings.add(
                 field,
                 format!("{} after {}", pair[1], pair[0]),
                 "each step must cover more tasks than the previous one",
@@ -200,18 +200,18 @@ fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findin
     }
 }
 
-fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, found: &mut Findings) {
+fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, findings: &mut Findings) {
     let field = "Swarmr.Restart";
-    check_unknown_fields(field, &restart.other, found);
-    for (name, length) in [("MaxDelay", restart.max_delay), ("Reset", restart.reset)] {
-        if let Some(length) = length {
-            found.length(format!("{field}.{name}"), length);
+    check_unknown_fields(field, &restart.other, findings);
+    for (name, duration) in [("MaxDelay", restart.max_delay), ("Reset", restart.reset)] {
+        if let Some(duration) = duration {
+            findings.non_negative_duration(format!("{field}.{name}"), duration);
         }
     }
     if let Some(factor) = restart.backoff
         && !(1.0..=100.0).contains(&factor)
     {
-        found.add(
+        findings.add(
             format!("{field}.Backoff"),
             factor.to_string(),
             "expected a factor from 1 to 100",
@@ -220,10 +220,10 @@ fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, found: &mut Fin
     }
     let policy = spec.task_template.restart_policy.as_ref();
     let delay = policy.unwrap_or(&RestartPolicy::default()).delay();
-    if let Some(longest) = restart.max_delay.filter(|longest| *longest < delay) {
-        found.add(
+    if let Some(max_delay) = restart.max_delay.filter(|max_delay| *max_delay < delay) {
+        findings.add(
             format!("{field}.MaxDelay"),
-            longest.to_string(),
+            max_delay.to_string(),
             &format!("must be at least the restart delay of {delay}"),
             "raise it, or lower the restart delay",
         );

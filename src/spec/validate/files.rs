@@ -11,43 +11,43 @@ use crate::{ConfigSpec, ContainerSpec, SecretSpec, template};
 
 /// Returns all validation errors of a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
-    check_name("Name", FileKind::Config, &spec.name, &mut found);
+    let mut findings = Findings::default();
+    check_name("Name", FileKind::Config, &spec.name, &mut findings);
     let length = spec.data.0.len();
     if length == 0 || length > MAX_CONFIG_BYTES {
-        found.add(
+        findings.add(
             "Data",
             format!("{length} bytes"),
             "config data must be larger than 0 and at most 1024000 bytes",
             "put larger files into an image or a volume",
         );
     }
-    check_template(spec.templating.as_ref(), &spec.data.0, &mut found);
-    found.problems
+    check_template(spec.templating.as_ref(), &spec.data.0, &mut findings);
+    findings.problems
 }
 
 /// Returns all validation errors of a secret. They never quote its data.
 pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
-    check_name("Name", FileKind::Secret, &spec.name, &mut found);
+    let mut findings = Findings::default();
+    check_name("Name", FileKind::Secret, &spec.name, &mut findings);
     let length = spec.data.expose().len();
     if length == 0 || length >= SECRET_BYTES_LIMIT {
-        found.add(
+        findings.add(
             "Data",
             format!("{length} bytes"),
             "secret data must be larger than 0 and less than 512000 bytes",
             "",
         );
     }
-    check_template(spec.templating.as_ref(), spec.data.expose(), &mut found);
-    found.problems
+    check_template(spec.templating.as_ref(), spec.data.expose(), &mut findings);
+    findings.problems
 }
 
-pub(super) fn check_name(field: &str, kind: FileKind, name: &str, found: &mut Findings) {
-    let edges_fit = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+pub(super) fn check_name(field: &str, kind: FileKind, name: &str, findings: &mut Findings) {
+    let has_valid_edges = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.ends_with(|last: char| last.is_ascii_alphanumeric());
-    if !edges_fit || name.len() > MAX_FILE_NAME_LENGTH || !name.chars().all(is_name_char) {
-        found.name(
+    if !has_valid_edges || name.len() > MAX_FILE_NAME_LENGTH || !name.chars().all(is_name_char) {
+        findings.name(
             field,
             name,
             is_name_char,
@@ -60,12 +60,12 @@ pub(super) fn check_name(field: &str, kind: FileKind, name: &str, found: &mut Fi
     }
 }
 
-fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Findings) {
+fn check_template(templating: Option<&Templating>, data: &[u8], findings: &mut Findings) {
     let Some(Templating { name }) = templating.filter(|it| !it.name.is_empty()) else {
         return;
     };
     if name != Templating::GOLANG {
-        found.add(
+        findings.add(
             "Templating.Name",
             format!("{name:?}"),
             "the only supported template driver is golang",
@@ -75,13 +75,13 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
     }
     match std::str::from_utf8(data).map(template::check_file) {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => found.warn(
+        Ok(Err(error)) => findings.warn(
             "Data",
             "a template".to_owned(),
             &error.to_string(),
             "tasks that use it will fail",
         ),
-        Err(_) => found.add(
+        Err(_) => findings.add(
             "Data",
             "a template".to_owned(),
             "a template must be valid UTF-8",
@@ -93,13 +93,13 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
 /// Returns warnings for mistakes in the template of a config or secret. Docker finds such mistakes
 /// only when a task starts.
 pub fn template_warnings(templating: Option<&Templating>, data: &[u8]) -> Vec<Problem> {
-    let mut found = Findings::default();
-    check_template(templating, data, &mut found);
-    found.warnings
+    let mut findings = Findings::default();
+    check_template(templating, data, &mut findings);
+    findings.warnings
 }
 
 /// Validates secret and config references. The state machine checks that the objects exist.
-pub(super) fn check_references(at: &str, container: &ContainerSpec, found: &mut Findings) {
+pub(super) fn check_references(at: &str, container: &ContainerSpec, findings: &mut Findings) {
     let mut paths: BTreeSet<String> = container
         .mounts
         .iter()
@@ -109,11 +109,11 @@ pub(super) fn check_references(at: &str, container: &ContainerSpec, found: &mut 
         ("Secrets", FileKind::Secret, &container.secrets),
         ("Configs", FileKind::Config, &container.configs),
     ] {
-        for (place, reference) in references.iter().enumerate() {
-            let field = format!("{at}.{list}[{place}]");
+        for (index, reference) in references.iter().enumerate() {
+            let field = format!("{at}.{list}[{index}]");
             match FileReference::read(kind, reference) {
-                Err(problem) => found.add(field, reference.to_string(), &problem, ""),
-                Ok(file) if !paths.insert(file.path()) => found.add(
+                Err(problem) => findings.add(field, reference.to_string(), &problem, ""),
+                Ok(file) if !paths.insert(file.path()) => findings.add(
                     format!("{field}.File.Name"),
                     format!("{:?}", file.target),
                     "conflicting target: another mount, secret or config uses this path",

@@ -9,17 +9,17 @@ use crate::extension::{ContainerRef, HostConfig};
 /// The weights that the kernel's block I/O scheduler accepts.
 const WEIGHTS: std::ops::RangeInclusive<u16> = 10..=1000;
 
-pub(super) fn check_host_config(at: &str, container: ContainerRef<'_>, found: &mut Findings) {
+pub(super) fn check_host_config(at: &str, container: ContainerRef<'_>, findings: &mut Findings) {
     let Some(host) = container.host_config else {
         return;
     };
-    check_unknown_fields(at, &host.other, found);
-    check_modes(at, host, found);
-    check_cpu(at, container, host, found);
-    check_devices(at, host, found);
-    check_tmpfs(at, container, host, found);
+    check_unknown_fields(at, &host.other, findings);
+    check_modes(at, host, findings);
+    check_cpu(at, container, host, findings);
+    check_devices(at, host, findings);
+    check_tmpfs(at, container, host, findings);
     if host.shm_size < 0 {
-        found.add(
+        findings.add(
             format!("{at}.ShmSize"),
             host.shm_size.to_string(),
             "expected a non-negative number of bytes",
@@ -28,7 +28,7 @@ pub(super) fn check_host_config(at: &str, container: ContainerRef<'_>, found: &m
     }
 }
 
-fn check_tmpfs(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: &mut Findings) {
+fn check_tmpfs(at: &str, container: ContainerRef<'_>, host: &HostConfig, findings: &mut Findings) {
     let mounts = container.spec.mounts.iter();
     let mut targets: BTreeSet<&str> = mounts.map(|it| it.target.trim_end_matches('/')).collect();
     for target in host.tmpfs.keys() {
@@ -45,13 +45,13 @@ fn check_tmpfs(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: 
         } else {
             continue;
         };
-        found.add(format!("{at}.Tmpfs"), format!("{target:?}"), allowed, fix);
+        findings.add(format!("{at}.Tmpfs"), format!("{target:?}"), allowed, fix);
     }
 }
 
 /// Validates the namespace modes. Sharing another container's namespace is not allowed, because
 /// that container may be on another node.
-fn check_modes(at: &str, host: &HostConfig, found: &mut Findings) {
+fn check_modes(at: &str, host: &HostConfig, findings: &mut Findings) {
     let modes: [(&str, &str, &[&str]); 5] = [
         (
             "IpcMode",
@@ -65,7 +65,7 @@ fn check_modes(at: &str, host: &HostConfig, found: &mut Findings) {
     ];
     for (name, mode, allowed) in modes {
         if !mode.is_empty() && !allowed.contains(&mode) {
-            found.add(
+            findings.add(
                 format!("{at}.{name}"),
                 format!("{mode:?}"),
                 &format!("expected {}", allowed.join(", ")),
@@ -75,11 +75,11 @@ fn check_modes(at: &str, host: &HostConfig, found: &mut Findings) {
     }
 }
 
-fn check_cpu(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: &mut Findings) {
+fn check_cpu(at: &str, container: ContainerRef<'_>, host: &HostConfig, findings: &mut Findings) {
     let limits = container.limits();
     let is_limited = limits.is_some_and(|limits| limits.nano_cpus != 0);
     if is_limited && (host.cpu_period != 0 || host.cpu_quota != 0) {
-        found.add(
+        findings.add(
             format!("{at}.CpuQuota"),
             host.cpu_quota.to_string(),
             "a CPU limit already sets the period and quota",
@@ -88,13 +88,13 @@ fn check_cpu(at: &str, container: ContainerRef<'_>, host: &HostConfig, found: &m
     }
 }
 
-fn check_devices(at: &str, host: &HostConfig, found: &mut Findings) {
+fn check_devices(at: &str, host: &HostConfig, findings: &mut Findings) {
     let devices = host.blkio_weight_device.iter();
     let weights = devices.map(|device| ("BlkioWeightDevice", device.weight));
     let all = (host.blkio_weight != 0).then_some(("BlkioWeight", host.blkio_weight));
     for (name, weight) in all.into_iter().chain(weights) {
         if !WEIGHTS.contains(&weight) {
-            found.add(
+            findings.add(
                 format!("{at}.{name}"),
                 weight.to_string(),
                 "expected a weight from 10 to 1000",
@@ -111,7 +111,7 @@ fn check_devices(at: &str, host: &HostConfig, found: &mut Findings) {
     for (name, rates) in rates {
         for limit in rates {
             if !limit.path.starts_with('/') || limit.rate <= 0 {
-                found.add(
+                findings.add(
                     format!("{at}.{name}"),
                     format!("{:?} at {}", limit.path, limit.rate),
                     "expected the absolute path of a block device and a rate greater than 0",

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use super::{Findings, quoted};
 use crate::ContainerSpec;
 
-pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Findings) {
+pub(super) fn check_ignored(at: &str, container: &ContainerSpec, findings: &mut Findings) {
     let isolation = container.isolation.as_deref().unwrap_or_default();
     if !matches!(isolation, "" | "default") {
-        found.warn(
+        findings.warn(
             format!("{at}.Isolation"),
             quoted(isolation),
             "it has no effect, because Linux has only the default isolation",
@@ -20,7 +20,7 @@ pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Fin
         .as_ref()
         .and_then(|it| it.test.first());
     if let Some(kind) = test.filter(|it| !matches!(it.as_str(), "NONE" | "CMD" | "CMD-SHELL")) {
-        found.warn(
+        findings.warn(
             format!("{at}.Healthcheck.Test"),
             quoted(kind),
             "the engine ignores health checks of this type",
@@ -31,7 +31,7 @@ pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Fin
         let mut words = line.split_whitespace();
         let is_address = |word: &str| word == "host-gateway" || word.parse::<IpAddr>().is_ok();
         if !(words.next().is_some_and(is_address) && words.next().is_some()) {
-            found.warn(
+            findings.warn(
                 format!("{at}.Hosts[{index}]"),
                 quoted(line),
                 "expected an IP address, a space and a host name",
@@ -40,7 +40,7 @@ pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Fin
         }
     }
     if !(-1000..=1000).contains(&container.oom_score_adj) {
-        found.warn(
+        findings.warn(
             format!("{at}.OomScoreAdj"),
             container.oom_score_adj.to_string(),
             "the engine accepts -1000 to 1000",
@@ -62,7 +62,7 @@ pub(super) fn check_ignored(at: &str, container: &ContainerSpec, found: &mut Fin
     ] {
         let mode = settings.as_ref().map(|it| it.mode.as_str());
         if let Some(mode) = mode.filter(|mode| !mode.is_empty() && !modes.contains(mode)) {
-            found.warn(
+            findings.warn(
                 format!("{at}.Privileges.{profile}.Mode"),
                 quoted(mode),
                 "the mode is unknown, so the default profile is used",

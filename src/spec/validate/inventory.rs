@@ -11,13 +11,13 @@ pub(super) fn check_generic(
     at: &str,
     kind: &str,
     resources: &[GenericResource],
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     let mut seen = BTreeSet::new();
-    for (place, resource) in resources.iter().enumerate() {
-        let field = format!("{at}.{kind}.GenericResources[{place}]");
+    for (index, resource) in resources.iter().enumerate() {
+        let field = format!("{at}.{kind}.GenericResources[{index}]");
         if kind == "Limits" {
-            found.add(
+            findings.add(
                 field,
                 resource.to_string(),
                 "generic resources are reserved, not limited",
@@ -25,7 +25,7 @@ pub(super) fn check_generic(
             );
             continue;
         }
-        let (fits, key) = match resource {
+        let (is_valid, key) = match resource {
             GenericResource::Named(named) => (
                 !named.value.is_empty(),
                 (named.kind.as_str(), named.value.as_str()),
@@ -34,9 +34,9 @@ pub(super) fn check_generic(
                 (discrete.value > 0, (discrete.kind.as_str(), ""))
             }
         };
-        if key.0.is_empty() || !fits {
-            let incomplete = |found: &mut Findings| {
-                found.add(
+        if key.0.is_empty() || !is_valid {
+            let incomplete = |findings: &mut Findings| {
+                findings.add(
                     field,
                     resource.to_string(),
                     "expected a kind, and a count greater than 0 or a name",
@@ -46,11 +46,11 @@ pub(super) fn check_generic(
             // A negative count is an error, not just a warning, because reserving it would increase
             // the node's free resources.
             match resource {
-                GenericResource::Discrete(it) if it.value < 0 => incomplete(found),
-                _ => found.as_warnings(incomplete),
+                GenericResource::Discrete(it) if it.value < 0 => incomplete(findings),
+                _ => findings.as_warnings(incomplete),
             }
         } else if !seen.insert(key) {
-            found.add(
+            findings.add(
                 field,
                 resource.to_string(),
                 "each kind or named resource can be reserved only once",
@@ -60,12 +60,12 @@ pub(super) fn check_generic(
     }
 }
 
-pub(super) fn check_devices(devices: &[DeviceMapping], found: &mut Findings) {
+pub(super) fn check_devices(devices: &[DeviceMapping], findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (place, device) in devices.iter().enumerate() {
-        let at = format!("Swarmr.Devices[{place}]");
+    for (index, device) in devices.iter().enumerate() {
+        let at = format!("Swarmr.Devices[{index}]");
         if !device.path_on_host.starts_with('/') {
-            found.add(
+            findings.add(
                 format!("{at}.PathOnHost"),
                 format!("{:?}", device.path_on_host),
                 "expected the absolute path of a device or device directory on the node",
@@ -73,7 +73,7 @@ pub(super) fn check_devices(devices: &[DeviceMapping], found: &mut Findings) {
             );
         }
         if !device.cgroup_permissions.is_empty() && !is_permissions(&device.cgroup_permissions) {
-            found.add(
+            findings.add(
                 format!("{at}.CgroupPermissions"),
                 format!("{:?}", device.cgroup_permissions),
                 "expected a combination of r (read), w (write) and m (mknod), each at most once",
@@ -81,7 +81,7 @@ pub(super) fn check_devices(devices: &[DeviceMapping], found: &mut Findings) {
             );
         }
         if !seen.insert(&device.path_on_host) {
-            found.add(
+            findings.add(
                 format!("{at}.PathOnHost"),
                 format!("{:?}", device.path_on_host),
                 "each device can be mapped only once",
@@ -91,12 +91,12 @@ pub(super) fn check_devices(devices: &[DeviceMapping], found: &mut Findings) {
     }
 }
 
-pub(super) fn check_device_requests(requests: &[DeviceRequest], found: &mut Findings) {
-    for (place, request) in requests.iter().enumerate() {
-        let at = format!("Swarmr.DeviceRequests[{place}]");
+pub(super) fn check_device_requests(requests: &[DeviceRequest], findings: &mut Findings) {
+    for (index, request) in requests.iter().enumerate() {
+        let at = format!("Swarmr.DeviceRequests[{index}]");
         let ids: BTreeSet<&String> = request.device_ids.iter().collect();
         if request.device_ids.is_empty() && (request.count < -1 || request.count == 0) {
-            found.add(
+            findings.add(
                 format!("{at}.Count"),
                 request.count.to_string(),
                 "expected at least 1, or -1 for all of the node's devices",
@@ -104,7 +104,7 @@ pub(super) fn check_device_requests(requests: &[DeviceRequest], found: &mut Find
             );
         }
         if !request.device_ids.is_empty() && request.count != 0 {
-            found.add(
+            findings.add(
                 format!("{at}.Count"),
                 request.count.to_string(),
                 "cannot set both Count and DeviceIDs on device request",
@@ -112,7 +112,7 @@ pub(super) fn check_device_requests(requests: &[DeviceRequest], found: &mut Find
             );
         }
         if ids.len() != request.device_ids.len() {
-            found.add(
+            findings.add(
                 format!("{at}.DeviceIDs"),
                 request.device_ids.join(", "),
                 "each device can be requested only once",

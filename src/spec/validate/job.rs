@@ -4,15 +4,15 @@ use super::Findings;
 use crate::schedule::ClockError;
 use crate::{Mode, Schedule, ServiceSpec};
 
-pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
+pub(super) fn check_job(spec: &ServiceSpec, findings: &mut Findings) {
     if let Some(schedule) = spec.schedule() {
-        check_schedule(schedule, spec.mode.is_job(), found);
+        check_schedule(schedule, spec.mode.is_job(), findings);
     }
     if !spec.mode.is_job() {
         return;
     }
-    let unsupported = |name: &str, found: &mut Findings| {
-        found.add(
+    let unsupported = |name: &str, findings: &mut Findings| {
+        findings.add(
             name,
             "a config".to_owned(),
             "update and rollback configuration is not supported for jobs",
@@ -20,16 +20,16 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
         );
     };
     if spec.update_config.is_some() {
-        unsupported("UpdateConfig", found);
+        unsupported("UpdateConfig", findings);
     }
     if spec.rollback_config.is_some() {
-        found.as_warnings(|found| unsupported("RollbackConfig", found));
+        findings.as_warnings(|findings| unsupported("RollbackConfig", findings));
     }
     if let Mode::ReplicatedJob(job) = &spec.mode
         && job.max_concurrent() == 0
         && job.total_completions() > 0
     {
-        found.warn(
+        findings.warn(
             "Mode.ReplicatedJob.MaxConcurrent",
             "0".to_owned(),
             "no task runs unless it is at least 1",
@@ -38,10 +38,10 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
     }
 }
 
-fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
+fn check_schedule(schedule: &Schedule, is_job: bool, findings: &mut Findings) {
     let at = "Swarmr.Schedule";
     if !is_job {
-        found.add(
+        findings.add(
             at,
             format!("{:?}", schedule.cron),
             "only replicated-job and global-job services can have a schedule",
@@ -50,13 +50,13 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
     }
     match schedule.clock() {
         Ok(_) => {}
-        Err(ClockError::Cron(error)) => found.add(
+        Err(ClockError::Cron(error)) => findings.add(
             format!("{at}.Cron"),
             format!("{:?}", schedule.cron),
             &error.to_string(),
             "use a schedule such as \"*/5 8-18 * * mon-fri\" or @daily",
         ),
-        Err(error @ ClockError::Zone(_)) => found.add(
+        Err(error @ ClockError::Zone(_)) => findings.add(
             format!("{at}.TimeZone"),
             format!("{:?}", schedule.time_zone),
             &error.to_string(),
@@ -64,22 +64,22 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
         ),
     }
     if let Some(window) = schedule.missed_window {
-        found.length(format!("{at}.MissedWindow"), window);
+        findings.non_negative_duration(format!("{at}.MissedWindow"), window);
     }
-    let most = Schedule::MOST_HISTORY_RUNS;
+    let max = Schedule::MOST_HISTORY_RUNS;
     if schedule
         .history_runs
-        .is_some_and(|runs| runs == 0 || runs > most)
+        .is_some_and(|runs| runs == 0 || runs > max)
     {
-        found.add(
+        findings.add(
             format!("{at}.HistoryRuns"),
             schedule.history_runs.unwrap_or_default().to_string(),
-            &format!("expected 1 to {most}, because every manager stores the run history"),
+            &format!("expected 1 to {max}, because every manager stores the run history"),
             "",
         );
     }
     for name in schedule.other.keys() {
-        found.add(
+        findings.add(
             format!("{at}.{name}"),
             name.clone(),
             "unknown setting in this version",
@@ -150,8 +150,8 @@ mod tests {
             "UpdateConfig": {"Parallelism": 1},
         });
         let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
-        let found = [validate(&spec), warnings(&spec)].concat();
-        let messages: Vec<String> = found.iter().map(ToString::to_string).collect();
+        let findings = [validate(&spec), warnings(&spec)].concat();
+        let messages: Vec<String> = findings.iter().map(ToString::to_string).collect();
         assert_eq!(messages.len(), 2, "{messages:?}");
         assert!(
             messages[0].contains("not supported for jobs"),

@@ -6,24 +6,28 @@ use crate::ServiceSpec;
 use crate::container::{ContainerSpec, Mount, RESERVED_LABELS};
 use crate::template::{ORDINAL, expansion_steps, invalid_placeholder};
 
-pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
+pub(super) fn check_launch(spec: &ServiceSpec, findings: &mut Findings) {
     for (container, fields) in spec.containers_with_fields() {
-        check_container(&fields.spec, container.spec, found);
+        check_container(&fields.spec, container.spec, findings);
     }
     let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     for (index, init) in inits.enumerate() {
-        check_environment(&format!("Swarmr.InitContainers[{index}]"), &init.env, found);
+        check_environment(
+            &format!("Swarmr.InitContainers[{index}]"),
+            &init.env,
+            findings,
+        );
     }
 }
 
-fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
-    check_template(format!("{at}.Hostname"), &container.hostname, found);
-    check_environment(at, &container.env, found);
+fn check_container(at: &str, container: &ContainerSpec, findings: &mut Findings) {
+    check_template(format!("{at}.Hostname"), &container.hostname, findings);
+    check_environment(at, &container.env, findings);
     for label in RESERVED_LABELS
         .into_iter()
         .filter(|it| container.labels.contains_key(*it))
     {
-        found.add(
+        findings.add(
             format!("{at}.Labels"),
             quoted(label),
             "only swarmr sets this label",
@@ -31,10 +35,10 @@ fn check_container(at: &str, container: &ContainerSpec, found: &mut Findings) {
         );
     }
     for (index, mount) in container.mounts.iter().enumerate() {
-        check_mount(&format!("{at}.Mounts[{index}]"), mount, found);
+        check_mount(&format!("{at}.Mounts[{index}]"), mount, findings);
     }
     if !container.dir.is_empty() && !container.dir.starts_with('/') {
-        found.warn(
+        findings.warn(
             format!("{at}.Dir"),
             quoted(&container.dir),
             "the working directory must be an absolute path",
@@ -59,54 +63,54 @@ pub fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
     }
 }
 
-fn check_environment(at: &str, env: &[String], found: &mut Findings) {
+fn check_environment(at: &str, env: &[String], findings: &mut Findings) {
     for (index, entry) in env.iter().enumerate() {
         if let Some((_, value)) = entry.split_once('=') {
-            check_template(format!("{at}.Env[{index}]"), value, found);
+            check_template(format!("{at}.Env[{index}]"), value, findings);
         }
     }
 }
 
 /// Validates the template in `text`. The error quotes only the invalid placeholder, because the
 /// rest of an environment variable may be a password.
-fn check_template(field: String, text: &str, found: &mut Findings) {
+fn check_template(field: String, text: &str, findings: &mut Findings) {
     // In a workload, braces are plain text, except in the names of volumes.
-    if !found.is_workload {
-        check_placeholders(field, text, found);
+    if !findings.is_workload {
+        check_placeholders(field, text, findings);
     }
 }
 
-fn check_placeholders(field: String, text: &str, found: &mut Findings) {
-    if found.budget.check().is_err() {
+fn check_placeholders(field: String, text: &str, findings: &mut Findings) {
+    if findings.budget.check().is_err() {
         return;
     }
-    if found.budget.charge_steps(expansion_steps(text)).is_err() {
+    if findings.budget.charge_steps(expansion_steps(text)).is_err() {
         let allowed = "the service's templates take too much work to expand";
         let fix = "use fewer or shorter templates with functions or loops";
-        return found.add(field, "a template".to_owned(), allowed, fix);
+        return findings.add(field, "a template".to_owned(), allowed, fix);
     }
     if let Some((placeholder, reason)) = invalid_placeholder(text) {
         let allowed = format!("invalid Go template: {reason}");
         let fix = r#"correct it, or write literal braces as {{"{{"}}"#;
-        found.add(field, quoted(&placeholder), &allowed, fix);
+        findings.add(field, quoted(&placeholder), &allowed, fix);
     }
 }
 
-fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
-    check_template(format!("{at}.Source"), &mount.source, found);
-    if found.is_workload && mount.is_named_volume() {
+fn check_mount(at: &str, mount: &Mount, findings: &mut Findings) {
+    check_template(format!("{at}.Source"), &mount.source, findings);
+    if findings.is_workload && mount.is_named_volume() {
         check_placeholders(
             format!("{at}.Source"),
             &mount.source.replace(ORDINAL, "0"),
-            found,
+            findings,
         );
     }
-    check_template(format!("{at}.Target"), &mount.target, found);
+    check_template(format!("{at}.Target"), &mount.target, findings);
     for value in mount.clone().volume_templates() {
-        check_template(format!("{at}.VolumeOptions"), value, found);
+        check_template(format!("{at}.VolumeOptions"), value, findings);
     }
     if let Some(path) = mount.sub_path().filter(|path| !is_inner_path(path)) {
-        found.add(
+        findings.add(
             format!("{at}.VolumeOptions.Subpath"),
             quoted(path),
             INNER_PATH,
@@ -114,7 +118,7 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
         );
     }
     if mount.target == "/" {
-        found.warn(
+        findings.warn(
             format!("{at}.Target"),
             quoted(&mount.target),
             "nothing can be mounted over the container's root directory",
@@ -125,7 +129,7 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
     let is_local = matches!(mount.kind.as_deref(), None | Some("volume"))
         && matches!(mount.volume_driver(), "" | "local");
     if is_local && !mount.source.contains("{{") && !mount.source.chars().all(is_name_char) {
-        found.warn(
+        findings.warn(
             format!("{at}.Source"),
             quoted(&mount.source),
             "a local volume name may contain only letters, digits, '_', '.' and '-'",

@@ -110,18 +110,18 @@ impl Findings {
     }
 
     fn warn(&mut self, field: impl Into<String>, got: String, allowed: &str, fix: &str) {
-        self.as_warnings(|found| found.add(field, got, allowed, fix));
+        self.as_warnings(|findings| findings.add(field, got, allowed, fix));
     }
 
     /// Runs `check` and records its errors as warnings.
     fn as_warnings(&mut self, check: impl FnOnce(&mut Self)) {
-        let mut found = Self {
+        let mut findings = Self {
             is_workload: self.is_workload,
             ..Self::default()
         };
-        check(&mut found);
-        self.warnings.append(&mut found.problems);
-        self.warnings.append(&mut found.warnings);
+        check(&mut findings);
+        self.warnings.append(&mut findings.problems);
+        self.warnings.append(&mut findings.warnings);
     }
 
     /// Reports an invalid name. `is_allowed` selects the valid characters.
@@ -136,10 +136,10 @@ impl Findings {
         self.add(field, got, allowed, "choose another name");
     }
 
-    /// Reports a list that has more than `most` entries.
-    fn at_most(&mut self, field: &str, count: usize, most: usize) {
-        if count > most {
-            let allowed = format!("expected at most {most}");
+    /// Reports a list that has more than `max` entries.
+    fn at_most(&mut self, field: &str, count: usize, max: usize) {
+        if count > max {
+            let allowed = format!("expected at most {max}");
             self.add(field, format!("{count} entries"), &allowed, "remove some");
         }
     }
@@ -176,11 +176,11 @@ impl Findings {
         }
     }
 
-    fn length(&mut self, field: impl Into<String>, length: Nanos) {
-        if length.0 < 0 {
+    fn non_negative_duration(&mut self, field: impl Into<String>, duration: Nanos) {
+        if duration.0 < 0 {
             self.add(
                 field,
-                format!("{} ns", length.0),
+                format!("{} ns", duration.0),
                 "expected a duration of 0 or more",
                 "use a duration such as 10s",
             );

@@ -13,14 +13,14 @@ const UNMOUNTABLE: [(&str, &str); 2] = [
     ("cluster", "cluster volumes are not supported yet"),
 ];
 
-pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findings) {
+pub(super) fn check_mounts(container: &str, mounts: &[Mount], findings: &mut Findings) {
     let mut targets = BTreeSet::new();
     let mut directories = BTreeSet::new();
-    for (place, mount) in mounts.iter().enumerate() {
-        let at = format!("{container}.Mounts[{place}]");
-        found.as_warnings(|found| check_target(mount, &at, found));
-        let duplicate = |found: &mut Findings| {
-            found.add(
+    for (index, mount) in mounts.iter().enumerate() {
+        let at = format!("{container}.Mounts[{index}]");
+        findings.as_warnings(|findings| check_target(mount, &at, findings));
+        let duplicate = |findings: &mut Findings| {
+            findings.add(
                 format!("{at}.Target"),
                 format!("{:?}", mount.target),
                 "duplicate mount point: each path can be mounted once",
@@ -28,36 +28,36 @@ pub(super) fn check_mounts(container: &str, mounts: &[Mount], found: &mut Findin
             );
         };
         if !targets.insert(&mount.target) {
-            duplicate(found);
+            duplicate(findings);
         } else if !directories.insert(mount.target.trim_end_matches('/')) {
-            found.as_warnings(duplicate);
+            findings.as_warnings(duplicate);
         }
         let kind = mount.kind.as_deref().unwrap_or("volume");
         let mut unmountable = UNMOUNTABLE.iter();
         if let Some((_, why)) = unmountable.find(|(name, _)| *name == kind) {
-            found.add(
+            findings.add(
                 format!("{at}.Type"),
                 format!("{kind:?}"),
                 why,
                 "use type volume, bind, tmpfs or image",
             );
         }
-        found.as_warnings(|found| {
-            check_option_groups(mount, kind, &at, found);
+        findings.as_warnings(|findings| {
+            check_option_groups(mount, kind, &at, findings);
             match kind {
-                "bind" => check_bind(mount, &at, found),
-                "tmpfs" => check_tmpfs(mount, &at, found),
+                "bind" => check_bind(mount, &at, findings),
+                "tmpfs" => check_tmpfs(mount, &at, findings),
                 _ => {}
             }
         });
     }
 }
 
-fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings) {
+fn check_option_groups(mount: &Mount, kind: &str, at: &str, findings: &mut Findings) {
     for group in OptionGroup::ALL {
         let owner = group.mount_type();
         if kind != owner && mount.has_options(group) {
-            found.add(
+            findings.add(
                 format!("{at}.{}", group.key()),
                 format!("a mount of type {kind}"),
                 &format!("these options apply only to type {owner}"),
@@ -67,8 +67,13 @@ fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings
     }
 }
 
-pub(super) fn check_pins(container: &str, mounts: &[Mount], is_global: bool, found: &mut Findings) {
-    for (place, mount) in mounts.iter().enumerate() {
+pub(super) fn check_pins(
+    container: &str,
+    mounts: &[Mount],
+    is_global: bool,
+    findings: &mut Findings,
+) {
+    for (index, mount) in mounts.iter().enumerate() {
         let Some(text) = mount.pin_text() else {
             continue;
         };
@@ -84,8 +89,8 @@ pub(super) fn check_pins(container: &str, mounts: &[Mount], is_global: bool, fou
             }
             Some(true) => continue,
         };
-        found.add(
-            format!("{container}.Mounts[{place}].VolumeOptions.Labels.{PIN_LABEL}"),
+        findings.add(
+            format!("{container}.Mounts[{index}].VolumeOptions.Labels.{PIN_LABEL}"),
             format!("{text:?}"),
             problem,
             "correct or remove the pin option",
@@ -93,17 +98,17 @@ pub(super) fn check_pins(container: &str, mounts: &[Mount], is_global: bool, fou
     }
 }
 
-fn check_target(mount: &Mount, at: &str, found: &mut Findings) {
+fn check_target(mount: &Mount, at: &str, findings: &mut Findings) {
     let field = format!("{at}.Target");
     if mount.target.is_empty() {
-        found.add(
+        findings.add(
             field,
             "nothing".to_owned(),
             "a mount requires a target path in the container",
             "add target=PATH",
         );
     } else if !is_absolute(&mount.target) {
-        found.add(
+        findings.add(
             field,
             format!("{:?}", mount.target),
             "expected an absolute path inside the container",
@@ -112,16 +117,16 @@ fn check_target(mount: &Mount, at: &str, found: &mut Findings) {
     }
 }
 
-fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
+fn check_bind(mount: &Mount, at: &str, findings: &mut Findings) {
     if mount.source.is_empty() {
-        found.add(
+        findings.add(
             format!("{at}.Source"),
             "nothing".to_owned(),
             "a bind mount requires a host path",
             "add source=PATH",
         );
     } else if !is_absolute(&mount.source) {
-        found.add(
+        findings.add(
             format!("{at}.Source"),
             format!("{:?}", mount.source),
             "expected an absolute host path, because nodes share no working directory",
@@ -133,7 +138,7 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
         MountOption::ReadOnlyForceRecursive,
     ] {
         if mount.is_enabled(option) && !mount.read_only {
-            found.add(
+            findings.add(
                 format!("{at}.{}", option.path().join(".")),
                 "a writable mount".to_owned(),
                 "this option applies only to read-only mounts",
@@ -143,9 +148,9 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
     }
 }
 
-fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
+fn check_tmpfs(mount: &Mount, at: &str, findings: &mut Findings) {
     if !mount.source.is_empty() {
-        found.add(
+        findings.add(
             format!("{at}.Source"),
             format!("{:?}", mount.source),
             "a tmpfs has no source",
@@ -154,7 +159,7 @@ fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
     }
     let bytes = mount.option(MountOption::TmpfsSizeBytes).as_i64();
     if let Some(bytes) = bytes.filter(|bytes| *bytes < 0) {
-        found.add(
+        findings.add(
             format!("{at}.TmpfsOptions.SizeBytes"),
             bytes.to_string(),
             "expected 0 (no limit) or more",

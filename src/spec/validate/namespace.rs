@@ -13,9 +13,9 @@ const MAX_SHARED_NETWORKS: usize = 100;
 
 /// Returns all validation errors of a namespace.
 pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
+    let mut findings = Findings::default();
     if !is_dns_label(&spec.name) || spec.name.len() > MAX_NAME_LENGTH {
-        found.name(
+        findings.name(
             "Name",
             &spec.name,
             |char| matches!(char, 'a'..='z' | '0'..='9' | '-'),
@@ -25,25 +25,25 @@ pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {
             ),
         );
     }
-    found.labels(&spec.labels);
+    findings.labels(&spec.labels);
     if spec.labels.contains_key(NAME_LABEL) {
         let allowed = "this label is reserved, and always holds the namespace's name";
-        found.add("Labels", quoted(NAME_LABEL), allowed, "remove it");
+        findings.add("Labels", quoted(NAME_LABEL), allowed, "remove it");
     }
-    check_unknown_fields("", &spec.other, &mut found);
-    check_unknown_fields("Quota", &spec.quota.other, &mut found);
+    check_unknown_fields("", &spec.other, &mut findings);
+    check_unknown_fields("Quota", &spec.quota.other, &mut findings);
     for resource in QuotaResource::ALL {
         if let Some(limit) = spec.quota.limit(resource).filter(|limit| *limit < 0) {
             let got = format!("{resource}={}", resource.format(limit));
-            found.add("Quota", got, "expected 0 or more", "omit it for no limit");
+            findings.add("Quota", got, "expected 0 or more", "omit it for no limit");
         }
     }
     if let Some(weight) = spec.weight.filter(|it| !(1..=MAX_WEIGHT).contains(it)) {
         let allowed = format!("expected 1 to {MAX_WEIGHT}");
-        found.add("Weight", weight.to_string(), &allowed, "the default is 1");
+        findings.add("Weight", weight.to_string(), &allowed, "the default is 1");
     }
-    check_defaults(spec, &mut found);
-    found.at_most(
+    check_defaults(spec, &mut findings);
+    findings.at_most(
         "SharedNetworks",
         spec.shared_networks.len(),
         MAX_SHARED_NETWORKS,
@@ -60,27 +60,27 @@ pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {
             } else {
                 continue;
             };
-        found.add(
+        findings.add(
             format!("SharedNetworks[{index}]"),
             quoted(name),
             allowed,
             "remove it",
         );
     }
-    found.problems
+    findings.problems
 }
 
-fn check_defaults(spec: &NamespaceSpec, found: &mut Findings) {
+fn check_defaults(spec: &NamespaceSpec, findings: &mut Findings) {
     let limits = spec.default_limits.clone().unwrap_or_default();
     let reserved = spec.default_reservations.clone().unwrap_or_default();
     for (field, amounts) in [
         ("DefaultLimits", &limits),
         ("DefaultReservations", &reserved),
     ] {
-        check_amounts(field, amounts, found);
+        check_amounts(field, amounts, findings);
         if let Some(resource) = amounts.generic_resources.first() {
             let field = format!("{field}.GenericResources");
-            found.add(
+            findings.add(
                 field,
                 resource.to_string(),
                 "generic resources have no default",
@@ -89,7 +89,7 @@ fn check_defaults(spec: &NamespaceSpec, found: &mut Findings) {
         }
     }
     if limits.pids < 0 {
-        found.add(
+        findings.add(
             "DefaultLimits.Pids",
             limits.pids.to_string(),
             "expected 0 (no limit) or more",
@@ -99,7 +99,7 @@ fn check_defaults(spec: &NamespaceSpec, found: &mut Findings) {
     if reserved.pids != 0 {
         let got = reserved.pids.to_string();
         let allowed = "processes are limited, not reserved";
-        found.add(
+        findings.add(
             "DefaultReservations.Pids",
             got,
             allowed,
@@ -121,7 +121,7 @@ fn check_defaults(spec: &NamespaceSpec, found: &mut Findings) {
         ),
     ] {
         if limit > 0 && reserved > limit {
-            found.add(
+            findings.add(
                 format!("DefaultReservations.{name}"),
                 resource.format(reserved),
                 &format!("it exceeds the default limit of {}", resource.format(limit)),

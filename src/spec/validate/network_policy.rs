@@ -18,17 +18,17 @@ const MAX_TOTAL: usize = 1_000;
 
 /// Returns all validation errors of a network policy.
 pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
-    let mut found = Findings::default();
+    let mut findings = Findings::default();
     if spec.kubernetes {
-        check_owned_name(&spec.name, &mut found)
+        check_owned_name(&spec.name, &mut findings)
     } else {
-        check_service_name(&spec.name, &mut found)
+        check_service_name(&spec.name, &mut findings)
     }
-    found.labels(&spec.labels);
-    check_unknown_fields("", &spec.other, &mut found);
-    check_selector("Selector", &spec.selector, &mut found);
+    findings.labels(&spec.labels);
+    check_unknown_fields("", &spec.other, &mut findings);
+    check_selector("Selector", &spec.selector, &mut findings);
     if spec.ingress.is_none() && spec.egress.is_none() {
-        found.add(
+        findings.add(
             "Ingress",
             "neither Ingress nor Egress".to_owned(),
             "the policy would restrict nothing",
@@ -37,10 +37,10 @@ pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
     }
     for (direction, rules) in [("Ingress", &spec.ingress), ("Egress", &spec.egress)] {
         let rules = rules.as_deref().unwrap_or_default();
-        found.at_most(direction, rules.len(), MAX_ENTRIES);
+        findings.at_most(direction, rules.len(), MAX_ENTRIES);
         let total: usize = rules.iter().map(size).sum();
         if total > MAX_TOTAL {
-            found.add(
+            findings.add(
                 direction,
                 format!("{total} peers, exceptions and ports"),
                 &format!("expected at most {MAX_TOTAL}"),
@@ -48,10 +48,10 @@ pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {
             );
         }
         for (index, rule) in rules.iter().enumerate() {
-            check_rule(&format!("{direction}[{index}]"), rule, &mut found);
+            check_rule(&format!("{direction}[{index}]"), rule, &mut findings);
         }
     }
-    found.problems
+    findings.problems
 }
 
 fn size(rule: &PolicyRule) -> usize {
@@ -59,22 +59,22 @@ fn size(rule: &PolicyRule) -> usize {
     peers.sum::<usize>() + rule.ports.len()
 }
 
-fn check_rule(at: &str, rule: &PolicyRule, found: &mut Findings) {
-    check_unknown_fields(at, &rule.other, found);
-    found.at_most(&format!("{at}.Peers"), rule.peers.len(), MAX_ENTRIES);
-    found.at_most(&format!("{at}.Ports"), rule.ports.len(), MAX_ENTRIES);
+fn check_rule(at: &str, rule: &PolicyRule, findings: &mut Findings) {
+    check_unknown_fields(at, &rule.other, findings);
+    findings.at_most(&format!("{at}.Peers"), rule.peers.len(), MAX_ENTRIES);
+    findings.at_most(&format!("{at}.Ports"), rule.ports.len(), MAX_ENTRIES);
     for (index, peer) in rule.peers.iter().enumerate() {
-        check_peer(&format!("{at}.Peers[{index}]"), peer, found);
+        check_peer(&format!("{at}.Peers[{index}]"), peer, findings);
     }
     for (index, port) in rule.ports.iter().enumerate() {
-        check_ports(&format!("{at}.Ports[{index}]"), port, found);
+        check_ports(&format!("{at}.Ports[{index}]"), port, findings);
     }
 }
 
-fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
-    check_unknown_fields(at, &peer.other, found);
+fn check_peer(at: &str, peer: &PolicyPeer, findings: &mut Findings) {
+    check_unknown_fields(at, &peer.other, findings);
     if peer.kind_count() != 1 {
-        found.add(
+        findings.add(
             at,
             format!("{} kinds of peer", peer.kind_count()),
             "expected either selectors, or CIDR, or Nodes",
@@ -86,7 +86,7 @@ fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
         ("NamespaceSelector", &peer.namespace_selector),
     ] {
         if let Some(selector) = selector {
-            check_selector(&format!("{at}.{name}"), selector, found);
+            check_selector(&format!("{at}.{name}"), selector, findings);
         }
     }
     let range = peer
@@ -95,7 +95,7 @@ fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
         .and_then(|cidr| cidr.parse::<IpNet>().ok());
     if let Some(cidr) = peer.cidr.as_ref().filter(|_| range.is_none()) {
         let fix = "use a range such as 10.0.0.0/8 or fd00::/8";
-        found.add(
+        findings.add(
             format!("{at}.CIDR"),
             quoted(cidr),
             "expected an address range",
@@ -103,7 +103,7 @@ fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
         );
         return;
     }
-    found.at_most(&format!("{at}.Except"), peer.except.len(), MAX_ENTRIES);
+    findings.at_most(&format!("{at}.Except"), peer.except.len(), MAX_ENTRIES);
     for (index, text) in peer.except.iter().enumerate() {
         let is_inside = range
             .zip(text.parse::<IpNet>().ok())
@@ -112,20 +112,20 @@ fn check_peer(at: &str, peer: &PolicyPeer, found: &mut Findings) {
             });
         if !is_inside {
             let allowed = "expected a smaller address range inside CIDR";
-            found.add(format!("{at}.Except[{index}]"), quoted(text), allowed, "");
+            findings.add(format!("{at}.Except[{index}]"), quoted(text), allowed, "");
         }
     }
 }
 
-fn check_ports(at: &str, ports: &PolicyPort, found: &mut Findings) {
-    check_unknown_fields(at, &ports.other, found);
+fn check_ports(at: &str, ports: &PolicyPort, findings: &mut Findings) {
+    check_unknown_fields(at, &ports.other, findings);
     if let Some(port) = &ports.port {
-        check_port(format!("{at}.Port"), port, found);
+        check_port(format!("{at}.Port"), port, findings);
     }
     if let Some(last) = ports.end_port
         && !matches!(ports.port, Some(PortRef::Number(first)) if first <= last)
     {
         let allowed = "a range needs a port number in Port that is not above EndPort";
-        found.add(format!("{at}.EndPort"), last.to_string(), allowed, "");
+        findings.add(format!("{at}.EndPort"), last.to_string(), allowed, "");
     }
 }

@@ -25,10 +25,10 @@ pub fn network_warnings(spec: &NetworkSpec) -> Vec<Problem> {
 }
 
 fn check_network(spec: &NetworkSpec) -> Findings {
-    let mut found = Findings::default();
-    check_network_name(&spec.name, &mut found);
+    let mut findings = Findings::default();
+    check_network_name(&spec.name, &mut findings);
     if spec.ingress && (spec.attachable || spec.internal) {
-        found.add(
+        findings.add(
             "Ingress",
             "true".to_owned(),
             "the ingress network cannot be attachable or internal",
@@ -38,7 +38,7 @@ fn check_network(spec: &NetworkSpec) -> Findings {
     if let Some(value) = spec.options.get(NetworkSpec::ENCRYPTED)
         && !matches!(value.as_str(), "" | "true" | "1" | "false" | "0")
     {
-        found.warn(
+        findings.warn(
             "Options.encrypted",
             format!("{value:?}"),
             "the network is encrypted, because only \"false\" and \"0\" turn that off",
@@ -46,17 +46,18 @@ fn check_network(spec: &NetworkSpec) -> Findings {
         );
     }
     if !matches!(spec.ipam.driver.as_str(), "" | "default") {
-        found.add(
+        findings.add(
             "IPAM.Driver",
             format!("{:?}", spec.ipam.driver),
             "only the default IPAM driver is supported",
             "remove --ipam-driver",
         );
     }
-    let (six, four): (Vec<_>, Vec<_>) = spec.ipam.config.iter().partition(|it| it.is_ipv6());
-    for (family, configs) in [("IPv4", &four), ("IPv6", &six)] {
+    let (ipv6_configs, ipv4_configs): (Vec<_>, Vec<_>) =
+        spec.ipam.config.iter().partition(|it| it.is_ipv6());
+    for (family, configs) in [("IPv4", &ipv4_configs), ("IPv6", &ipv6_configs)] {
         if configs.len() > 1 {
-            found.add(
+            findings.add(
                 "IPAM.Config",
                 format!("{} {family} subnets", configs.len()),
                 "a network can have one IPv4 subnet and, with IPv6 enabled, one IPv6 subnet",
@@ -64,8 +65,8 @@ fn check_network(spec: &NetworkSpec) -> Findings {
             );
         }
     }
-    if !six.is_empty() && !spec.enable_ipv6 {
-        found.add(
+    if !ipv6_configs.is_empty() && !spec.enable_ipv6 {
+        findings.add(
             "EnableIPv6",
             "false with an IPv6 subnet".to_owned(),
             "an IPv6 subnet requires IPv6 to be enabled",
@@ -73,17 +74,17 @@ fn check_network(spec: &NetworkSpec) -> Findings {
         );
     }
     if let Some(value) = spec.options.get(MTU) {
-        check_mtu(value, spec.enable_ipv6, &mut found);
+        check_mtu(value, spec.enable_ipv6, &mut findings);
     }
-    for config in four {
-        check_ipam(config, &mut found);
+    for config in ipv4_configs {
+        check_ipam(config, &mut findings);
     }
-    for config in six {
-        check_ipam6(config, &mut found);
+    for config in ipv6_configs {
+        check_ipam6(config, &mut findings);
     }
     for name in spec.options.keys() {
         if name != MTU && name != NetworkSpec::ENCRYPTED {
-            found.warn(
+            findings.warn(
                 "Options",
                 quoted(name),
                 &format!("it has no effect; overlays have the options encrypted and {MTU}"),
@@ -91,16 +92,16 @@ fn check_network(spec: &NetworkSpec) -> Findings {
             );
         }
     }
-    found
+    findings
 }
 
 /// Returns all validation errors of a node-local network. Each node's engine checks the driver
 /// options when a task needs the network.
 pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
-    check_network_name(&spec.name, &mut found);
+    let mut findings = Findings::default();
+    check_network_name(&spec.name, &mut findings);
     if matches!(spec.driver.as_str(), "host" | "null") {
-        found.add(
+        findings.add(
             "Driver",
             quoted(&spec.driver),
             "every node has exactly one network of this driver",
@@ -111,7 +112,7 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
         || !(spec.options.is_empty() && spec.ipam_options.is_empty() && spec.pools.is_empty())
         || !matches!(spec.ipam_driver.as_str(), "" | "default");
     if has_settings && !spec.config_from.is_empty() {
-        found.add(
+        findings.add(
             "ConfigFrom",
             quoted(&spec.config_from),
             "a network with --config-from takes its options and addresses from that network",
@@ -121,8 +122,8 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
     let is_address = |text: &str| text.parse::<IpAddr>().is_ok();
     let is_range = |text: &str| {
         text.split_once('/').is_some_and(|(address, length)| {
-            let most = if address.contains(':') { 128 } else { 32 };
-            is_address(address) && length.parse::<u8>().is_ok_and(|length| length <= most)
+            let max = if address.contains(':') { 128 } else { 32 };
+            is_address(address) && length.parse::<u8>().is_ok_and(|length| length <= max)
         })
     };
     for pool in &spec.pools {
@@ -147,7 +148,7 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
             ),
         ] {
             if !is_valid && !text.is_empty() {
-                found.add(
+                findings.add(
                     format!("IPAM.Config.{field}"),
                     quoted(text),
                     "invalid format",
@@ -156,15 +157,15 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
             }
         }
     }
-    found.problems
+    findings.problems
 }
 
-fn check_network_name(name: &str, found: &mut Findings) {
-    let name_fits = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+fn check_network_name(name: &str, findings: &mut Findings) {
+    let is_valid_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.len() <= MAX_LABEL_LENGTH
         && name.chars().all(is_name_char);
-    if !name_fits {
-        found.name(
+    if !is_valid_name {
+        findings.name(
             "Name",
             name,
             is_name_char,
@@ -172,7 +173,7 @@ fn check_network_name(name: &str, found: &mut Findings) {
         );
     }
     if is_nodes_own(name) {
-        found.add(
+        findings.add(
             "Name",
             quoted(name),
             "a network with this name already exists on every node",
@@ -183,11 +184,11 @@ fn check_network_name(name: &str, found: &mut Findings) {
 
 /// Returns all validation errors of a node spec.
 pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
-    found.labels(&spec.labels);
+    let mut findings = Findings::default();
+    findings.labels(&spec.labels);
     for (name, value) in &spec.labels {
         if name.starts_with(taint::LABEL_PREFIX) && Taint::from_label(name, value).is_none() {
-            found.add(
+            findings.add(
                 "Labels",
                 quoted(&format!("{name}={value}")),
                 &format!(
@@ -200,34 +201,34 @@ pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
             );
         }
     }
-    found.problems
+    findings.problems
 }
 
-fn check_mtu(value: &str, has_ipv6: bool, found: &mut Findings) {
-    let (least, family) = if has_ipv6 {
+fn check_mtu(value: &str, has_ipv6: bool, findings: &mut Findings) {
+    let (min, family) = if has_ipv6 {
         (MIN_IPV6_MTU, "IPv6")
     } else {
         (MIN_MTU, "IPv4")
     };
     // Docker treats 0 as unset.
-    let fits = |mtu| mtu == 0 || mtu >= least;
-    if !value.parse::<u16>().is_ok_and(fits) {
-        found.add(
+    let is_valid = |mtu| mtu == 0 || mtu >= min;
+    if !value.parse::<u16>().is_ok_and(is_valid) {
+        findings.add(
             format!("Options.{MTU}"),
             format!("{value:?}"),
             &format!(
-                "expected a size from {least} to 65535 bytes; {least} is the minimum MTU of {family}"
+                "expected a size from {min} to 65535 bytes; {min} is the minimum MTU of {family}"
             ),
             "omit it to detect the path MTU between nodes automatically",
         );
     }
 }
 
-fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
+fn check_ipam6(config: &IpamConfig, findings: &mut Findings) {
     let subnet = match config.subnet.parse::<Subnet6>() {
         Ok(subnet) => subnet,
         Err(error) => {
-            found.add(
+            findings.add(
                 "IPAM.Config.Subnet",
                 format!("{:?}", config.subnet),
                 &format!("invalid subnet: {error}"),
@@ -238,7 +239,7 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
     };
     let gateway = config.gateway.parse::<Ipv6Addr>();
     if !config.ip_range.is_empty() || gateway.as_ref().is_ok_and(|it| *it != subnet.host(1)) {
-        found.warn(
+        findings.warn(
             "IPAM.Config",
             format!("a range or gateway in {subnet}"),
             "it has no effect, because IPv6 addresses are derived from IPv4 addresses",
@@ -246,7 +247,7 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
         );
     }
     if !config.gateway.is_empty() && !gateway.is_ok_and(|it| subnet.contains(it)) {
-        found.add(
+        findings.add(
             "IPAM.Config.Gateway",
             format!("{:?}", config.gateway),
             "expected an IPv6 address inside the subnet",
@@ -255,7 +256,7 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
     }
     let range = config.ip_range.parse::<Subnet6>();
     if !config.ip_range.is_empty() && !range.is_ok_and(|it| subnet.overlaps(&it)) {
-        found.add(
+        findings.add(
             "IPAM.Config.IPRange",
             format!("{:?}", config.ip_range),
             "expected an IPv6 range inside the subnet",
@@ -264,12 +265,12 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
     }
 }
 
-fn check_ipam(config: &IpamConfig, found: &mut Findings) {
+fn check_ipam(config: &IpamConfig, findings: &mut Findings) {
     let subnet = match config.subnet.parse::<Subnet>() {
         Ok(subnet) => Some(subnet),
         Err(_) if config.subnet.is_empty() => None,
         Err(error) => {
-            found.add(
+            findings.add(
                 "IPAM.Config.Subnet",
                 format!("{:?}", config.subnet),
                 &format!("invalid subnet: {error}"),
@@ -279,12 +280,12 @@ fn check_ipam(config: &IpamConfig, found: &mut Findings) {
         }
     };
     if !config.gateway.is_empty() {
-        let fits = config
+        let is_valid = config
             .gateway
             .parse::<Ipv4Addr>()
             .is_ok_and(|gateway| subnet.is_some_and(|subnet| subnet.contains(gateway)));
-        if !fits {
-            found.add(
+        if !is_valid {
+            findings.add(
                 "IPAM.Config.Gateway",
                 format!("{:?}", config.gateway),
                 "expected an IPv4 address inside the subnet",
@@ -293,12 +294,12 @@ fn check_ipam(config: &IpamConfig, found: &mut Findings) {
         }
     }
     if !config.ip_range.is_empty() {
-        let fits = config
+        let is_valid = config
             .ip_range
             .parse::<Subnet>()
             .is_ok_and(|range| subnet.is_some_and(|subnet| subnet.overlaps(&range)));
-        if !fits {
-            found.add(
+        if !is_valid {
+            findings.add(
                 "IPAM.Config.IPRange",
                 format!("{:?}", config.ip_range),
                 "expected an IPv4 range inside the subnet",

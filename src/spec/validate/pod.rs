@@ -18,30 +18,30 @@ const MAX_CONTAINERS: usize = 32;
 const MAX_VARIABLES: usize = 1_000;
 const MAX_PORTS: usize = 100;
 
-pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     if extension.containers.len() > MAX_CONTAINERS {
-        found.at_most(
+        findings.at_most(
             "Swarmr.Containers",
             extension.containers.len(),
             MAX_CONTAINERS,
         );
         return;
     }
-    check_names(spec, extension, found);
-    check_start_order(spec, extension, found);
-    check_log_options(spec, found);
-    check_task_volumes(spec, found);
+    check_names(spec, extension, findings);
+    check_start_order(spec, extension, findings);
+    check_log_options(spec, findings);
+    check_task_volumes(spec, findings);
     let mut ports = BTreeSet::new();
     for (index, (container, fields)) in spec.containers_with_fields().enumerate() {
         let at = &fields.options;
-        check_unknown_fields(at, &container.options.other, found);
-        check_probes(spec, container, at, found);
-        check_hooks(spec, container, at, found);
-        check_variables(container, at, found);
-        check_volume_mounts(spec, container, at, found);
-        check_ports(&container.options.ports, at, &mut ports, found);
+        check_unknown_fields(at, &container.options.other, findings);
+        check_probes(spec, container, at, findings);
+        check_hooks(spec, container, at, findings);
+        check_variables(container, at, findings);
+        check_volume_mounts(spec, container, at, findings);
+        check_ports(&container.options.ports, at, &mut ports, findings);
         if index > 0 {
-            check_task_wide(container, &fields, found);
+            check_task_wide(container, &fields, findings);
         }
     }
     if spec.needs_sandbox()
@@ -50,7 +50,7 @@ pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, found: &mut F
             .as_ref()
             .is_some_and(|it| it.ipc_mode == "none")
     {
-        found.add(
+        findings.add(
             "Swarmr.HostConfig.IpcMode",
             quoted("none"),
             "a task with several containers or in-place restarts has a shared IPC namespace",
@@ -62,7 +62,7 @@ pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, found: &mut F
         .filter(|group| i32::try_from(*group).is_err())
     {
         let allowed = format!("expected a group ID from 0 to {}", i32::MAX);
-        found.add("Swarmr.FsGroup", group.to_string(), &allowed, "");
+        findings.add("Swarmr.FsGroup", group.to_string(), &allowed, "");
     }
 }
 
@@ -76,10 +76,10 @@ pub(super) fn is_local_name(name: &str) -> bool {
 pub(super) const LOCAL_NAME: &str =
     "expected 1 to 63 letters, digits, '_', '.' and '-', starting with a letter or digit";
 
-fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+fn check_names(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     let main = spec.main_container().name;
     if !is_local_name(main) {
-        found.name("Swarmr.Container.Name", main, is_name_char, LOCAL_NAME);
+        findings.name("Swarmr.Container.Name", main, is_name_char, LOCAL_NAME);
     }
     let mut names: BTreeSet<&str> = extension
         .init_containers
@@ -88,7 +88,7 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
         .collect();
     // Without a sandbox the main container's name is not used, so an init container may have it.
     if !names.insert(main) && spec.needs_sandbox() {
-        found.repeated(
+        findings.repeated(
             "Swarmr.Container.Name".to_owned(),
             quoted(main),
             "container name",
@@ -97,15 +97,15 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
     for (index, container) in extension.containers.iter().enumerate() {
         let at = format!("Swarmr.Containers[{index}]");
         let name = &container.name;
-        check_unknown_fields(&at, &container.other, found);
+        check_unknown_fields(&at, &container.other, findings);
         if !is_local_name(name) {
-            found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
+            findings.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
         } else if !names.insert(name) {
-            found.repeated(format!("{at}.Name"), quoted(name), "container name");
+            findings.repeated(format!("{at}.Name"), quoted(name), "container name");
         }
         if container.role == ContainerRole::Main {
             let fix = "the main container is TaskTemplate.ContainerSpec";
-            found.add(
+            findings.add(
                 format!("{at}.Role"),
                 quoted("main"),
                 "expected init, sidecar or peer",
@@ -115,13 +115,13 @@ fn check_names(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) 
         if !container.options.name.is_empty() {
             let got = quoted(&container.options.name);
             let allowed = "it names only the main container";
-            found.add(format!("{at}.Options.Name"), got, allowed, "use Name");
+            findings.add(format!("{at}.Options.Name"), got, allowed, "use Name");
         }
     }
 }
 
 /// A peer may wait only for containers that start before it, so there can be no cycle.
-fn check_start_order(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+fn check_start_order(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     let mut earlier = BTreeSet::from([spec.main_container().name]);
     for (index, container) in extension.containers.iter().enumerate() {
         let is_peer = container.role == ContainerRole::Peer;
@@ -136,14 +136,14 @@ fn check_start_order(spec: &ServiceSpec, extension: &Extension, found: &mut Find
         let mut names = container.wait_for.iter();
         if let Some(name) = names.find(|name| !is_peer || !earlier.contains(name.as_str())) {
             let at = format!("Swarmr.Containers[{index}].WaitFor");
-            found.add(at, quoted(name), allowed, fix);
+            findings.add(at, quoted(name), allowed, fix);
         }
         earlier.extend(is_peer.then_some(container.name.as_str()));
     }
 }
 
 /// Log drivers attach these variables to every line, where viewers could read them.
-fn check_log_options(spec: &ServiceSpec, found: &mut Findings) {
+fn check_log_options(spec: &ServiceSpec, findings: &mut Findings) {
     let Some(driver) = &spec.task_template.log_driver else {
         return;
     };
@@ -157,7 +157,7 @@ fn check_log_options(spec: &ServiceSpec, found: &mut Findings) {
             _ => false,
         };
         if may_expose {
-            found.add(
+            findings.add(
                 format!("TaskTemplate.LogDriver.Options.{key}"),
                 quoted(value),
                 "the logs could show a variable that comes from a secret",
@@ -168,7 +168,7 @@ fn check_log_options(spec: &ServiceSpec, found: &mut Findings) {
 }
 
 /// Rejects the settings that all containers of a task share, on a container other than the main one.
-fn check_task_wide(container: ContainerRef<'_>, fields: &ContainerFields, found: &mut Findings) {
+fn check_task_wide(container: ContainerRef<'_>, fields: &ContainerFields, findings: &mut Findings) {
     let spec = container.spec;
     let host = container.host_config;
     let has_generic = container
@@ -210,7 +210,7 @@ fn check_task_wide(container: ContainerRef<'_>, fields: &ContainerFields, found:
         ),
     ] {
         if is_set {
-            found.add(
+            findings.add(
                 format!("{at}.{name}"),
                 format!("a value for container {}", quoted(container.name)),
                 "this setting applies to the whole task",
@@ -220,12 +220,12 @@ fn check_task_wide(container: ContainerRef<'_>, fields: &ContainerFields, found:
     }
 }
 
-fn check_variables(container: ContainerRef<'_>, at: &str, found: &mut Findings) {
+fn check_variables(container: ContainerRef<'_>, at: &str, findings: &mut Findings) {
     let sources = &container.options.env_from;
     if sources.is_empty() {
         return;
     }
-    found.at_most(&format!("{at}.EnvFrom"), sources.len(), MAX_VARIABLES);
+    findings.at_most(&format!("{at}.EnvFrom"), sources.len(), MAX_VARIABLES);
     let plain = container.spec.env.iter();
     let mut names: BTreeSet<&str> = plain.filter_map(|it| it.split('=').next()).collect();
     // A container label lists these names, separated by commas.
@@ -233,14 +233,14 @@ fn check_variables(container: ContainerRef<'_>, at: &str, found: &mut Findings) 
     for (index, source) in sources.iter().enumerate() {
         let at = format!("{at}.EnvFrom[{index}]");
         let name = &source.name;
-        check_unknown_fields(&at, &source.other, found);
-        check_value_ref(&format!("{at}.From"), &source.from, found);
+        check_unknown_fields(&at, &source.other, findings);
+        check_value_ref(&format!("{at}.From"), &source.from, findings);
         if !(1..=255).contains(&name.len()) || !name.chars().all(is_allowed) {
             let allowed =
                 "expected 1 to 255 printable ASCII characters, without spaces, '=' and ','";
-            found.name(format!("{at}.Name"), name, is_allowed, allowed);
+            findings.name(format!("{at}.Name"), name, is_allowed, allowed);
         } else if !names.insert(name) {
-            found.repeated(
+            findings.repeated(
                 format!("{at}.Name"),
                 quoted(name),
                 "variable of Env and EnvFrom",
@@ -254,21 +254,21 @@ fn check_ports<'a>(
     ports: &'a [NamedPort],
     at: &str,
     names: &mut BTreeSet<&'a str>,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
-    found.at_most(
+    findings.at_most(
         &format!("{at}.Ports"),
         ports.len(),
-        found.list_limit(MAX_PORTS),
+        findings.list_limit(MAX_PORTS),
     );
     for (index, port) in ports.iter().enumerate() {
         let at = format!("{at}.Ports[{index}]");
-        check_unknown_fields(&at, &port.other, found);
-        check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
+        check_unknown_fields(&at, &port.other, findings);
+        check_port(format!("{at}.Port"), &PortRef::Number(port.port), findings);
         if !NamedPort::is_name(&port.name) {
-            found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
-        } else if !names.insert(&port.name) && !found.is_workload {
-            found.repeated(
+            findings.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
+        } else if !names.insert(&port.name) && !findings.is_workload {
+            findings.repeated(
                 format!("{at}.Name"),
                 quoted(&port.name),
                 "port name of a task",

@@ -8,38 +8,38 @@ use crate::ServiceSpec;
 use crate::extension::{Extension, PortExtension, overlap};
 use crate::service::{Protocol, PublishMode};
 
-pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     // Count the matching ports and entries up front instead of searching for each entry, because a
     // range can have thousands of ports.
     let mut published = BTreeMap::new();
     let mut entries = BTreeMap::new();
     for port in spec.ports() {
         let exact = PortExtension::about(port);
-        *published.entry(subject(&exact)).or_insert(0) += 1;
+        *published.entry(port_key(&exact)).or_insert(0) += 1;
         if port.published_port != 0 {
             let any = PortExtension {
                 published_port: 0,
                 ..exact
             };
-            *published.entry(subject(&any)).or_insert(0) += 1;
+            *published.entry(port_key(&any)).or_insert(0) += 1;
         }
     }
     for port in &extension.ports {
-        *entries.entry(subject(port)).or_insert(0) += 1;
+        *entries.entry(port_key(port)).or_insert(0) += 1;
     }
-    for (place, port) in extension.ports.iter().enumerate() {
-        let at = format!("Swarmr.Ports[{place}]");
-        let [about, known] =
-            [&published, &entries].map(|it| it.get(&subject(port)).copied().unwrap_or(0));
-        check_subject(port, about, known, &at, found);
-        check_addresses(&port.host_ips, &format!("{at}.HostIPs"), found);
+    for (index, port) in extension.ports.iter().enumerate() {
+        let at = format!("Swarmr.Ports[{index}]");
+        let [matching_ports, matching_entries] =
+            [&published, &entries].map(|it| it.get(&port_key(port)).copied().unwrap_or(0));
+        check_matches_one_port(port, matching_ports, matching_entries, &at, findings);
+        check_addresses(&port.host_ips, &format!("{at}.HostIPs"), findings);
         if port.proxy_protocol.is_some() {
-            check_proxy_protocol(extension, port, &format!("{at}.ProxyProtocol"), found);
+            check_proxy_protocol(extension, port, &format!("{at}.ProxyProtocol"), findings);
         }
     }
 }
 
-fn subject(port: &PortExtension) -> (Protocol, u16, u16, bool) {
+fn port_key(port: &PortExtension) -> (Protocol, u16, u16, bool) {
     let is_host = port.publish_mode == PublishMode::Host;
     (
         port.protocol,
@@ -49,22 +49,28 @@ fn subject(port: &PortExtension) -> (Protocol, u16, u16, bool) {
     )
 }
 
-/// Checks that a `Swarmr.Ports` entry matches exactly one published port. `about` is the number of
-/// published ports that it matches, and `known` is the number of entries for the same port.
-fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, found: &mut Findings) {
+/// Checks that a `Swarmr.Ports` entry matches exactly one published port. `matching_ports` is the number of
+/// published ports that it matches, and `matching_entries` is the number of entries for the same port.
+fn check_matches_one_port(
+    port: &PortExtension,
+    matching_ports: usize,
+    matching_entries: usize,
+    at: &str,
+    findings: &mut Findings,
+) {
     let got = format!(
         "{}:{}/{}",
         port.published_port, port.target_port, port.protocol
     );
-    if about == 0 {
-        found.add(
+    if matching_ports == 0 {
+        findings.add(
             at,
             got,
             "expected a port from EndpointSpec.Ports, with the same protocol, ports and mode",
             "publish the port, or remove the entry",
         );
-    } else if about > 1 || known > 1 {
-        found.add(
+    } else if matching_ports > 1 || matching_entries > 1 {
+        findings.add(
             at,
             got,
             "expected exactly one entry per port",
@@ -79,10 +85,10 @@ fn check_proxy_protocol(
     extension: &Extension,
     port: &PortExtension,
     at: &str,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     if port.protocol != Protocol::Tcp {
-        found.add(
+        findings.add(
             at,
             port.protocol.to_string(),
             "the PROXY protocol requires TCP",
@@ -90,7 +96,7 @@ fn check_proxy_protocol(
         );
     }
     if port.publish_mode == PublishMode::Host {
-        found.add(
+        findings.add(
             at,
             "mode=host".to_owned(),
             "the PROXY protocol requires a routing mesh port",
@@ -98,7 +104,7 @@ fn check_proxy_protocol(
         );
     }
     if extension.connections.as_ref().is_some_and(|it| it.sticky) {
-        found.add(
+        findings.add(
             at,
             "a service with sticky connections".to_owned(),
             "nodes open the connections to tasks, so all clients of a node would reach the same task",
@@ -107,22 +113,22 @@ fn check_proxy_protocol(
     }
 }
 
-fn check_addresses(ips: &[IpAddr], at: &str, found: &mut Findings) {
-    for (place, ip) in ips.iter().enumerate() {
+fn check_addresses(ips: &[IpAddr], at: &str, findings: &mut Findings) {
+    for (index, ip) in ips.iter().enumerate() {
         let is_link_local = match ip {
             IpAddr::V4(_) => false,
             IpAddr::V6(ip) => ip.is_unicast_link_local(),
         };
         if ip.is_multicast() || is_link_local {
-            found.add(
+            findings.add(
                 at,
                 ip.to_string(),
                 "multicast and link-local addresses are not allowed",
                 "use another address of the node",
             );
         }
-        if ips[..place].iter().any(|other| overlap(*other, *ip)) {
-            found.add(
+        if ips[..index].iter().any(|other| overlap(*other, *ip)) {
+            findings.add(
                 at,
                 ip.to_string(),
                 "addresses must not repeat or overlap",
@@ -151,8 +157,11 @@ mod tests {
                 "Swarmr": {"Ports": entry}
             });
             let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
-            let found = validate(&spec);
-            found.into_iter().map(|it| it.allowed).collect::<Vec<_>>()
+            let findings = validate(&spec);
+            findings
+                .into_iter()
+                .map(|it| it.allowed)
+                .collect::<Vec<_>>()
         };
         assert_eq!(problems(&[entry(80, &["192.0.2.5", "::1"])]), [""; 0]);
         assert!(problems(&[entry(82, &["::1"])])[0].starts_with("expected a port from"));
@@ -170,10 +179,10 @@ mod tests {
                 "addresses must not repeat or overlap",
             ),
         ] {
-            let found = problems(&[entry(80, ips)]);
+            let findings = problems(&[entry(80, ips)]);
             assert!(
-                found.len() == 1 && found[0].starts_with(allowed),
-                "{found:?}"
+                findings.len() == 1 && findings[0].starts_with(allowed),
+                "{findings:?}"
             );
         }
     }

@@ -20,7 +20,7 @@ pub(super) fn check_probes(
     spec: &ServiceSpec,
     container: ContainerRef<'_>,
     at: &str,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     let options = container.options;
     for (name, probe) in [
@@ -32,10 +32,10 @@ pub(super) fn check_probes(
             continue;
         };
         let at = format!("{at}.{name}");
-        reject_on_init(container, &at, "probes", found);
-        check_probe(spec, probe, &at, found);
+        reject_on_init(container, &at, "probes", findings);
+        check_probe(spec, probe, &at, findings);
         if name != "ReadinessProbe" && probe.success_threshold() > 1 {
-            found.add(
+            findings.add(
                 format!("{at}.SuccessThreshold"),
                 probe.success_threshold().to_string(),
                 "it must be 1 for startup and liveness probes",
@@ -45,9 +45,9 @@ pub(super) fn check_probes(
     }
 }
 
-fn reject_on_init(container: ContainerRef<'_>, field: &str, what: &str, found: &mut Findings) {
+fn reject_on_init(container: ContainerRef<'_>, field: &str, what: &str, findings: &mut Findings) {
     if container.role == ContainerRole::Init {
-        found.add(
+        findings.add(
             field,
             format!("init container {}", quoted(container.name)),
             &format!("init containers run to completion, and have no {what}"),
@@ -56,11 +56,11 @@ fn reject_on_init(container: ContainerRef<'_>, field: &str, what: &str, found: &
     }
 }
 
-fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, found: &mut Findings) {
-    check_unknown_fields(at, &probe.other, found);
+fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, findings: &mut Findings) {
+    check_unknown_fields(at, &probe.other, findings);
     if probe.action_count() != 1 {
         let got = format!("{} actions", probe.action_count());
-        found.add(
+        findings.add(
             at,
             got,
             "expected exactly one of Http, Tcp, Grpc and Command",
@@ -68,17 +68,17 @@ fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, found: &mut Findings
         );
     }
     if let Some(http) = &probe.http {
-        check_http(spec, http, &format!("{at}.Http"), found);
+        check_http(spec, http, &format!("{at}.Http"), findings);
     }
     if let Some(port) = &probe.tcp {
-        check_own_port(spec, port, format!("{at}.Tcp"), found);
+        check_own_port(spec, port, format!("{at}.Tcp"), findings);
     }
     if let Some(grpc) = &probe.grpc {
-        check_unknown_fields(&format!("{at}.Grpc"), &grpc.other, found);
-        check_own_port(spec, &grpc.port, format!("{at}.Grpc.Port"), found);
+        check_unknown_fields(&format!("{at}.Grpc"), &grpc.other, findings);
+        check_own_port(spec, &grpc.port, format!("{at}.Grpc.Port"), findings);
         if grpc.service.len() > MAX_TEXT_BYTES {
             let allowed = format!("expected at most {MAX_TEXT_BYTES} bytes");
-            found.add(
+            findings.add(
                 format!("{at}.Grpc.Service"),
                 quoted(&grpc.service),
                 &allowed,
@@ -86,21 +86,26 @@ fn check_probe(spec: &ServiceSpec, probe: &Probe, at: &str, found: &mut Findings
             );
         }
     }
-    check_command(&probe.command, at, found);
+    check_command(&probe.command, at, findings);
     check_duration(
         format!("{at}.InitialDelay"),
         probe.initial_delay(),
         Nanos::ZERO,
-        found,
+        findings,
     );
-    check_duration(format!("{at}.Period"), probe.period(), MIN_PERIOD, found);
-    check_duration(format!("{at}.Timeout"), probe.timeout(), MIN_TIMEOUT, found);
+    check_duration(format!("{at}.Period"), probe.period(), MIN_PERIOD, findings);
+    check_duration(
+        format!("{at}.Timeout"),
+        probe.timeout(),
+        MIN_TIMEOUT,
+        findings,
+    );
     for (name, threshold) in [
         ("FailureThreshold", probe.failure_threshold),
         ("SuccessThreshold", probe.success_threshold),
     ] {
         if threshold == Some(0) {
-            found.add(
+            findings.add(
                 format!("{at}.{name}"),
                 "0".to_owned(),
                 "expected 1 or more",
@@ -114,7 +119,7 @@ pub(super) fn check_hooks(
     spec: &ServiceSpec,
     container: ContainerRef<'_>,
     at: &str,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     let options = container.options;
     for (name, hooks) in [
@@ -125,37 +130,37 @@ pub(super) fn check_hooks(
             continue;
         }
         let at = format!("{at}.{name}");
-        reject_on_init(container, &at, "hooks", found);
-        found.at_most(&at, hooks.len(), MAX_HOOKS);
+        reject_on_init(container, &at, "hooks", findings);
+        findings.at_most(&at, hooks.len(), MAX_HOOKS);
         for (index, hook) in hooks.iter().enumerate() {
-            check_hook(spec, hook, &format!("{at}[{index}]"), found);
+            check_hook(spec, hook, &format!("{at}[{index}]"), findings);
         }
     }
     let sleeps = options.pre_stop.iter().filter_map(|hook| hook.sleep);
-    let asleep = Nanos(sleeps.fold(0, |sum, it| it.0.saturating_add(sum)));
+    let total_sleep = Nanos(sleeps.fold(0, |sum, it| it.0.saturating_add(sum)));
     let grace = spec.task_template.container_spec.stop_grace_period();
-    if asleep > Nanos::ZERO && asleep >= grace {
-        found.warn(
+    if total_sleep > Nanos::ZERO && total_sleep >= grace {
+        findings.warn(
             format!("{at}.PreStop"),
-            format!("a sleep of {asleep}"),
+            format!("a sleep of {total_sleep}"),
             &format!("it uses up the stop grace period of {grace}"),
             "raise --stop-grace-period",
         );
     }
 }
 
-fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, found: &mut Findings) {
-    check_unknown_fields(at, &hook.other, found);
+fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, findings: &mut Findings) {
+    check_unknown_fields(at, &hook.other, findings);
     if hook.action_count() != 1 {
         let got = format!("{} actions", hook.action_count());
-        found.add(
+        findings.add(
             at,
             got,
             "expected exactly one of Command, Http and Sleep",
             "",
         );
     } else if hook.has_unused_settings() {
-        found.add(
+        findings.add(
             at,
             "User, Dir or Env".to_owned(),
             "they apply only to a command",
@@ -163,14 +168,14 @@ fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, found: &mut Findings) {
         );
     }
     if let Some(http) = &hook.http {
-        check_http(spec, http, &format!("{at}.Http"), found);
+        check_http(spec, http, &format!("{at}.Http"), findings);
     }
     if let Some(sleep) = hook.sleep {
-        check_duration(format!("{at}.Sleep"), sleep, Nanos::ZERO, found);
+        check_duration(format!("{at}.Sleep"), sleep, Nanos::ZERO, findings);
     }
-    check_command(&hook.command, at, found);
+    check_command(&hook.command, at, findings);
     if !hook.dir.is_empty() && !hook.dir.starts_with('/') {
-        found.add(
+        findings.add(
             format!("{at}.Dir"),
             quoted(&hook.dir),
             "expected an absolute path",
@@ -183,7 +188,7 @@ fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, found: &mut Findings) {
         .any(|it| it.is_empty() || it.starts_with('='))
     {
         let got = "a variable without a name".to_owned();
-        found.add(
+        findings.add(
             format!("{at}.Env"),
             got,
             "expected NAME=VALUE",
@@ -192,19 +197,19 @@ fn check_hook(spec: &ServiceSpec, hook: &Hook, at: &str, found: &mut Findings) {
     }
 }
 
-fn check_command(command: &[String], at: &str, found: &mut Findings) {
+fn check_command(command: &[String], at: &str, findings: &mut Findings) {
     if command.first().is_some_and(String::is_empty) {
         let allowed = "expected a program as the first word";
-        found.add(format!("{at}.Command"), quoted(""), allowed, "");
+        findings.add(format!("{at}.Command"), quoted(""), allowed, "");
     }
 }
 
-fn check_duration(field: String, length: Nanos, least: Nanos, found: &mut Findings) {
-    if length < least || (length > MAX_DURATION && !found.is_workload) {
-        let allowed = format!("expected {least} to {MAX_DURATION}");
-        found.add(
+fn check_duration(field: String, duration: Nanos, min: Nanos, findings: &mut Findings) {
+    if duration < min || (duration > MAX_DURATION && !findings.is_workload) {
+        let allowed = format!("expected {min} to {MAX_DURATION}");
+        findings.add(
             field,
-            length.to_string(),
+            duration.to_string(),
             &allowed,
             "the API counts in nanoseconds",
         );
@@ -212,34 +217,34 @@ fn check_duration(field: String, length: Nanos, least: Nanos, found: &mut Findin
 }
 
 /// Checks a port of the task itself, whose name must be defined in the spec.
-fn check_own_port(spec: &ServiceSpec, port: &PortRef, field: String, found: &mut Findings) {
+fn check_own_port(spec: &ServiceSpec, port: &PortRef, field: String, findings: &mut Findings) {
     match port {
         PortRef::Name(name)
-            if !found.is_workload
+            if !findings.is_workload
                 && NamedPort::is_name(name)
                 && spec.resolve_port(port, Protocol::Tcp).is_none() =>
         {
             let fix = format!("add --named-port {name}=PORT, or use the number");
-            found.add(
+            findings.add(
                 field,
                 quoted(name),
                 "the task has no TCP port of this name",
                 &fix,
             );
         }
-        _ => check_port(field, port, found),
+        _ => check_port(field, port, findings),
     }
 }
 
-fn check_http(spec: &ServiceSpec, http: &HttpAction, at: &str, found: &mut Findings) {
-    check_unknown_fields(at, &http.other, found);
-    check_own_port(spec, &http.port, format!("{at}.Port"), found);
+fn check_http(spec: &ServiceSpec, http: &HttpAction, at: &str, findings: &mut Findings) {
+    check_unknown_fields(at, &http.other, findings);
+    check_own_port(spec, &http.port, format!("{at}.Port"), findings);
     let path = http.path();
     if !path.starts_with('/')
         || path.len() > MAX_TEXT_BYTES
         || !path.bytes().all(|it| it.is_ascii_graphic())
     {
-        found.add(
+        findings.add(
             format!("{at}.Path"),
             quoted(path),
             &format!(
@@ -249,7 +254,7 @@ fn check_http(spec: &ServiceSpec, http: &HttpAction, at: &str, found: &mut Findi
         );
     }
     let field = format!("{at}.Headers");
-    found.at_most(&field, http.headers.len(), MAX_HEADERS);
+    findings.at_most(&field, http.headers.len(), MAX_HEADERS);
     let is_token = |char: char| char.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(char);
     for (name, value) in &http.headers {
         // The value is not quoted, because it may be a credential.
@@ -262,7 +267,7 @@ fn check_http(spec: &ServiceSpec, http: &HttpAction, at: &str, found: &mut Findi
                 "expected a header name and a value without control characters, of at most \
                  {MAX_TEXT_BYTES} bytes together"
             );
-            found.add(&field, format!("header {}", quoted(name)), &allowed, "");
+            findings.add(&field, format!("header {}", quoted(name)), &allowed, "");
         }
     }
 }

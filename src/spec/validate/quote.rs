@@ -7,12 +7,12 @@ const MAX_CHARACTERS: usize = 100;
 /// invisible characters and terminal control codes.
 pub(crate) fn quoted(name: &str) -> String {
     let count = name.chars().count();
-    let shown: String = name.chars().take(MAX_CHARACTERS).collect();
-    let shown = shown.escape_default();
+    let escaped: String = name.chars().take(MAX_CHARACTERS).collect();
+    let escaped = escaped.escape_default();
     if count > MAX_CHARACTERS {
-        format!("\"{shown}…\" ({count} characters)")
+        format!("\"{escaped}…\" ({count} characters)")
     } else {
-        format!("\"{shown}\"")
+        format!("\"{escaped}\"")
     }
 }
 
@@ -20,9 +20,9 @@ pub(crate) fn quoted(name: &str) -> String {
 pub fn quoted_with(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     let mut characters = name.chars().enumerate();
     match characters.find(|(_, character)| !is_allowed(*character)) {
-        Some((place, invalid)) => {
+        Some((index, invalid)) => {
             let invalid = invalid.escape_default();
-            format!("{} with '{invalid}' at {}", quoted(name), place + 1)
+            format!("{} with '{invalid}' at {}", quoted(name), index + 1)
         }
         None => quoted(name),
     }
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn ambiguous_characters_are_escaped() {
-        let shown = |name: &str| quoted_with(name, |it| it.is_ascii_alphanumeric());
+        let escaped = |name: &str| quoted_with(name, |it| it.is_ascii_alphanumeric());
         for (name, expected) in [
             ("web", r#""web""#),
             ("", r#""""#),
@@ -46,9 +46,9 @@ mod tests {
             ("we\u{200b}b", r#""we\u{200b}b" with '\u{200b}' at 3"#),
             ("web\n", r#""web\n" with '\n' at 4"#),
         ] {
-            assert_eq!(shown(name), expected);
+            assert_eq!(escaped(name), expected);
         }
-        let long = shown(&"a".repeat(5_000));
+        let long = escaped(&"a".repeat(5_000));
         assert!(long.ends_with("a…\" (5000 characters)") && long.len() < 200);
     }
 }

@@ -8,40 +8,40 @@ use crate::{ServiceSpec, UpdateOrder, taint};
 
 const MAX_TOLERATIONS: usize = 64;
 
-pub(super) fn check_rollout(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+pub(super) fn check_rollout(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     for (name, rolling, config) in [
         ("Update", &extension.update, &spec.update_config),
         ("Rollback", &extension.rollback, &spec.rollback_config),
     ] {
         if let Some(rolling) = rolling {
-            check_strategy(spec, rolling, config.as_ref(), name, found);
+            check_strategy(spec, rolling, config.as_ref(), name, findings);
         }
         if let Some(config) = config.as_ref().filter(|_| extension.ordered.is_some()) {
-            check_ordered_config(config, name, found);
+            check_ordered_config(config, name, findings);
         }
     }
     if let Some(ordered) = &extension.ordered {
-        check_ordered(spec, ordered, found);
+        check_ordered(spec, ordered, findings);
     }
     if let Some(budget) = &extension.disruption_budget {
-        check_budget(spec, budget, found);
+        check_budget(spec, budget, findings);
     }
-    found.at_most(
+    findings.at_most(
         "Swarmr.Tolerations",
         extension.tolerations.len(),
         MAX_TOLERATIONS,
     );
     for (index, toleration) in extension.tolerations.iter().enumerate() {
         let at = format!("Swarmr.Tolerations[{index}]");
-        check_unknown_fields(&at, &toleration.other, found);
+        check_unknown_fields(&at, &toleration.other, findings);
         if !toleration.is_valid() {
             let allowed = format!("expected no key and no value, or {}", taint::CHARACTERS);
-            found.add(at, quoted(&toleration.to_string()), &allowed, "");
+            findings.add(at, quoted(&toleration.to_string()), &allowed, "");
         }
     }
 }
 
-fn check_amount(field: String, amount: Option<Amount>, found: &mut Findings) {
+fn check_amount(field: String, amount: Option<Amount>, findings: &mut Findings) {
     if let Some(amount) = amount
         && !matches!(
             amount,
@@ -49,7 +49,7 @@ fn check_amount(field: String, amount: Option<Amount>, found: &mut Findings) {
         )
     {
         let allowed = format!("expected at most {MAX_REPLICAS} tasks or 100%");
-        found.add(field, amount.to_string(), &allowed, "");
+        findings.add(field, amount.to_string(), &allowed, "");
     }
 }
 
@@ -59,19 +59,19 @@ fn check_strategy(
     rolling: &RollingExtension,
     config: Option<&UpdateConfig>,
     name: &str,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     if !rolling.has_bounds() && !rolling.recreate {
         return;
     }
     let at = format!("Swarmr.{name}");
-    if !found.is_workload {
-        check_amount(format!("{at}.MaxSurge"), rolling.max_surge, found);
+    if !findings.is_workload {
+        check_amount(format!("{at}.MaxSurge"), rolling.max_surge, findings);
     }
     check_amount(
         format!("{at}.MaxUnavailable"),
         rolling.max_unavailable,
-        found,
+        findings,
     );
     let starts_first = config.is_some_and(|it| it.order == Some(UpdateOrder::StartFirst));
     let is_zero = |amount: Option<Amount>| amount.is_some_and(Amount::is_zero);
@@ -93,7 +93,7 @@ fn check_strategy(
         "a surge runs two tasks of a slot at once, which StrictSingle forbids"
     } else {
         if starts_first || config.is_some_and(|it| it.parallelism > 1) {
-            found.warn(
+            findings.warn(
                 format!("{name}Config"),
                 "a parallelism or order".to_owned(),
                 &format!("it has no effect together with {}", settings(rolling)),
@@ -102,7 +102,7 @@ fn check_strategy(
         }
         return;
     };
-    found.add(
+    findings.add(
         at,
         settings(rolling),
         conflict,
@@ -119,14 +119,14 @@ fn settings(rolling: &RollingExtension) -> String {
     Vec::from_iter([surge, unavailable, recreate].into_iter().flatten()).join(" and ")
 }
 
-fn check_replicated(spec: &ServiceSpec, field: &str, found: &mut Findings) {
+fn check_replicated(spec: &ServiceSpec, field: &str, findings: &mut Findings) {
     if spec.replicas().is_none() {
         let got = if spec.mode.is_job() {
             "a job"
         } else {
             "a global service"
         };
-        found.add(
+        findings.add(
             field,
             got.to_owned(),
             "it applies only to replicated services",
@@ -135,32 +135,32 @@ fn check_replicated(spec: &ServiceSpec, field: &str, found: &mut Findings) {
     }
 }
 
-fn check_ordered(spec: &ServiceSpec, ordered: &Ordered, found: &mut Findings) {
+fn check_ordered(spec: &ServiceSpec, ordered: &Ordered, findings: &mut Findings) {
     let at = "Swarmr.Ordered";
-    check_unknown_fields(at, &ordered.other, found);
-    check_replicated(spec, at, found);
+    check_unknown_fields(at, &ordered.other, findings);
+    check_replicated(spec, at, findings);
     check_amount(
         format!("{at}.Partition"),
         Some(Amount::Count(ordered.partition)),
-        found,
+        findings,
     );
-    let longest = MAX_LABEL_LENGTH - format!("-{MAX_REPLICAS}").len();
+    let max_length = MAX_LABEL_LENGTH - format!("-{MAX_REPLICAS}").len();
     if spec.task_template.container_spec.hostname.is_empty()
-        && spec.name.len() > longest
-        && !found.is_workload
+        && spec.name.len() > max_length
+        && !findings.is_workload
     {
-        found.add(
+        findings.add(
             "Name",
             quoted(&spec.name),
-            &format!("an ordered service's name is part of its host names, so it can have at most {longest} characters"),
+            &format!("an ordered service's name is part of its host names, so it can have at most {max_length} characters"),
             "shorten it, or set --hostname",
         );
     }
 }
 
-fn check_ordered_config(config: &UpdateConfig, name: &str, found: &mut Findings) {
+fn check_ordered_config(config: &UpdateConfig, name: &str, findings: &mut Findings) {
     if config.order == Some(UpdateOrder::StartFirst) {
-        found.add(
+        findings.add(
             format!("{name}Config.Order"),
             "start-first".to_owned(),
             "two tasks of an ordered service's slot would share one name and volume",
@@ -172,20 +172,20 @@ fn check_ordered_config(config: &UpdateConfig, name: &str, found: &mut Findings)
     match config.parallelism {
         1 => {}
         // Clients send 0 when they set only other fields.
-        0 => found.warn(field, "0".to_owned(), allowed, "set it to 1"),
-        more => found.add(field, more.to_string(), allowed, "set it to 1"),
+        0 => findings.warn(field, "0".to_owned(), allowed, "set it to 1"),
+        more => findings.add(field, more.to_string(), allowed, "set it to 1"),
     }
 }
 
-fn check_budget(spec: &ServiceSpec, budget: &DisruptionBudget, found: &mut Findings) {
+fn check_budget(spec: &ServiceSpec, budget: &DisruptionBudget, findings: &mut Findings) {
     let at = "Swarmr.DisruptionBudget";
-    check_unknown_fields(at, &budget.other, found);
-    check_replicated(spec, at, found);
-    check_amount(format!("{at}.MinAvailable"), budget.min_available, found);
+    check_unknown_fields(at, &budget.other, findings);
+    check_replicated(spec, at, findings);
+    check_amount(format!("{at}.MinAvailable"), budget.min_available, findings);
     check_amount(
         format!("{at}.MaxUnavailable"),
         budget.max_unavailable,
-        found,
+        findings,
     );
     if budget.min_available.is_some() == budget.max_unavailable.is_some() {
         let got = if budget.min_available.is_some() {
@@ -193,7 +193,7 @@ fn check_budget(spec: &ServiceSpec, budget: &DisruptionBudget, found: &mut Findi
         } else {
             "neither"
         };
-        found.add(
+        findings.add(
             at,
             got.to_owned(),
             "expected exactly one of MinAvailable and MaxUnavailable",

@@ -12,47 +12,47 @@ use crate::selector::SelectorServiceSpec;
 
 const FIELD: &str = "Swarmr.Routes";
 
-pub(super) fn check_routes(spec: &ServiceSpec, found: &mut Findings) {
+pub(super) fn check_routes(spec: &ServiceSpec, findings: &mut Findings) {
     let count = spec.listed_routes().len() + spec.route_labels().count();
     if count > MAX_ROUTES {
-        return found.add(
+        return findings.add(
             FIELD,
             format!("{count} routes"),
             &format!("a service can have at most {MAX_ROUTES} routes"),
             "use a wildcard host or a shorter path prefix",
         );
     }
-    let mut routes = check_listed(FIELD, spec.listed_routes(), found);
+    let mut routes = check_listed(FIELD, spec.listed_routes(), findings);
     for (key, text) in spec.route_labels() {
         let at = format!("Labels[{}]", quoted(key));
         match text.parse::<HttpRoute>() {
             Ok(route) => routes.push((at, route)),
             Err(error) => {
                 let allowed = format!("expected {}", error.allowed);
-                found.add(at, quoted(&error.got), &allowed, "");
+                findings.add(at, quoted(&error.got), &allowed, "");
             }
         }
     }
-    check_conflicts(&routes, found);
-    refuse_kubernetes_secrets(&routes, found);
+    check_conflicts(&routes, findings);
+    refuse_kubernetes_secrets(&routes, findings);
     if count > 0 {
-        check_reachable(spec, found);
+        check_reachable(spec, findings);
     }
 }
 
-pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, found: &mut Findings) {
+pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, findings: &mut Findings) {
     if spec.routes.len() > MAX_ROUTES {
-        return found.at_most("Routes", spec.routes.len(), MAX_ROUTES);
+        return findings.at_most("Routes", spec.routes.len(), MAX_ROUTES);
     }
-    let routes = check_listed("Routes", &spec.routes, found);
-    check_conflicts(&routes, found);
+    let routes = check_listed("Routes", &spec.routes, findings);
+    check_conflicts(&routes, findings);
     if !spec.kubernetes {
-        refuse_kubernetes_secrets(&routes, found);
+        refuse_kubernetes_secrets(&routes, findings);
     }
     let maps_ports = spec.kubernetes || !spec.ports.is_empty();
     for (at, route) in &routes {
         if maps_ports && spec.routed_port(route).is_none() {
-            found.add(
+            findings.add(
                 format!("{at}.Port"),
                 route.port.to_string(),
                 "expected one of the selector service's own TCP ports",
@@ -66,25 +66,25 @@ pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, found: &mut Find
 fn check_listed(
     field: &str,
     routes: &[HttpRoute],
-    found: &mut Findings,
+    findings: &mut Findings,
 ) -> Vec<(String, HttpRoute)> {
     let mut listed = Vec::new();
     for (index, route) in routes.iter().enumerate() {
         let at = format!("{field}[{index}]");
-        check_unknown_fields(&at, &route.other, found);
+        check_unknown_fields(&at, &route.other, findings);
         for mut problem in route.problems() {
             problem.field = format!("{at}.{}", problem.field);
-            found.problems.push(problem);
+            findings.problems.push(problem);
         }
         listed.push((at, route.clone()));
     }
     listed
 }
 
-fn refuse_kubernetes_secrets(routes: &[(String, HttpRoute)], found: &mut Findings) {
+fn refuse_kubernetes_secrets(routes: &[(String, HttpRoute)], findings: &mut Findings) {
     for (at, route) in routes {
         if matches!(route.tls, RouteTls::KubernetesSecret(_)) {
-            found.add(
+            findings.add(
                 format!("{at}.Tls"),
                 quoted(&route.tls.to_string()),
                 "only an Ingress can use a Kubernetes Secret",
@@ -95,20 +95,20 @@ fn refuse_kubernetes_secrets(routes: &[(String, HttpRoute)], found: &mut Finding
 }
 
 /// Checks the routes against each other. Each comes with the path of its field.
-fn check_conflicts(routes: &[(String, HttpRoute)], found: &mut Findings) {
+fn check_conflicts(routes: &[(String, HttpRoute)], findings: &mut Findings) {
     let mut addresses = BTreeSet::new();
     let mut sources = BTreeMap::new();
     for (at, route) in routes {
         let source = route.certificate_source();
         if !addresses.insert(route.address()) {
-            found.add(
+            findings.add(
                 at,
                 quoted(&route.address()),
                 "a service can have only one route for a host and path",
                 "remove one of them",
             );
         } else if *sources.entry(route.host()).or_insert(source.clone()) != source {
-            found.add(
+            findings.add(
                 at,
                 format!("a second TLS setting for {}", quoted(&route.host())),
                 "a host has one certificate for all its paths",
@@ -118,9 +118,9 @@ fn check_conflicts(routes: &[(String, HttpRoute)], found: &mut Findings) {
     }
 }
 
-fn check_reachable(spec: &ServiceSpec, found: &mut Findings) {
+fn check_reachable(spec: &ServiceSpec, findings: &mut Findings) {
     if spec.mode.is_job() {
-        found.add(
+        findings.add(
             FIELD,
             "a route to a job".to_owned(),
             "only long-running services can have routes",
@@ -129,7 +129,7 @@ fn check_reachable(spec: &ServiceSpec, found: &mut Findings) {
     }
     let mut networks = spec.networks().iter().map(|it| it.target.as_str());
     if let Some(network) = networks.find(|name| matches!(*name, "host" | "none")) {
-        found.add(
+        findings.add(
             FIELD,
             format!("a route to the network {network}"),
             "routes reach only tasks on overlay networks",
@@ -141,30 +141,30 @@ fn check_reachable(spec: &ServiceSpec, found: &mut Findings) {
 pub(super) fn check_routed_update(
     spec: &ServiceSpec,
     update: &RollingExtension,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
-    let without_routes = |field: &str, got: String, found: &mut Findings| {
+    let without_routes = |field: &str, got: String, findings: &mut Findings| {
         if !spec.has_routes() {
             let allowed = "only routed requests count, and the service has no routes";
-            found.warn(field, got, allowed, "add a route, or remove the setting");
+            findings.warn(field, got, allowed, "add a route, or remove the setting");
         }
     };
     if let Some(rate) = update.max_error_rate {
         let field = "Swarmr.Update.MaxErrorRate";
-        without_routes(field, rate.to_string(), found);
+        without_routes(field, rate.to_string(), findings);
         if !(0.0..=1.0).contains(&rate) {
             let fix = "for example, 0.05 tolerates errors in 5% of the requests";
-            found.add(field, rate.to_string(), "expected a ratio from 0 to 1", fix);
+            findings.add(field, rate.to_string(), "expected a ratio from 0 to 1", fix);
         }
     }
     if update.steps_by != StepUnit::Requests {
         return;
     }
     let field = "Swarmr.Update.StepsBy";
-    without_routes(field, update.steps_by.to_string(), found);
+    without_routes(field, update.steps_by.to_string(), findings);
     let mut steps = update.steps.iter();
     if let Some(step) = steps.find(|step| matches!(step.size, StepSize::Slots(_))) {
-        found.add(
+        findings.add(
             "Swarmr.Update.Steps",
             step.to_string(),
             "steps by requests must be percentages",
@@ -172,7 +172,7 @@ pub(super) fn check_routed_update(
         );
     }
     if spec.replicas() == Some(1) && !spec.update_steps().is_empty() {
-        found.warn(
+        findings.warn(
             field,
             "steps by requests with 1 replica".to_owned(),
             "the first step replaces the only task, which then gets all requests",
@@ -200,11 +200,11 @@ mod tests {
         serde_json::from_value(spec).unwrap()
     }
 
-    fn listing(route: &Value) -> Value {
+    fn with_route(route: &Value) -> Value {
         json!({"Swarmr": {"Routes": [route]}})
     }
 
-    fn updating(update: &Value) -> Value {
+    fn with_update(update: &Value) -> Value {
         json!({"Swarmr": {"Update": update}})
     }
 
@@ -225,27 +225,27 @@ mod tests {
             json!({"ContainerSpec": {"Image": "web:1"}, "Networks": [{"Target": "host"}]});
         for (changes, start) in [
             (
-                listing(&json!({"Host": "b.test"})),
+                with_route(&json!({"Host": "b.test"})),
                 "Swarmr.Routes[0].Port: got 0",
             ),
             (
-                listing(&json!({"Host": "b.test", "Port": 80, "Path": "api"})),
+                with_route(&json!({"Host": "b.test", "Port": 80, "Path": "api"})),
                 "Swarmr.Routes[0].Path: got \"api\"",
             ),
             (
-                listing(&json!({"Host": "b.test", "Port": 80, "Timeout": -1})),
+                with_route(&json!({"Host": "b.test", "Port": 80, "Timeout": -1})),
                 "Swarmr.Routes[0].Timeout",
             ),
             (
-                listing(&json!({"Host": "b.test", "Port": 80, "Cache": true})),
+                with_route(&json!({"Host": "b.test", "Port": 80, "Cache": true})),
                 "Swarmr.Routes[0].Cache: got Cache: unknown setting",
             ),
             (
-                listing(&json!({"Host": "A.test", "Path": "/", "Port": 81})),
+                with_route(&json!({"Host": "A.test", "Path": "/", "Port": 81})),
                 "Labels[\"swarmr.route\"]: got \"a.test\": a service can have only one route",
             ),
             (
-                listing(&json!({"Host": "a.test", "Path": "/x", "Port": 80, "Tls": "off"})),
+                with_route(&json!({"Host": "a.test", "Path": "/x", "Port": 80, "Tls": "off"})),
                 "Labels[\"swarmr.route\"]: got a second TLS setting",
             ),
             (
@@ -265,11 +265,11 @@ mod tests {
                 "Swarmr.Routes: got a route to the network host",
             ),
             (
-                updating(&json!({"MaxErrorRate": 5})),
+                with_update(&json!({"MaxErrorRate": 5})),
                 "Swarmr.Update.MaxErrorRate: got 5",
             ),
             (
-                updating(&json!({"StepsBy": "requests", "Steps": ["2"]})),
+                with_update(&json!({"StepsBy": "requests", "Steps": ["2"]})),
                 "Swarmr.Update.Steps: got 2",
             ),
             (
@@ -286,13 +286,13 @@ mod tests {
     #[test]
     fn update_settings_without_effect_cause_warnings() {
         let update = json!({"StepsBy": "requests", "Steps": ["10%"], "MaxErrorRate": 0.05});
-        let mut spec = spec(&updating(&update));
-        let found = |spec: &ServiceSpec| -> Vec<String> {
+        let mut spec = spec(&with_update(&update));
+        let findings = |spec: &ServiceSpec| -> Vec<String> {
             warnings(spec).into_iter().map(|it| it.got).collect()
         };
         let one_replica = "steps by requests with 1 replica";
-        assert_eq!(found(&spec), [one_replica]);
+        assert_eq!(findings(&spec), [one_replica]);
         spec.labels.clear();
-        assert_eq!(found(&spec), ["0.05", "requests", one_replica]);
+        assert_eq!(findings(&spec), ["0.05", "requests", one_replica]);
     }
 }

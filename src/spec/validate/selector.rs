@@ -26,18 +26,18 @@ pub(super) const PORT_NAME: &str =
 
 /// Returns all validation errors of a selector service.
 pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
-    let mut found = Findings::default();
+    let mut findings = Findings::default();
     if spec.kubernetes {
-        check_owned_name(&spec.name, &mut found)
+        check_owned_name(&spec.name, &mut findings)
     } else {
-        check_service_name(&spec.name, &mut found)
+        check_service_name(&spec.name, &mut findings)
     }
-    found.labels(&spec.labels);
-    check_unknown_fields("", &spec.other, &mut found);
-    check_selector("Selector", &spec.selector, &mut found);
+    findings.labels(&spec.labels);
+    check_unknown_fields("", &spec.other, &mut findings);
+    check_selector("Selector", &spec.selector, &mut findings);
     if spec.selector.is_empty() && !spec.kubernetes {
         let allowed = "expected at least one label that selects tasks";
-        found.add(
+        findings.add(
             "Selector",
             "nothing".to_owned(),
             allowed,
@@ -46,17 +46,17 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
     }
     if spec.network.is_empty() || is_nodes_own(&spec.network) {
         let allowed = "expected the name or ID of an overlay network";
-        found.add(
+        findings.add(
             "Network",
             quoted(&spec.network),
             allowed,
             "name a network of the selected tasks",
         );
     }
-    found.at_most("Aliases", spec.aliases.len(), MAX_ALIASES);
+    findings.at_most("Aliases", spec.aliases.len(), MAX_ALIASES);
     for (index, alias) in spec.aliases.iter().enumerate() {
         if !is_host(alias) || alias.parse::<std::net::IpAddr>().is_ok() {
-            found.add(
+            findings.add(
                 format!("Aliases[{index}]"),
                 quoted(alias),
                 "expected a DNS name",
@@ -65,35 +65,35 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
         }
     }
     if spec.headless && spec.sticky && !spec.kubernetes {
-        found.add(
+        findings.add(
             "Sticky",
             "a headless selector service".to_owned(),
             "its clients choose a member themselves",
             "remove one of the two settings",
         );
     }
-    check_destination(spec, &mut found);
-    check_ports(spec, &mut found);
-    check_selector_routes(spec, &mut found);
-    found.problems
+    check_destination(spec, &mut findings);
+    check_ports(spec, &mut findings);
+    check_selector_routes(spec, &mut findings);
+    findings.problems
 }
 
 /// Checks the settings that decide what the name and the address lead to.
-fn check_destination(spec: &SelectorServiceSpec, found: &mut Findings) {
+fn check_destination(spec: &SelectorServiceSpec, findings: &mut Findings) {
     let is_alias = !spec.external_name.is_empty();
     for (field, is_set) in [("ExternalName", is_alias), ("ApiServer", spec.api_server)] {
         if is_set && !spec.kubernetes {
             let allowed = "only a Kubernetes Service can have this setting";
-            found.add(field, "a selector service".to_owned(), allowed, "remove it");
+            findings.add(field, "a selector service".to_owned(), allowed, "remove it");
         }
     }
     let target = spec.external_name.strip_suffix('.');
     if is_alias && !is_host(target.unwrap_or(&spec.external_name)) {
         let got = quoted(&spec.external_name);
-        found.add("ExternalName", got, "expected a DNS name", "");
+        findings.add("ExternalName", got, "expected a DNS name", "");
     }
     if let Some(address) = spec.address.filter(|_| !spec.wants_vip()) {
-        found.add(
+        findings.add(
             "Address",
             address.to_string(),
             "a headless selector service or an external name has no virtual IP",
@@ -102,20 +102,20 @@ fn check_destination(spec: &SelectorServiceSpec, found: &mut Findings) {
     }
 }
 
-fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
-    found.at_most("Ports", spec.ports.len(), MAX_PORTS);
+fn check_ports(spec: &SelectorServiceSpec, findings: &mut Findings) {
+    findings.at_most("Ports", spec.ports.len(), MAX_PORTS);
     let mut ports = BTreeSet::new();
     let mut names = BTreeSet::new();
     let mut published = BTreeSet::new();
     for (index, port) in spec.ports.iter().enumerate() {
         let at = format!("Ports[{index}]");
-        check_unknown_fields(&at, &port.other, found);
-        check_port(format!("{at}.Port"), &PortRef::Number(port.port), found);
+        check_unknown_fields(&at, &port.other, findings);
+        check_port(format!("{at}.Port"), &PortRef::Number(port.port), findings);
         if let Some(target) = &port.target {
-            check_port(format!("{at}.Target"), target, found);
+            check_port(format!("{at}.Target"), target, findings);
         }
         if port.protocol == Protocol::Sctp {
-            found.add(
+            findings.add(
                 format!("{at}.Protocol"),
                 "sctp".to_owned(),
                 "expected tcp or udp",
@@ -123,14 +123,14 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
             );
         }
         if !ports.insert((port.protocol, port.port)) {
-            found.repeated(format!("{at}.Port"), port.port.to_string(), "port");
+            findings.repeated(format!("{at}.Port"), port.port.to_string(), "port");
         }
         // Kubernetes also accepts names without a letter, such as `80-8080`.
         let is_label = spec.kubernetes && is_dns_label(&port.name);
         if !port.name.is_empty() && !is_label && !NamedPort::is_name(&port.name) {
-            found.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
+            findings.add(format!("{at}.Name"), quoted(&port.name), PORT_NAME, "");
         } else if !port.name.is_empty() && !names.insert(&port.name) {
-            found.repeated(format!("{at}.Name"), quoted(&port.name), "port name");
+            findings.repeated(format!("{at}.Name"), quoted(&port.name), "port name");
         }
         let Some(number) = port.published else {
             continue;
@@ -138,24 +138,24 @@ fn check_ports(spec: &SelectorServiceSpec, found: &mut Findings) {
         let field = format!("{at}.Published");
         if !spec.wants_vip() {
             let allowed = "a headless selector service has no address to publish";
-            found.add(
+            findings.add(
                 field,
                 number.to_string(),
                 allowed,
                 "remove one of the two settings",
             );
         } else if number != 0 && !published.insert((port.protocol, number)) {
-            found.repeated(field, number.to_string(), "published port");
+            findings.repeated(field, number.to_string(), "published port");
         }
     }
 }
 
 /// Checks the form of a port number or name.
-pub(super) fn check_port(field: String, port: &PortRef, found: &mut Findings) {
+pub(super) fn check_port(field: String, port: &PortRef, findings: &mut Findings) {
     match port {
-        PortRef::Number(0) => found.add(field, "0".to_owned(), "expected 1 to 65535", ""),
+        PortRef::Number(0) => findings.add(field, "0".to_owned(), "expected 1 to 65535", ""),
         PortRef::Name(name) if !NamedPort::is_name(name) => {
-            found.add(
+            findings.add(
                 field,
                 quoted(name),
                 PORT_NAME,
@@ -166,25 +166,25 @@ pub(super) fn check_port(field: String, port: &PortRef, found: &mut Findings) {
     }
 }
 
-pub(super) fn check_selector(at: &str, selector: &LabelSelector, found: &mut Findings) {
-    check_unknown_fields(at, &selector.other, found);
+pub(super) fn check_selector(at: &str, selector: &LabelSelector, findings: &mut Findings) {
+    check_unknown_fields(at, &selector.other, findings);
     let terms = selector.match_labels.len() + selector.match_expressions.len();
-    found.at_most(at, terms, MAX_TERMS);
+    findings.at_most(at, terms, MAX_TERMS);
     for (key, value) in &selector.match_labels {
         check_term(
             &format!("{at}.MatchLabels"),
             key,
             std::slice::from_ref(value),
-            found,
+            findings,
         );
     }
     for (index, term) in selector.match_expressions.iter().enumerate() {
         let at = format!("{at}.MatchExpressions[{index}]");
-        check_unknown_fields(&at, &term.other, found);
-        check_term(&at, &term.key, &term.values, found);
-        found.at_most(&format!("{at}.Values"), term.values.len(), MAX_TERMS);
+        check_unknown_fields(&at, &term.other, findings);
+        check_term(&at, &term.key, &term.values, findings);
+        findings.at_most(&format!("{at}.Values"), term.values.len(), MAX_TERMS);
         if matches!(term.operator, Operator::In | Operator::NotIn) == term.values.is_empty() {
-            found.add(
+            findings.add(
                 format!("{at}.Values"),
                 format!("{} values for {:?}", term.values.len(), term.operator),
                 "In and NotIn need values, and Exists and DoesNotExist take none",
@@ -194,9 +194,9 @@ pub(super) fn check_selector(at: &str, selector: &LabelSelector, found: &mut Fin
     }
 }
 
-fn check_term(at: &str, key: &str, values: &[String], found: &mut Findings) {
+fn check_term(at: &str, key: &str, values: &[String], findings: &mut Findings) {
     if key.is_empty() {
-        found.add(
+        findings.add(
             at,
             "an empty key".to_owned(),
             "expected the name of a label",
@@ -206,6 +206,6 @@ fn check_term(at: &str, key: &str, values: &[String], found: &mut Findings) {
     let texts = [key].into_iter().chain(values.iter().map(String::as_str));
     for text in texts.filter(|text| !is_label_text(text)) {
         let allowed = format!("expected {LABEL_CHARACTERS}");
-        found.add(at, quoted(text), &allowed, "select by another label");
+        findings.add(at, quoted(text), &allowed, "select by another label");
     }
 }

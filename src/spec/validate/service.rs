@@ -30,43 +30,43 @@ pub fn warnings(spec: &ServiceSpec) -> Vec<Problem> {
 }
 
 fn check(spec: &ServiceSpec) -> Findings {
-    let mut found = Findings {
+    let mut findings = Findings {
         is_workload: spec.is_workload(),
         ..Findings::default()
     };
-    if found.is_workload {
-        check_owned_name(&spec.name, &mut found);
+    if findings.is_workload {
+        check_owned_name(&spec.name, &mut findings);
     } else if !is_dotted_stack_name(spec) {
-        check_service_name(&spec.name, &mut found);
+        check_service_name(&spec.name, &mut findings);
     }
-    check_replicas(&spec.mode, &mut found);
-    check_containers(spec, &mut found);
+    check_replicas(&spec.mode, &mut findings);
+    check_containers(spec, &mut findings);
     if let Some(policy) = &spec.task_template.restart_policy {
-        check_restart_policy(policy, &mut found);
+        check_restart_policy(policy, &mut findings);
     }
     if let Some(placement) = &spec.task_template.placement {
-        check_placement(placement, &mut found);
+        check_placement(placement, &mut findings);
     }
     if let Some(config) = &spec.update_config {
-        check_update_config("UpdateConfig", config, &mut found);
+        check_update_config("UpdateConfig", config, &mut findings);
     }
     if let Some(config) = &spec.rollback_config {
-        found.as_warnings(|found| check_update_config("RollbackConfig", config, found));
+        findings.as_warnings(|findings| check_update_config("RollbackConfig", config, findings));
     }
     if let Some(extension) = &spec.swarmr {
-        check_extension(spec, extension, &mut found);
-        check_dependencies(&spec.name, extension, &mut found);
-        check_init_containers(extension, &mut found);
-        check_pod(spec, extension, &mut found);
-        check_rollout(spec, extension, &mut found);
-        check_workload(spec, &mut found);
+        check_extension(spec, extension, &mut findings);
+        check_dependencies(&spec.name, extension, &mut findings);
+        check_init_containers(extension, &mut findings);
+        check_pod(spec, extension, &mut findings);
+        check_rollout(spec, extension, &mut findings);
+        check_workload(spec, &mut findings);
     }
-    check_job(spec, &mut found);
-    check_endpoint(spec, &mut found);
-    check_networks(spec, &mut found);
-    check_routes(spec, &mut found);
-    check_launch(spec, &mut found);
-    found
+    check_job(spec, &mut findings);
+    check_endpoint(spec, &mut findings);
+    check_networks(spec, &mut findings);
+    check_routes(spec, &mut findings);
+    check_launch(spec, &mut findings);
+    findings
 }
 
 /// Compose allows dots in the names of services, and DNS does between the labels of a name.
@@ -89,9 +89,9 @@ fn is_dns_label(name: &str) -> bool {
         && !name.ends_with(['-', '_'])
 }
 
-pub(super) fn check_service_name(name: &str, found: &mut Findings) {
+pub(super) fn check_service_name(name: &str, findings: &mut Findings) {
     if !is_dns_label(name) {
-        found.name(
+        findings.name(
             "Name",
             name,
             is_label_char,
@@ -100,14 +100,14 @@ pub(super) fn check_service_name(name: &str, found: &mut Findings) {
     }
 }
 
-fn check_replicas(mode: &Mode, found: &mut Findings) {
+fn check_replicas(mode: &Mode, findings: &mut Findings) {
     let (field, replicas) = match mode {
         Mode::Replicated(mode) => ("Mode.Replicated.Replicas", mode.replicas),
         Mode::ReplicatedJob(job) => ("Mode.ReplicatedJob.MaxConcurrent", job.max_concurrent),
         Mode::Global(_) | Mode::GlobalJob(_) => return,
     };
     if let Some(replicas) = replicas.filter(|replicas| *replicas > MAX_REPLICAS) {
-        found.add(
+        findings.add(
             field,
             replicas.to_string(),
             &format!("a service can have at most {MAX_REPLICAS} tasks at once"),
@@ -116,33 +116,33 @@ fn check_replicas(mode: &Mode, found: &mut Findings) {
     }
 }
 
-fn check_restart_policy(policy: &RestartPolicy, found: &mut Findings) {
-    for (name, length) in [("Delay", policy.delay), ("Window", policy.window)] {
-        if let Some(length) = length {
-            found.length(format!("TaskTemplate.RestartPolicy.{name}"), length);
+fn check_restart_policy(policy: &RestartPolicy, findings: &mut Findings) {
+    for (name, duration) in [("Delay", policy.delay), ("Window", policy.window)] {
+        if let Some(duration) = duration {
+            findings.non_negative_duration(format!("TaskTemplate.RestartPolicy.{name}"), duration);
         }
     }
 }
 
-fn check_placement(placement: &Placement, found: &mut Findings) {
-    for (place, constraint) in placement.constraints.iter().enumerate() {
+fn check_placement(placement: &Placement, findings: &mut Findings) {
+    for (index, constraint) in placement.constraints.iter().enumerate() {
         let Err(error) = constraint.parse::<Constraint>() else {
             continue;
         };
-        let field = format!("TaskTemplate.Placement.Constraints[{place}]");
+        let field = format!("TaskTemplate.Placement.Constraints[{index}]");
         let got = format!("{constraint:?}");
         let allowed = error.to_string();
         if !is_set_based(constraint)
             && matches!(&error, ParseConstraintError::Key { key, .. } if is_well_formed(key))
         {
-            found.warn(
+            findings.warn(
                 field,
                 got,
                 &allowed,
                 "no node satisfies it, so tasks stay pending",
             );
         } else {
-            found.add(
+            findings.add(
                 field,
                 got,
                 &allowed,
@@ -150,14 +150,14 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
             );
         }
     }
-    for (place, preference) in placement.preferences.iter().enumerate() {
+    for (index, preference) in placement.preferences.iter().enumerate() {
         let descriptor = preference
             .spread
             .as_ref()
             .map_or("", |spread| spread.spread_descriptor.as_str());
         if Topology::parse(descriptor).is_none() {
-            found.warn(
-                format!("TaskTemplate.Placement.Preferences[{place}]"),
+            findings.warn(
+                format!("TaskTemplate.Placement.Preferences[{index}]"),
                 format!("{descriptor:?}"),
                 &format!("it has no effect: expected {}", Topology::ALLOWED),
                 "",
@@ -174,13 +174,13 @@ fn is_well_formed(key: &str) -> bool {
         && key.chars().all(is_name_char)
 }
 
-fn check_update_config(name: &str, config: &UpdateConfig, found: &mut Findings) {
-    found.length(format!("{name}.Delay"), config.delay);
+fn check_update_config(name: &str, config: &UpdateConfig, findings: &mut Findings) {
+    findings.non_negative_duration(format!("{name}.Delay"), config.delay);
     if let Some(monitor) = config.monitor {
-        found.length(format!("{name}.Monitor"), monitor);
+        findings.non_negative_duration(format!("{name}.Monitor"), monitor);
     }
     if !(0.0..=1.0).contains(&config.max_failure_ratio) {
-        found.add(
+        findings.add(
             format!("{name}.MaxFailureRatio"),
             config.max_failure_ratio.to_string(),
             "expected a ratio from 0 to 1",
@@ -189,16 +189,16 @@ fn check_update_config(name: &str, config: &UpdateConfig, found: &mut Findings) 
     }
 }
 
-fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
+fn check_endpoint(spec: &ServiceSpec, findings: &mut Findings) {
     let mut published = BTreeSet::new();
     let dnsrr = spec
         .endpoint_spec
         .as_ref()
         .is_some_and(|endpoint| endpoint.mode == Some(EndpointMode::Dnsrr));
-    for (place, port) in spec.ports().iter().enumerate() {
-        let at = format!("EndpointSpec.Ports[{place}]");
+    for (index, port) in spec.ports().iter().enumerate() {
+        let at = format!("EndpointSpec.Ports[{index}]");
         if port.target_port == 0 {
-            found.add(
+            findings.add(
                 format!("{at}.TargetPort"),
                 "0".to_owned(),
                 "expected 1 to 65535",
@@ -206,7 +206,7 @@ fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
             );
         }
         if port.published_port != 0 && !published.insert((port.protocol, port.published_port)) {
-            found.add(
+            findings.add(
                 format!("{at}.PublishedPort"),
                 port.published_port.to_string(),
                 "EndpointSpec: duplicate published ports provided",
@@ -214,7 +214,7 @@ fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
             );
         }
         if dnsrr && port.publish_mode == PublishMode::Ingress {
-            found.add(
+            findings.add(
                 format!("{at}.PublishMode"),
                 "ingress".to_owned(),
                 "EndpointSpec: port published with ingress mode can't be used with dnsrr mode",
@@ -224,19 +224,19 @@ fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
     }
 }
 
-fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
+fn check_networks(spec: &ServiceSpec, findings: &mut Findings) {
     let mut targets = BTreeSet::new();
-    for (place, network) in spec.networks().iter().enumerate() {
-        let field = format!("TaskTemplate.Networks[{place}].Target");
+    for (index, network) in spec.networks().iter().enumerate() {
+        let field = format!("TaskTemplate.Networks[{index}].Target");
         if network.target.is_empty() {
-            found.add(
+            findings.add(
                 field,
                 "\"\"".to_owned(),
                 "expected a network name or ID",
                 "",
             );
         } else if !targets.insert(&network.target) {
-            found.warn(
+            findings.warn(
                 field,
                 format!("{:?}", network.target),
                 "the network is listed twice but attached only once",
@@ -254,7 +254,7 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
         .map(|it| it.target.as_str())
         .collect();
     if names.len() > 1 {
-        found.add(
+        findings.add(
             "TaskTemplate.Networks",
             names.join(", "),
             "the networks host and none cannot be combined with another network",
@@ -263,7 +263,7 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
     }
     let mut ports = spec.ports().iter();
     if let Some(port) = ports.find(|port| port.publish_mode == PublishMode::Ingress) {
-        found.add(
+        findings.add(
             "EndpointSpec.Ports",
             format!(
                 "port {} on the network {}",

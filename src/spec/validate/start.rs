@@ -6,27 +6,27 @@ use super::{Findings, is_name_char};
 use crate::extension::Extension;
 use crate::image;
 
-pub(super) fn check_dependencies(name: &str, extension: &Extension, found: &mut Findings) {
+pub(super) fn check_dependencies(name: &str, extension: &Extension, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (place, dependency) in extension.depends_on.iter().enumerate() {
-        let at = format!("Swarmr.DependsOn[{place}].Service");
+    for (index, dependency) in extension.depends_on.iter().enumerate() {
+        let at = format!("Swarmr.DependsOn[{index}].Service");
         let service = &dependency.service;
         if service.is_empty() {
-            found.add(
+            findings.add(
                 at,
                 "nothing".to_owned(),
                 "expected a service name",
                 "set the service to wait for",
             );
         } else if service == name {
-            found.add(
+            findings.add(
                 at,
                 format!("{service:?}"),
                 "a service cannot depend on itself",
                 "remove it",
             );
         } else if !seen.insert(service) {
-            found.add(
+            findings.add(
                 at,
                 format!("{service:?} again"),
                 "each service can be listed only once",
@@ -36,19 +36,19 @@ pub(super) fn check_dependencies(name: &str, extension: &Extension, found: &mut 
     }
 }
 
-pub(super) fn check_init_containers(extension: &Extension, found: &mut Findings) {
+pub(super) fn check_init_containers(extension: &Extension, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    for (place, init) in extension.init_containers.iter().enumerate() {
-        let at = format!("Swarmr.InitContainers[{place}]");
+    for (index, init) in extension.init_containers.iter().enumerate() {
+        let at = format!("Swarmr.InitContainers[{index}]");
         if init.name.is_empty() || !init.name.chars().all(is_name_char) {
-            found.name(
+            findings.name(
                 format!("{at}.Name"),
                 &init.name,
                 is_name_char,
                 "expected a name of letters, digits, '_', '.' and '-'",
             );
         } else if !seen.insert(&init.name) {
-            found.add(
+            findings.add(
                 format!("{at}.Name"),
                 format!("{:?} again", init.name),
                 "init container names must be unique",
@@ -56,7 +56,7 @@ pub(super) fn check_init_containers(extension: &Extension, found: &mut Findings)
             );
         }
         if let Err(error) = image::check_reference(&init.image) {
-            found.add(
+            findings.add(
                 format!("{at}.Image"),
                 format!("{:?}", init.image),
                 &error.to_string(),

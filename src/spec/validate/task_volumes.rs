@@ -28,11 +28,11 @@ pub(super) fn is_inner_path(path: &str) -> bool {
             .all(|part| part != ".." && part.len() <= 255)
 }
 
-pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
-    found.at_most(
+pub(super) fn check_task_volumes(spec: &ServiceSpec, findings: &mut Findings) {
+    findings.at_most(
         "Swarmr.TaskVolumes",
         spec.task_volumes().len(),
-        found.list_limit(MAX_VOLUMES),
+        findings.list_limit(MAX_VOLUMES),
     );
     let mounts = spec.containers().flat_map(|it| &it.options.volume_mounts);
     let mounted: BTreeSet<&String> = mounts.map(|it| &it.name).collect();
@@ -40,13 +40,13 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
     for (index, volume) in spec.task_volumes().iter().enumerate() {
         let at = format!("Swarmr.TaskVolumes[{index}]");
         let name = &volume.name;
-        check_unknown_fields(&at, &volume.other, found);
+        check_unknown_fields(&at, &volume.other, findings);
         if !is_local_name(name) {
-            found.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
+            findings.name(format!("{at}.Name"), name, is_name_char, LOCAL_NAME);
         } else if !names.insert(name) {
-            found.repeated(format!("{at}.Name"), quoted(name), "task volume name");
+            findings.repeated(format!("{at}.Name"), quoted(name), "task volume name");
         } else if !mounted.contains(name) {
-            found.warn(
+            findings.warn(
                 format!("{at}.Name"),
                 quoted(name),
                 "no container mounts it",
@@ -57,24 +57,28 @@ pub(super) fn check_task_volumes(spec: &ServiceSpec, found: &mut Findings) {
             let field = format!("{at}.SizeBytes");
             if !volume.is_scratch() {
                 let allowed = "only a scratch volume can have a size";
-                found.add(field, size.to_string(), allowed, "remove it");
+                findings.add(field, size.to_string(), allowed, "remove it");
             } else if size == 0 || i64::try_from(size).is_err() {
                 let allowed = "expected a size greater than 0 and less than 8192p";
-                found.add(field, size.to_string(), allowed, "use a size such as 64m");
+                findings.add(field, size.to_string(), allowed, "use a size such as 64m");
             }
         }
-        check_files(volume, &at, found);
+        check_files(volume, &at, findings);
     }
 }
 
-fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
+fn check_files(volume: &TaskVolume, at: &str, findings: &mut Findings) {
     let count = volume.files.len() + volume.fields.len();
-    found.at_most(&format!("{at}.Files"), count, found.list_limit(MAX_FILES));
+    findings.at_most(
+        &format!("{at}.Files"),
+        count,
+        findings.list_limit(MAX_FILES),
+    );
     let mut entries = Vec::new();
     for (index, file) in volume.files.iter().enumerate() {
         let at = format!("{at}.Files[{index}]");
-        check_unknown_fields(&at, &file.other, found);
-        check_value_ref(&format!("{at}.From"), &file.from, found);
+        check_unknown_fields(&at, &file.other, findings);
+        check_value_ref(&format!("{at}.From"), &file.from, findings);
         entries.push((at, file.path.as_str(), file.mode(), file.is_all_keys()));
     }
     for (index, file) in volume.fields.iter().enumerate() {
@@ -95,19 +99,19 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
         if !is_valid {
             let allowed = "expected a relative file path that does not start with .., and has no \
                            empty, . or .. components";
-            found.add(
+            findings.add(
                 field,
                 quoted(path),
                 allowed,
                 "use a path such as conf.d/site.conf",
             );
-        } else if !seen.insert(path) && !found.is_workload {
-            found.repeated(field, quoted(path), "path");
+        } else if !seen.insert(path) && !findings.is_workload {
+            findings.repeated(field, quoted(path), "path");
         } else if path
             .match_indices('/')
             .any(|(end, _)| all.contains(&path[..end]))
         {
-            found.add(
+            findings.add(
                 field,
                 quoted(path),
                 "one of its directories is another file",
@@ -116,19 +120,19 @@ fn check_files(volume: &TaskVolume, at: &str, found: &mut Findings) {
         }
         if mode > 0o777 {
             let allowed = "expected permission bits, such as 292 for 0444";
-            found.add(format!("{at}.Mode"), mode.to_string(), allowed, "");
+            findings.add(format!("{at}.Mode"), mode.to_string(), allowed, "");
         }
     }
 }
 
-pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findings) {
-    check_unknown_fields(at, &reference.other, found);
+pub(super) fn check_value_ref(at: &str, reference: &ValueRef, findings: &mut Findings) {
+    check_unknown_fields(at, &reference.other, findings);
     let field = format!("{at}.Name");
     let name = &reference.name;
     if !reference.kubernetes {
-        check_name(&field, reference.kind, name, found);
+        check_name(&field, reference.kind, name, findings);
     } else if name.len() > MAX_KEY_BYTES || name.contains(|it: char| it == '/' || it.is_control()) {
-        found.add(
+        findings.add(
             field,
             quoted(name),
             "expected the name of a ConfigMap or Secret in the pod's namespace",
@@ -137,7 +141,7 @@ pub(super) fn check_value_ref(at: &str, reference: &ValueRef, found: &mut Findin
     }
     if reference.key.len() > MAX_KEY_BYTES || reference.key.contains(char::is_control) {
         let allowed = format!("expected at most {MAX_KEY_BYTES} bytes, without control characters");
-        found.add(format!("{at}.Key"), quoted(&reference.key), &allowed, "");
+        findings.add(format!("{at}.Key"), quoted(&reference.key), &allowed, "");
     }
 }
 
@@ -145,12 +149,12 @@ pub(super) fn check_volume_mounts(
     spec: &ServiceSpec,
     container: ContainerRef<'_>,
     at: &str,
-    found: &mut Findings,
+    findings: &mut Findings,
 ) {
     let mounts = &container.options.volume_mounts;
-    let most = found.list_limit(MAX_MOUNTS);
-    if mounts.is_empty() || mounts.len() > most {
-        found.at_most(&format!("{at}.VolumeMounts"), mounts.len(), most);
+    let max = findings.list_limit(MAX_MOUNTS);
+    if mounts.is_empty() || mounts.len() > max {
+        findings.at_most(&format!("{at}.VolumeMounts"), mounts.len(), max);
         return;
     }
     let normalized = |path: &str| path.trim_end_matches('/').to_owned();
@@ -168,18 +172,18 @@ pub(super) fn check_volume_mounts(
     targets.extend(container.spec.files().map(|it| it.path()));
     for (index, mount) in mounts.iter().enumerate() {
         let at = format!("{at}.VolumeMounts[{index}]");
-        check_unknown_fields(&at, &mount.other, found);
+        check_unknown_fields(&at, &mount.other, findings);
         let target = normalized(&mount.target);
         if !target.strip_prefix('/').is_some_and(is_inner_path) {
             let allowed = "expected an absolute path other than /, without .. components";
-            found.add(format!("{at}.Target"), quoted(&mount.target), allowed, "");
+            findings.add(format!("{at}.Target"), quoted(&mount.target), allowed, "");
         } else if !targets.insert(target) {
-            found.repeated(format!("{at}.Target"), quoted(&mount.target), "mount point");
+            findings.repeated(format!("{at}.Target"), quoted(&mount.target), "mount point");
         }
         let volume = spec.task_volumes().iter().find(|it| it.name == mount.name);
         if volume.is_none() {
             let allowed = "Swarmr.TaskVolumes has no volume of this name";
-            found.add(
+            findings.add(
                 format!("{at}.Name"),
                 quoted(&mount.name),
                 allowed,
@@ -189,11 +193,11 @@ pub(super) fn check_volume_mounts(
         let field = format!("{at}.SubPath");
         let path = &mount.sub_path;
         if !is_inner_path(path) {
-            found.add(field, quoted(path), INNER_PATH, "");
-        } else if !found.is_workload
+            findings.add(field, quoted(path), INNER_PATH, "");
+        } else if !findings.is_workload
             && volume.is_some_and(|it| !may_contain(it, path.trim_end_matches('/')))
         {
-            found.add(
+            findings.add(
                 field,
                 quoted(path),
                 "the volume has no such file or directory",

@@ -10,7 +10,7 @@ use crate::{Mode, ServiceSpec};
 const FIELD: &str = "Swarmr.Kubernetes";
 
 /// Checks the name of a native object that Kubernetes owns.
-pub(super) fn check_owned_name(name: &str, found: &mut Findings) {
+pub(super) fn check_owned_name(name: &str, findings: &mut Findings) {
     let is_edge = |char: char| char.is_ascii_alphanumeric();
     if name.len() > MAX_NAME_LENGTH
         || !name.chars().all(is_name_char)
@@ -20,30 +20,30 @@ pub(super) fn check_owned_name(name: &str, found: &mut Findings) {
         let allowed = format!(
             "expected 1 to {MAX_NAME_LENGTH} letters, digits, '_', '.' and '-', beginning and ending with a letter or digit"
         );
-        found.name("Name", name, is_name_char, &allowed);
+        findings.name("Name", name, is_name_char, &allowed);
     }
 }
 
-pub(super) fn check_workload(spec: &ServiceSpec, found: &mut Findings) {
+pub(super) fn check_workload(spec: &ServiceSpec, findings: &mut Findings) {
     let Some(workload) = spec.workload() else {
-        return reject_pod_settings(spec, found);
+        return reject_pod_settings(spec, findings);
     };
-    check_unknown_fields(FIELD, &workload.other, found);
-    if !has_fitting_mode(spec, workload) {
+    check_unknown_fields(FIELD, &workload.other, findings);
+    if !has_matching_mode(spec, workload) {
         let allowed = "the service's mode does not fit this kind of workload";
-        found.add(
+        findings.add(
             format!("{FIELD}.Kind"),
             workload.kind.to_string(),
             allowed,
             "",
         );
     }
-    found.length(format!("{FIELD}.MinReady"), workload.min_ready);
+    findings.non_negative_duration(format!("{FIELD}.MinReady"), workload.min_ready);
     if let Some(deadline) = workload.job.and_then(|it| it.deadline) {
-        found.length(format!("{FIELD}.Job.Deadline"), deadline);
+        findings.non_negative_duration(format!("{FIELD}.Job.Deadline"), deadline);
     }
     for (container, fields) in spec.containers_with_fields() {
-        check_variables(container.options, &fields.options, found);
+        check_variables(container.options, &fields.options, findings);
     }
     let has_no_divisor = |field: &PodField| {
         matches!(
@@ -52,11 +52,11 @@ pub(super) fn check_workload(spec: &ServiceSpec, found: &mut Findings) {
         )
     };
     if spec.pod_fields().any(has_no_divisor) {
-        found.add(FIELD, "a divisor of 0".to_owned(), "expected 1 or more", "");
+        findings.add(FIELD, "a divisor of 0".to_owned(), "expected 1 or more", "");
     }
 }
 
-fn has_fitting_mode(spec: &ServiceSpec, workload: &Workload) -> bool {
+fn has_matching_mode(spec: &ServiceSpec, workload: &Workload) -> bool {
     match workload.kind {
         WorkloadKind::Deployment | WorkloadKind::StatefulSet => spec.replicas().is_some(),
         WorkloadKind::DaemonSet => matches!(spec.mode, Mode::Global(_)),
@@ -65,14 +65,14 @@ fn has_fitting_mode(spec: &ServiceSpec, workload: &Workload) -> bool {
     }
 }
 
-fn check_variables(options: &ContainerOptions, at: &str, found: &mut Findings) {
+fn check_variables(options: &ContainerOptions, at: &str, findings: &mut Findings) {
     let is_allowed = |char: char| char != '=' && !char.is_control();
     for (index, variable) in options.variables.iter().enumerate() {
         let at = format!("{at}.Variables[{index}]");
         let name = &variable.name;
         let is_prefix = matches!(variable.value, VariableValue::AllKeys(_));
         if (name.is_empty() && !is_prefix) || !name.chars().all(is_allowed) {
-            found.name(
+            findings.name(
                 format!("{at}.Name"),
                 name,
                 is_allowed,
@@ -80,15 +80,15 @@ fn check_variables(options: &ContainerOptions, at: &str, found: &mut Findings) {
             );
         }
         if let Some(reference) = variable.value.reference() {
-            check_value_ref(&format!("{at}.Value"), reference, found);
+            check_value_ref(&format!("{at}.Value"), reference, findings);
         }
     }
 }
 
 /// Rejects the settings that agents implement only for workloads.
-fn reject_pod_settings(spec: &ServiceSpec, found: &mut Findings) {
+fn reject_pod_settings(spec: &ServiceSpec, findings: &mut Findings) {
     let mut reject = |field: String, got: String| {
-        found.add(
+        findings.add(
             field,
             got,
             "only pods of the Kubernetes API can have this setting",

@@ -156,8 +156,9 @@ impl State {
             if virtual_addresses.contains_key(&id) {
                 continue;
             }
-            let held = self.change_network(id, |network| network.hold(Holder::Service(service)));
-            if let Some(address) = held.flatten() {
+            let allocated =
+                self.change_network(id, |network| network.hold(Holder::Service(service)));
+            if let Some(address) = allocated.flatten() {
                 virtual_addresses.insert(id, address);
             }
         }
@@ -185,8 +186,9 @@ impl State {
         }
         let mut attachments = Vec::with_capacity(networks.len());
         for network in networks {
-            let held = self.change_network(*network, |network| network.hold(Holder::Task(task)));
-            if let Some(address) = held.flatten() {
+            let allocated =
+                self.change_network(*network, |network| network.hold(Holder::Task(task)));
+            if let Some(address) = allocated.flatten() {
                 attachments.push(crate::objects::task::Attachment {
                     network: *network,
                     address,
@@ -228,16 +230,16 @@ impl State {
                 continue;
             };
             let desired = self.participants(network);
-            let have: BTreeSet<NodeId> = network.gateways().map(|(node, _)| node).collect();
-            if have == desired {
+            let current: BTreeSet<NodeId> = network.gateways().map(|(node, _)| node).collect();
+            if current == desired {
                 continue;
             }
             let level = self.level();
             self.change_network(*id, |network| {
-                for node in have.difference(&desired) {
+                for node in current.difference(&desired) {
                     network.release_gateway(*node, level);
                 }
-                for node in desired.difference(&have) {
+                for node in desired.difference(&current) {
                     network.hold(Holder::Gateway(*node));
                 }
             });

@@ -43,13 +43,13 @@ impl State {
                 };
                 port.published_port = previous
                     .iter()
-                    .find(|had| {
-                        had.target_port == port.target_port
-                            && had.protocol == port.protocol
-                            && had.publish_mode == port.publish_mode
-                            && is_free(had.published_port)
+                    .find(|previous_port| {
+                        previous_port.target_port == port.target_port
+                            && previous_port.protocol == port.protocol
+                            && previous_port.publish_mode == port.publish_mode
+                            && is_free(previous_port.published_port)
                     })
-                    .map(|had| had.published_port)
+                    .map(|previous_port| previous_port.published_port)
                     .or_else(|| DYNAMIC_PORTS.into_iter().find(|number| is_free(*number)))
                     .ok_or_else(|| Rejected::PortsExhausted {
                         protocol: port.protocol.to_string(),
@@ -135,14 +135,14 @@ impl State {
         previous: Option<&SelectorService>,
     ) -> Result<Vec<Option<u16>>, Rejected> {
         let name = spec.name.as_str();
-        let held: BTreeSet<_> = previous
+        let allocated: BTreeSet<_> = previous
             .iter()
             .flat_map(|it| it.published_ports())
             .collect();
         // What it already holds is accepted, so that a conflict that an automatic rollback left does
         // not block a change of the selector.
         let user = |protocol, number| {
-            if held.contains(&(protocol, number)) {
+            if allocated.contains(&(protocol, number)) {
                 None
             } else {
                 self.port_user(protocol, number)
@@ -168,11 +168,14 @@ impl State {
                 published.push(port.published);
                 continue;
             }
-            let had = previous
+            let previous_port = previous
                 .iter()
                 .flat_map(|it| it.spec.ports.iter().zip(&it.published));
-            let had = had.filter(|(it, _)| (it.protocol, it.port) == (port.protocol, port.port));
-            let mut candidates = had.filter_map(|(_, number)| *number).chain(DYNAMIC_PORTS);
+            let previous_port = previous_port
+                .filter(|(it, _)| (it.protocol, it.port) == (port.protocol, port.port));
+            let mut candidates = previous_port
+                .filter_map(|(_, number)| *number)
+                .chain(DYNAMIC_PORTS);
             let number = candidates
                 .find(|it| {
                     !own.contains(&(port.protocol, *it)) && user(port.protocol, *it).is_none()

@@ -119,7 +119,7 @@ impl State {
         let mut ports = cluster
             .into_iter()
             .flat_map(|it| ports_of(it.spec.routing()));
-        refuse(ports.find_map(|port| {
+        reject_on_conflict(ports.find_map(|port| {
             let mut own = spec.ports.iter();
             let is_own = own.any(|it| (it.protocol, it.published) == (Protocol::Tcp, Some(port)));
             let selector = match self.selector_index.publisher(Protocol::Tcp, port) {
@@ -130,7 +130,7 @@ impl State {
                 Some(name) => format!("selector service {name}"),
                 None => format!("service {}", self.tcp_publishers(port).next()?.name()),
             };
-            Some(needs_port(port, &user))
+            Some(port_conflict_message(port, &user))
         }))
     }
 
@@ -165,7 +165,7 @@ impl State {
                 "route {address} conflicts with a route of {owner}: {why}"
             ))
         });
-        refuse(found)
+        reject_on_conflict(found)
     }
 
     pub(crate) fn check_secret_exists(&self, name: &str) -> Result<(), Rejected> {
@@ -201,10 +201,10 @@ impl State {
                 let user = (other.map(|it| format!("service {}", it.name())))
                     .or_else(|| self.selector_publishing(Protocol::Tcp, port))
                     .filter(|_| adds_first_route)?;
-                Some(needs_port(port, &user))
+                Some(port_conflict_message(port, &user))
             }
         });
-        refuse(found)
+        reject_on_conflict(found)
     }
 
     /// Rejects cluster settings that move the proxy to a port that a service publishes.
@@ -212,9 +212,9 @@ impl State {
         let Some(cluster) = self.cluster().filter(|_| self.supports_routes()) else {
             return Ok(());
         };
-        let present = ports_of(cluster.spec.routing());
+        let current = ports_of(cluster.spec.routing());
         let desired = ports_of(spec.routing()).into_iter();
-        let found = desired.filter(|it| !present.contains(it)).find_map(|port| {
+        let found = desired.filter(|it| !current.contains(it)).find_map(|port| {
             let user = match self.selector_publishing(Protocol::Tcp, port) {
                 Some(selector) => selector,
                 None => format!("service {}", self.tcp_publishers(port).next()?.name()),
@@ -224,7 +224,7 @@ impl State {
                  choose another port"
             ))
         });
-        refuse(found)
+        reject_on_conflict(found)
     }
 
     fn tcp_publishers(&self, port: u16) -> impl Iterator<Item = &Arc<Service>> {
@@ -235,7 +235,7 @@ impl State {
 
 const MOVE_THE_PROXY: &str = "move the proxy with swarmr update --http-port or --https-port";
 
-fn needs_port(port: u16, user: &str) -> String {
+fn port_conflict_message(port: u16, user: &str) -> String {
     format!(
         "routes need port {port}/tcp on every node, but {user} publishes it; remove that port, or \
          {MOVE_THE_PROXY}"
@@ -252,7 +252,7 @@ fn exclusive_network(spec: &ServiceSpec) -> Option<&str> {
     targets.find(|target| matches!(*target, "host" | "none"))
 }
 
-fn refuse(problem: Option<String>) -> Result<(), Rejected> {
+fn reject_on_conflict(problem: Option<String>) -> Result<(), Rejected> {
     problem.map_or(Ok(()), |problem| Err(Rejected::RouteConflict { problem }))
 }
 
@@ -267,7 +267,7 @@ fn check_own_routes(route: &HttpRoute, all: &[HttpRoute]) -> Result<(), Rejected
         _ => Some("both have the same host and path; remove one".to_owned()),
     };
     let address = route.address();
-    refuse(
+    reject_on_conflict(
         why.map(|why| {
             format!("route {address} conflicts with another route of this service: {why}")
         }),

@@ -133,8 +133,8 @@ impl State {
 
     fn first_free_subnet(&self, used: &UsedRanges, prefix: u8) -> Result<Subnet, Rejected> {
         let pools = self.cluster().map_or(&[][..], |it| &it.address_pools);
-        let is_recent = self.level() >= ClusterVersion::THIRD;
-        let start = if is_recent && pools == [DEFAULT_POOL] {
+        let has_third_level = self.level() >= ClusterVersion::THIRD;
+        let start = if has_third_level && pools == [DEFAULT_POOL] {
             DEFAULT_POOL_START
         } else {
             Ipv4Addr::UNSPECIFIED
@@ -144,17 +144,17 @@ impl State {
         let candidates = from_start.chain(all().take_while(|subnet| subnet.base() < start));
         let taken = self.networks.values().map(|network| network.subnet.into());
         let taken: PrefixSet = taken.collect();
-        let mut obstacle = None;
+        let mut overlapping_range = None;
         for subnet in candidates {
             if used.contains_part_of(subnet) {
-                obstacle = obstacle.or_else(|| used.overlap(subnet));
+                overlapping_range = overlapping_range.or_else(|| used.overlap(subnet));
             } else if !taken.overlaps(subnet.into()) {
                 return Ok(subnet);
             }
         }
         let pools: Vec<String> = pools.iter().map(ToString::to_string).collect();
         let pools = pools.join(", ");
-        Err(match obstacle {
+        Err(match overlapping_range {
             Some(with) => Rejected::PoolOverlapsHosts {
                 pools,
                 with: with.to_owned(),

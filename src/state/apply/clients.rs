@@ -24,9 +24,9 @@ impl State {
         expires_at: Timestamp,
     ) -> Applied {
         // If the client exists, this is a retry of a request whose reply was lost.
-        if let Some(made) = self.clients.get(&id) {
+        if let Some(existing) = self.clients.get(&id) {
             return Ok(Reply::Written {
-                version: made.meta.version,
+                version: existing.meta.version,
             });
         }
         let holds_name = |client: &Arc<Client>| client.name == name && client.expires_at > at;

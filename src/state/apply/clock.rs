@@ -26,10 +26,10 @@ use crate::objects::task::{Replacement, Task, Waiting};
 use crate::{State, Table};
 
 /// A jump in the opposite direction within this time is taken as the correction of the one before.
-const CORRECTED_WITHIN: Nanos = Nanos::from_secs(24 * 3600);
+const CORRECTION_WINDOW: Nanos = Nanos::from_secs(24 * 3600);
 /// A jump back within this time after the upgrade to level 3 is taken as the correction of a clock
 /// that the earlier level left in the future.
-const AFTER_UPGRADE: Nanos = Nanos::from_secs(60);
+const UPGRADE_CORRECTION_WINDOW: Nanos = Nanos::from_secs(60);
 
 impl State {
     /// Changes the offset of cluster time. Unlike other operations, this one sets the state's clock
@@ -51,7 +51,7 @@ impl State {
             suspected_error,
             upgraded_at: None,
         };
-        let jump = Jump {
+        let jump = ClockJump {
             index,
             now: self.clock,
             by,
@@ -67,24 +67,24 @@ impl State {
         Reply::Done
     }
 
-    fn shift_objects(&mut self, jump: &Jump) {
+    fn shift_objects(&mut self, jump: &ClockJump) {
         let tasks: Vec<TaskId> = self.tasks.iter().map(|task| task.id).collect();
         for task in tasks {
             self.tasks.change(task, |task| jump.task(task));
         }
-        each(&mut self.nodes, |node| jump.node(node));
-        each(&mut self.services, |service| jump.service(service));
-        each(&mut self.departed, |service| jump.service(service));
-        each(&mut self.volume_moves, |moving| {
-            jump.timer(&mut moving.started_at);
-            jump.timers(&mut moving.stopping_since);
+        update_each(&mut self.nodes, |node| jump.node(node));
+        update_each(&mut self.services, |service| jump.service(service));
+        update_each(&mut self.departed, |service| jump.service(service));
+        update_each(&mut self.volume_moves, |volume_move| {
+            jump.timer(&mut volume_move.started_at);
+            jump.timers(&mut volume_move.stopping_since);
         });
-        each(&mut self.alerts, |alert| {
+        update_each(&mut self.alerts, |alert| {
             jump.timer(&mut alert.since);
             jump.record(u64::MAX, &mut alert.raised_at);
         });
-        each(&mut self.sessions, |it| jump.timer(&mut it.expires_at));
-        each(&mut self.certificates.by_host, |certificate| {
+        update_each(&mut self.sessions, |it| jump.timer(&mut it.expires_at));
+        update_each(&mut self.certificates.by_host, |certificate| {
             jump.timers(certificate.failure.as_mut().map(|it| &mut it.retry_at));
             // A suggested time is the ACME server's, and does not depend on this clock.
             let renewal = certificate.renewal.as_mut();
@@ -98,23 +98,23 @@ impl State {
         if jump.correction.is_none() {
             return;
         }
-        each(&mut self.volumes, |volume| {
+        update_each(&mut self.volumes, |volume| {
             jump.meta(&mut volume.meta);
             if let Some(result) = &mut volume.last_move {
                 jump.record(volume.meta.version, &mut result.at);
             }
         });
-        each(&mut self.networks, |it| jump.meta(&mut it.meta));
-        each(&mut self.local_networks, |it| jump.meta(&mut it.meta));
-        each(&mut self.secrets.all, |it| jump.meta(&mut it.meta));
-        each(&mut self.configs.all, |it| jump.meta(&mut it.meta));
-        each(&mut self.clients, |it| jump.meta(&mut it.meta));
-        each(&mut self.registries, |it| jump.meta(&mut it.meta));
-        each(&mut self.webhooks, |it| jump.meta(&mut it.meta));
-        each(&mut self.users, |it| jump.meta(&mut it.meta));
-        each(&mut self.namespaces, |it| jump.meta(&mut it.meta));
-        each(&mut self.selector_services, |it| jump.meta(&mut it.meta));
-        each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.networks, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.local_networks, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.secrets.all, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.configs.all, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.clients, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.registries, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.webhooks, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.users, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.namespaces, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.selector_services, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
         for document in self.all_documents().cloned().collect::<Vec<_>>() {
             let mut meta = document.meta;
             jump.meta(&mut meta);
@@ -129,7 +129,10 @@ impl State {
 }
 
 /// Changes every object of a table. Unchanged objects stay shared with earlier states.
-fn each<K: Ord + Clone, V: Clone + PartialEq>(table: &mut Table<K, V>, change: impl Fn(&mut V)) {
+fn update_each<K: Ord + Clone, V: Clone + PartialEq>(
+    table: &mut Table<K, V>,
+    change: impl Fn(&mut V),
+) {
     for (key, object) in &table.clone() {
         let mut changed = V::clone(object);
         change(&mut changed);
@@ -152,7 +155,7 @@ impl Correction {
     /// correction.
     fn of(before: ClockAdjustment, at: Timestamp, by: Nanos) -> (Option<Self>, Nanos) {
         let recent = |time: Option<Timestamp>, limit| time.filter(|time| at - *time <= limit);
-        if by < Nanos::ZERO && recent(before.upgraded_at, AFTER_UPGRADE).is_some() {
+        if by < Nanos::ZERO && recent(before.upgraded_at, UPGRADE_CORRECTION_WINDOW).is_some() {
             let future = Self {
                 after: 0,
                 written: at + by..=at,
@@ -161,7 +164,7 @@ impl Correction {
             return (Some(future), Nanos::ZERO);
         }
         let error = before.suspected_error.0;
-        match recent(before.jumped_at, CORRECTED_WITHIN) {
+        match recent(before.jumped_at, CORRECTION_WINDOW) {
             Some(since) if error.signum() == -by.0.signum() => {
                 let correction = Self {
                     after: before.index,
@@ -175,7 +178,7 @@ impl Correction {
     }
 }
 
-struct Jump {
+struct ClockJump {
     index: u64,
     /// The cluster time after the jump.
     now: Timestamp,
@@ -183,7 +186,7 @@ struct Jump {
     correction: Option<Correction>,
 }
 
-impl Jump {
+impl ClockJump {
     fn timer(&self, time: &mut Timestamp) {
         // Zero stands for a time that an older release did not store.
         if *time != Timestamp::default() {
@@ -295,12 +298,12 @@ impl Jump {
         if !task.restarts.recent.is_empty() {
             self.timers(&mut task.restarts.recent);
         }
-        self.timers(task.waiting.as_deref_mut().and_then(end_of));
+        self.timers(task.waiting.as_deref_mut().and_then(deadline_of));
     }
 }
 
 /// Returns the time at which a wait ends, if it has one.
-fn end_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
+fn deadline_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
     match waiting {
         Waiting::RestartDelay(until)
         | Waiting::MinReady(until)
@@ -308,7 +311,7 @@ fn end_of(waiting: &mut Waiting) -> Option<&mut Timestamp> {
         | Waiting::NodeDown(Replacement::At(until)) => Some(until),
         Waiting::CrashLoop(crash_loop) => Some(&mut crash_loop.until),
         Waiting::Fence(fence) => Some(&mut fence.until),
-        Waiting::Leaving(DrainBlocker::NowhereElse(why)) => end_of(why),
+        Waiting::Leaving(DrainBlocker::NowhereElse(why)) => deadline_of(why),
         Waiting::NoSuitableNode(_)
         | Waiting::Predecessor(_)
         | Waiting::AddressesExhausted(_)

@@ -72,12 +72,12 @@ impl State {
             || cluster.spec.routing() != spec.routing()
             || cluster.spec.kubernetes_api() != spec.kubernetes_api()
         {
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
         cluster.spec = spec;
         if cluster.certificate_life() != lifetime && cluster.level >= ClusterVersion::SECOND {
             cluster.certificates_since = index;
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
         cluster.join_tokens = JoinTokens {
             worker: worker_token.unwrap_or_else(|| cluster.join_tokens.worker.clone()),

@@ -15,7 +15,7 @@ use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::selector::route_id;
 use crate::objects::service::Service;
 use crate::objects::volume::VolumeAction;
-use crate::store::file_followers::names_file;
+use crate::store::file_followers::references_file_by_name;
 
 impl State {
     /// Returns the existing services that `op` changes, or whose secret, config or volume it changes.
@@ -98,7 +98,7 @@ impl State {
         move |spec: &ServiceSpec| {
             let in_route = |route: &HttpRoute| route.secrets().any(|it| it == name);
             mounts_any(spec, &versions)
-                || names_file(spec, FileKind::Secret, name)
+                || references_file_by_name(spec, FileKind::Secret, name)
                 || self.effective_routes(spec).iter().any(in_route)
         }
     }
@@ -123,7 +123,7 @@ impl State {
         let versions = self.configs.versions(name).into_iter();
         let versions: BTreeSet<FileId> = versions.map(Into::into).collect();
         move |spec: &ServiceSpec| {
-            mounts_any(spec, &versions) || names_file(spec, FileKind::Config, name)
+            mounts_any(spec, &versions) || references_file_by_name(spec, FileKind::Config, name)
         }
     }
 
@@ -167,7 +167,7 @@ impl State {
     fn affected_volumes(&self, name: &str, action: VolumeAction) -> BTreeSet<String> {
         match (action, self.volume_move(name), self.move_source(name)) {
             (VolumeAction::Backup { .. }, ..) => BTreeSet::new(),
-            (_, Some(moving), _) => moving.volumes.keys().cloned().collect(),
+            (_, Some(volume_move), _) => volume_move.volumes.keys().cloned().collect(),
             (VolumeAction::Move { .. }, None, Ok(from)) => self.move_group(name, from),
             _ => [name.to_owned()].into(),
         }
@@ -228,7 +228,7 @@ impl State {
                 kind: Kind::Service,
                 name: service.name().to_owned(),
             }),
-            None => self.check_rights_unchanged(op, &services, seen),
+            None => self.check_rbac_unchanged(op, &services, seen),
         }
     }
 }

@@ -21,7 +21,7 @@ const ROLES: [&str; 2] = [
     "clusterroles.rbac.authorization.k8s.io",
 ];
 /// The resources that a pod template refers to.
-const USED: [&str; 4] = [
+const POD_REFERENCED_RESOURCES: [&str; 4] = [
     "configmaps",
     "persistentvolumeclaims",
     "secrets",
@@ -36,7 +36,7 @@ impl State {
 
     /// Returns the workloads that use a document, which need not exist, in any of their specs.
     pub fn document_users(&self, key: &DocumentKey) -> Vec<&Arc<Service>> {
-        if !USED.contains(&key.resource.as_str()) {
+        if !POD_REFERENCED_RESOURCES.contains(&key.resource.as_str()) {
             return Vec::new();
         }
         let uses = |service: &&Arc<Service>| {
@@ -72,7 +72,7 @@ impl State {
     ///
     /// Unrelated writes must not fail the condition, because Helm creates all objects of one kind
     /// concurrently. A removal never matters, because it only takes rights away.
-    pub(super) fn check_rights_unchanged(
+    pub(super) fn check_rbac_unchanged(
         &self,
         op: &Op,
         services: &[&Arc<Service>],
@@ -99,18 +99,22 @@ impl State {
         if accounts.is_empty() && bindings.is_empty() {
             return Ok(());
         }
-        let matters = |document: &&Arc<Document>| {
+        let is_relevant = |document: &&Arc<Document>| {
             let namespace = document.key.namespace.as_str();
             let is_in =
                 |namespaces: &[&str]| namespace.is_empty() || namespaces.contains(&namespace);
             let is_role = ROLES.contains(&document.key.resource.as_str());
             (is_role && !bindings.is_empty() && is_in(&bindings))
-                || (!accounts.is_empty() && (is_in(&accounts) || self.binds_outsiders(namespace)))
+                || (!accounts.is_empty()
+                    && (is_in(&accounts) || self.binds_external_subjects(namespace)))
         };
         let resources = ROLES.into_iter().chain(BINDINGS);
         let written = resources.filter(|it| self.documents_written(it) > seen);
         let documents = written.flat_map(|it| self.documents(it, None));
-        match documents.filter(|it| it.meta.version > seen).find(matters) {
+        match documents
+            .filter(|it| it.meta.version > seen)
+            .find(is_relevant)
+        {
             Some(document) => Err(Rejected::ConditionFailed {
                 kind: Kind::Document,
                 name: document.key.resource.clone(),
@@ -120,7 +124,7 @@ impl State {
     }
 
     /// Returns whether a RoleBinding of a namespace names anything but that namespace's accounts.
-    fn binds_outsiders(&self, namespace: &str) -> bool {
+    fn binds_external_subjects(&self, namespace: &str) -> bool {
         self.documents(ROLE_BINDINGS, Some(namespace)).any(|it| {
             let binding = it.json();
             let mut subjects = binding["subjects"].as_array().into_iter().flatten();

@@ -132,11 +132,11 @@ impl State {
         content: Option<DocumentContent>,
     ) {
         if self.document_users.has(&key) || key.is_token_key() || key.resource == ACCOUNTS {
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
         if key.resource == CLAIMS {
             self.touch_waiting(index);
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
         let Some(content) = content else {
             self.documents.remove(&key, index);

@@ -16,14 +16,14 @@ use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Rollout;
 use crate::objects::service::Service;
-use crate::store::file_followers::names_file;
+use crate::store::file_followers::references_file_by_name;
 
 impl<S: FileSpec> Files<S> {
     pub fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
         // If the secret or config exists, this is a retry of a request whose reply was lost.
-        if let Some(made) = self.all.get(&id) {
+        if let Some(existing) = self.all.get(&id) {
             return Ok(Reply::Written {
-                version: made.meta.version,
+                version: existing.meta.version,
             });
         }
         if self.names.contains_key(spec.name()) {
@@ -59,7 +59,7 @@ impl<S: FileSpec> Files<S> {
     ) -> Applied {
         let file = self.known(id, version)?;
         let relabelled = file.spec.relabelled(spec);
-        let relabelled = relabelled.ok_or_else(|| immutable(file))?;
+        let relabelled = relabelled.ok_or_else(|| immutable_error(file))?;
         if let Some(file) = self.all.get_mut(&id) {
             let file = Arc::make_mut(file);
             self.bytes = self.bytes + relabelled.size() - file.spec.size();
@@ -79,7 +79,7 @@ impl<S: FileSpec> Files<S> {
     }
 
     /// Deletes superseded versions that are not in `used`.
-    fn forget_unused(&mut self, used: &BTreeSet<FileId>) {
+    fn prune_unused(&mut self, used: &BTreeSet<FileId>) {
         let unused: Vec<S::Id> = self
             .superseded
             .iter()
@@ -99,7 +99,7 @@ impl<S: FileSpec> Files<S> {
     }
 }
 
-fn immutable<S: FileSpec>(file: &File<S>) -> Rejected {
+fn immutable_error<S: FileSpec>(file: &File<S>) -> Rejected {
     Rejected::Immutable {
         kind: S::KIND,
         name: file.spec.name().to_owned(),
@@ -147,7 +147,7 @@ impl State {
     /// Passes the newest version of a secret or config to the tasks that refer to it by name.
     fn named_file_changed(&mut self, index: u64, kind: FileKind, name: &str) {
         if self.is_file_followed(kind, name) {
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
     }
 
@@ -162,14 +162,14 @@ impl State {
     ) -> Applied {
         let files = table(self);
         // If the new version exists, this is a retry of a request whose reply was lost.
-        if let Some(made) = files.all.get(&renewal.id) {
+        if let Some(existing) = files.all.get(&renewal.id) {
             return Ok(Reply::Written {
-                version: made.meta.version,
+                version: existing.meta.version,
             });
         }
         let previous = files.known(renewal.former, renewal.version)?;
         if previous.superseded || previous.spec.name() != renewal.spec.name() {
-            return Err(immutable(previous));
+            return Err(immutable_error(previous));
         }
         let number = previous.number + 1;
         let versions = files.versions(renewal.spec.name());
@@ -187,7 +187,7 @@ impl State {
             Ok(_) => self.named_file_changed(index, S::FILE_KIND, &name),
             Err(_) => *self = before,
         }
-        self.forgetting_unused_files(moved)
+        self.prune_unused_files(moved)
     }
 
     fn redirect_services(
@@ -221,7 +221,7 @@ impl State {
     pub(super) fn secret_written(&mut self, index: u64, id: SecretId) {
         let name = self.secret(id).map(|secret| secret.spec.name.clone());
         if name.is_some_and(|name| self.index_route_secret(&name)) {
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
     }
 
@@ -256,8 +256,9 @@ impl State {
         let name = file.spec.name().to_owned();
         let versions = files.versions(&name);
         let ids: BTreeSet<FileId> = versions.iter().map(|id| (*id).into()).collect();
-        let is_used =
-            |spec: &ServiceSpec| mounts_any(spec, &ids) || names_file(spec, S::FILE_KIND, &name);
+        let is_used = |spec: &ServiceSpec| {
+            mounts_any(spec, &ids) || references_file_by_name(spec, S::FILE_KIND, &name)
+        };
         let keeps_rollback_targets = self.level() >= ClusterVersion::FOURTH;
         let services: Vec<String> = self
             .services
@@ -289,7 +290,7 @@ impl State {
         }
         // Tasks of older specs may still have it in their assignments.
         if !self.file_followers.is_empty() {
-            self.touched.everything(self.index);
+            self.touched.mark_all_assignments(self.index);
         }
         Ok(Reply::Done)
     }
@@ -331,7 +332,7 @@ impl State {
     /// Deletes superseded versions of secrets and configs that no service uses or can roll back to.
     /// Called with the result of each command that may have dropped the last reference to one, and
     /// returns that result unchanged.
-    pub(super) fn forgetting_unused_files(&mut self, applied: Applied) -> Applied {
+    pub(super) fn prune_unused_files(&mut self, applied: Applied) -> Applied {
         let none = self.secrets.superseded.is_empty() && self.configs.superseded.is_empty();
         if none || applied.is_err() {
             return applied;
@@ -354,8 +355,8 @@ impl State {
         }
         let used: BTreeSet<FileId> = users.iter().map(|(file, _)| *file).collect();
         self.file_users = users.into_iter().collect();
-        self.secrets.forget_unused(&used);
-        self.configs.forget_unused(&used);
+        self.secrets.prune_unused(&used);
+        self.configs.prune_unused(&used);
         applied
     }
 }

@@ -62,7 +62,7 @@ impl State {
         for service in services {
             self.touched.service(service, index);
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         self.touched.begin(index);
     }
 }

@@ -40,7 +40,7 @@ impl State {
             self.activate_routes(index, at);
         }
         self.host_networks_changed(index);
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Done)
     }
 

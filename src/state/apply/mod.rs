@@ -125,7 +125,7 @@ impl State {
                 drain_limit,
             } => self.update_node(index, at, id, version, spec, drain_limit),
             Op::RemoveNode { id, force } => self.remove_node(index, at, id, force),
-            Op::ObserveNodes(news) => self.observe_nodes(index, at, news),
+            Op::ObserveNodes(updates) => self.observe_nodes(index, at, updates),
             Op::NodeFenced { node, since } => self.node_fenced(index, node, since),
             Op::SetMember { node, raft_id } => self.set_member(index, at, node, raft_id),
             Op::CreateService { id, spec, login } => {
@@ -141,7 +141,7 @@ impl State {
                 let applied = match *change {
                     ServiceChange::Spec(spec) => {
                         let applied = self.update_service(index, at, id, version, spec);
-                        self.forgetting_unused_files(applied)
+                        self.prune_unused_files(applied)
                     }
                     ServiceChange::RollBack => self.roll_back_service(index, at, id, version),
                 };
@@ -151,7 +151,7 @@ impl State {
             Op::RunJob { id, request } => self.run_job(index, at, id, request),
             Op::RemoveService { id } => {
                 let applied = self.remove_service(index, at, id);
-                self.forgetting_unused_files(applied)
+                self.prune_unused_files(applied)
             }
             Op::Rebalance { service } => self.set_rebalance(index, at, service, true),
             Op::CreateNetwork { id, spec } => self.create_network(index, at, id, *spec),
@@ -235,7 +235,7 @@ impl State {
                 }
                 Ok(Reply::Done)
             }
-            Op::ScaleServices(found) => Ok(self.scale_services(index, at, found)),
+            Op::ScaleServices(decisions) => Ok(self.scale_services(index, at, decisions)),
             Op::ChangeAlerts { raised, ended } => self.change_alerts(at, raised, ended),
             Op::NoteBackup => {
                 self.backed_up_at = Some(at);
@@ -243,7 +243,7 @@ impl State {
             }
             Op::CreateWebhook { name, want } => self.create_webhook(index, at, name, want),
             Op::RemoveWebhook { name } => self.remove_webhook(&name),
-            Op::NoteDeliveries(news) => self.record_deliveries(news),
+            Op::NoteDeliveries(updates) => self.record_deliveries(updates),
             Op::NodeShutsDown { node, limit } => self.record_node_shutdown(index, at, node, limit),
             Op::CreateLocalNetwork { id, spec } => self.create_local_network(index, at, id, *spec),
             Op::ReserveAttachment { node, request } => {

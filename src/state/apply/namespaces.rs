@@ -106,7 +106,7 @@ impl State {
     /// Quotas and weights decide which tasks are placed, and labels which peers a policy allows.
     fn namespaces_changed(&mut self, index: u64) {
         self.touch_waiting(index);
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 
     /// Rejects a new namespace that would take over objects, or data that services of `default` use.

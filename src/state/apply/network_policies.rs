@@ -47,7 +47,7 @@ impl State {
     /// Tasks that a policy selects cannot be placed on nodes with an older release.
     fn policies_changed(&mut self, index: u64) {
         self.touch_waiting(index);
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 
     /// Rejects a spec under which a policy would select tasks that it cannot restrict.

@@ -24,9 +24,9 @@ impl State {
         spec: NetworkSpec,
     ) -> Applied {
         // If the network exists, this is a retry of a request whose reply was lost.
-        if let Some(made) = self.networks.get(&id) {
+        if let Some(existing) = self.networks.get(&id) {
             return Ok(Reply::Written {
-                version: made.meta.version,
+                version: existing.meta.version,
             });
         }
         self.check_network_name(&spec.name)?;
@@ -134,7 +134,7 @@ impl State {
     }
 
     fn networks_changed(&mut self, index: u64) {
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         self.host_networks_changed(index);
     }
 }

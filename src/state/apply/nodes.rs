@@ -173,14 +173,14 @@ impl State {
         at: Timestamp,
         observations: Vec<NodeObservation>,
     ) -> Applied {
-        let mut seen = Vec::with_capacity(observations.len());
+        let mut changed = Vec::with_capacity(observations.len());
         let follows_addresses = self.level() >= ClusterVersion::THIRD;
         let follows_engines = self.level() >= ClusterVersion::FOURTH;
         for observation in observations {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
             };
-            seen.push((observation.node, Some(node.clone())));
+            changed.push((observation.node, Some(node.clone())));
             let node = Arc::make_mut(node);
             if let Some((state, message)) = observation.state {
                 let since = if node.status.state == state {
@@ -220,14 +220,14 @@ impl State {
         }
         // A node that leaves the cluster disconnects its standalone containers, so drop their
         // attachments.
-        for (id, _) in &seen {
+        for (id, _) in &changed {
             let has_left = self.node(*id).is_some_and(|node| node.status.has_left());
             if has_left && self.attachments.contains_key(id) {
                 self.drop_attachments(|node, _| node == *id);
             }
         }
-        self.nodes_changed(index, &seen);
-        let mut pairs = seen
+        self.nodes_changed(index, &changed);
+        let mut pairs = changed
             .iter()
             .filter_map(|(id, before)| before.as_ref().zip(self.nodes.get(id)));
         if pairs.any(|(before, after)| differ_in_network(before, after)) {
@@ -317,7 +317,7 @@ impl State {
             // notified that the old group is gone.
             self.forget_former_manager(id);
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Written { version: index })
     }
 
@@ -341,7 +341,7 @@ impl State {
         self.settle_gateways(&networks);
         let on_every_node =
             |service: &Service| matches!(service.spec.mode, Mode::Global(_) | Mode::GlobalJob(_));
-        let concerned: BTreeSet<ServiceId> = nodes
+        let affected: BTreeSet<ServiceId> = nodes
             .iter()
             .flat_map(|(node, before)| self.affected_services_on(*node, before.as_deref()))
             .chain(self.services_waiting_for_nodes())
@@ -354,45 +354,41 @@ impl State {
                     .map(|service| service.id),
             )
             .collect();
-        for service in concerned {
+        for service in affected {
             self.touched.service(service, index);
         }
         for (node, _) in nodes {
             self.touched.node(*node, index);
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 
     /// Returns the services with tasks on node `id` that must be reconciled after the node changed.
     /// If only the node's labels changed and its taints did not, omits the services whose constraints
     /// evaluate as before.
     fn affected_services_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
-        let here: BTreeSet<ServiceId> = self.tasks_on(id).map(|task| task.service).collect();
+        let local_services: BTreeSet<ServiceId> =
+            self.tasks_on(id).map(|task| task.service).collect();
         let (Some(before), Some(after)) = (before, self.nodes.get(&id)) else {
-            return here;
+            return local_services;
         };
         let mut relabelled = before.clone();
         relabelled.meta = after.meta;
         relabelled.spec.labels.clone_from(&after.spec.labels);
         if relabelled != **after || !before.spec.taints().eq(after.spec.taints()) {
-            return here;
+            return local_services;
         }
-        let suits_both_or_none = |constraint: &String| {
+        let has_same_result = |constraint: &String| {
             let constraint: Result<Constraint, _> = constraint.parse();
             constraint.is_ok_and(|it| it.holds(&before.facts()) == it.holds(&after.facts()))
         };
-        let concerned = |id: &ServiceId| {
+        let affected = |id: &ServiceId| {
             self.services.get(id).is_none_or(|service| {
                 let mut specs = service.specs.values();
-                !specs.all(|spec| {
-                    spec.task_template
-                        .constraints()
-                        .iter()
-                        .all(suits_both_or_none)
-                })
+                !specs.all(|spec| spec.task_template.constraints().iter().all(has_same_result))
             })
         };
-        here.into_iter().filter(concerned).collect()
+        local_services.into_iter().filter(affected).collect()
     }
 
     /// Updates this node's entries in the indexes of drained nodes, unresponsive nodes and nodes

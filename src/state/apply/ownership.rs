@@ -61,7 +61,7 @@ impl State {
             _ => return self.check_other_ownership(op),
         };
         match spec.and_then(|spec| Some((spec, spec.workload()?))) {
-            Some((spec, workload)) => Err(self.owned(
+            Some((spec, workload)) => Err(self.ownership_error(
                 (Kind::Service, &spec.name),
                 (workload.kind.resource(), &workload.name),
                 verb,
@@ -121,10 +121,10 @@ impl State {
                 _ => return Ok(()),
             },
         };
-        Err(self.owned((kind, name), document, verb))
+        Err(self.ownership_error((kind, name), document, verb))
     }
 
-    fn owned(
+    fn ownership_error(
         &self,
         (kind, name): (Kind, &str),
         (resource, document): (&str, &str),

@@ -28,7 +28,7 @@ impl TaskRequirements {
     }
 
     /// Returns whether placing a task reads the task table, so that earlier ones must be in it.
-    pub(super) const fn read_tasks(&self) -> bool {
+    pub(super) const fn reads_task_table(&self) -> bool {
         self.has_claims || self.has_volumes
     }
 }

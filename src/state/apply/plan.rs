@@ -26,7 +26,9 @@ impl State {
         while let Some(change) = changes.peek() {
             if let Change::CreateTask(new) = change {
                 self.load_requirements(&mut requirements, new.service, new.spec_version);
-                if let Some(requirements) = requirements.as_ref().filter(|it| !it.read_tasks()) {
+                if let Some(requirements) =
+                    requirements.as_ref().filter(|it| !it.reads_task_table())
+                {
                     taken += self.create_tasks(index, at, &mut changes, requirements);
                     continue;
                 }
@@ -264,7 +266,7 @@ impl State {
         let (Some(task), Some(requirements)) = (task, requirements) else {
             return false;
         };
-        let had = task.waiting.clone();
+        let previous_waiting = task.waiting.clone();
         let slot = task.slot;
         match self.allocate_on_node(id, slot, node, requirements) {
             Ok(allocation) => {
@@ -276,7 +278,8 @@ impl State {
             }
             Err(PlacementError::Waiting(waiting)) => {
                 let waiting = Some(Box::new(waiting));
-                had != waiting && self.change_task(index, at, id, |task| task.waiting = waiting)
+                previous_waiting != waiting
+                    && self.change_task(index, at, id, |task| task.waiting = waiting)
             }
             Err(PlacementError::NotEligible) => false,
         }

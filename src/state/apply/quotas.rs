@@ -64,8 +64,8 @@ impl State {
             QuotaResource::Services,
             previous.is_none().into(),
         )?;
-        let had = previous.map_or(0, |it| it.spec.ports().len());
-        let ports = spec.ports().len().saturating_sub(had);
+        let previous_count = previous.map_or(0, |it| it.spec.ports().len());
+        let ports = spec.ports().len().saturating_sub(previous_count);
         self.check_quota(&spec.name, QuotaResource::PublishedPorts, ports)?;
 
         // An admin's service may mount the volumes of other namespaces than its own.

@@ -18,12 +18,14 @@ impl State {
     pub fn recover(&mut self, index: u64, at: Timestamp, recovery: Recovery) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let Recovery { node, raft_id } = recovery;
-        let me = node.id;
+        let own_id = node.id;
         let members = self.nodes.values().filter(|it| it.member.is_some());
-        let previous = members.filter(|it| it.id != me).map(|it| FormerManager {
-            node: it.id,
-            addr: it.addr.clone(),
-        });
+        let previous = members
+            .filter(|it| it.id != own_id)
+            .map(|it| FormerManager {
+                node: it.id,
+                addr: it.addr.clone(),
+            });
         let cluster = Arc::make_mut(cluster);
         // Raise the format level to this node's. It is the only Raft member, so no other manager
         // has to support that level.
@@ -37,17 +39,17 @@ impl State {
                 .retain(|it| it.node != previous.node);
             cluster.former_managers.push(previous);
         }
-        cluster.former_managers.retain(|it| it.node != me);
+        cluster.former_managers.retain(|it| it.node != own_id);
         // The recovering node may be using the ID of a removed node, so lift any revocation of that
         // ID.
-        cluster.revoked.retain(|it| it.node != me);
+        cluster.revoked.retain(|it| it.node != own_id);
         let others: Vec<NodeId> = cluster.former_managers.iter().map(|it| it.node).collect();
         for other in others {
             if self.nodes.contains_key(&other) {
                 self.set_member(index, at, other, None)?;
             }
         }
-        match self.nodes.get_mut(&me) {
+        match self.nodes.get_mut(&own_id) {
             None => drop(self.add_node(index, at, node)?),
             Some(known) => {
                 let known = Arc::make_mut(known);
@@ -57,7 +59,7 @@ impl State {
                 known.description = node.description;
             }
         }
-        self.index_node(me);
+        self.index_node(own_id);
         self.rebuild_volume_index();
         if self.level() >= ClusterVersion::FOURTH {
             self.recover_volumes(index, at, raft_id);
@@ -66,7 +68,7 @@ impl State {
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.
         self.sessions.clear();
-        self.set_member(index, at, me, Some(raft_id))
+        self.set_member(index, at, own_id, Some(raft_id))
     }
 
     /// Records that a manager of the Raft group that lost quorum has been notified of the recovery.

@@ -29,7 +29,7 @@ impl State {
         };
         self.registries.insert(name, Arc::new(registry));
         // Tasks that wait for these credentials may be on any node.
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Written { version: index })
     }
 
@@ -37,7 +37,7 @@ impl State {
         if self.registries.remove(name).is_none() {
             return Err(not_found(Kind::Registry, &name));
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Done)
     }
 }

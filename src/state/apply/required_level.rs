@@ -42,11 +42,11 @@ impl State {
         if self.level() >= ClusterVersion::NEWEST {
             return None;
         }
-        let known = self.managers().map(|node| node.description.level()).min()?;
-        let known = known.min(ClusterVersion::NEWEST);
+        let supported = self.managers().map(|node| node.description.level()).min()?;
+        let supported = supported.min(ClusterVersion::NEWEST);
         let is_held = self.cluster()?.spec.holds_level();
-        (known > self.level() && !is_held && self.managers().all(|it| is_ready(it)))
-            .then_some(known)
+        (supported > self.level() && !is_held && self.managers().all(|it| is_ready(it)))
+            .then_some(supported)
     }
 
     /// Rejects operations that need a higher level, and new managers that do not support the
@@ -100,8 +100,8 @@ impl State {
 
     /// Describes what keeps the cluster below `needs`, and how to fix it.
     fn describe_level_blocker(&self, needs: ClusterVersion) -> String {
-        let named = |is_meant: fn(&Node, ClusterVersion) -> bool| {
-            let managers = self.managers().filter(|node| is_meant(node, needs));
+        let named = |matches_node: fn(&Node, ClusterVersion) -> bool| {
+            let managers = self.managers().filter(|node| matches_node(node, needs));
             let names: Vec<&str> = managers.map(|node| node.name_text()).collect();
             names.join(", ")
         };

@@ -45,15 +45,15 @@ impl State {
             .previous
             .clone()
             .ok_or_else(|| no_previous(service))?;
-        let back = Rollback {
-            previous: Some(present(service)),
+        let rollback_request = Rollback {
+            previous: Some(current_as_previous(service)),
             cause: RevisionCause::RolledBack {
                 to: service.revision_of(to.spec_version),
             },
             to,
             message: "manually requested rollback",
         };
-        self.begin_rollback(index, at, id, back)?;
+        self.begin_rollback(index, at, id, rollback_request)?;
         Ok(Reply::Written { version: index })
     }
 
@@ -68,13 +68,13 @@ impl State {
         revision: u64,
     ) -> Applied {
         let service = self.require_service(id)?;
-        let back = Rollback {
+        let rollback_request = Rollback {
             to: Previous { spec, spec_version },
-            previous: Some(present(service)),
+            previous: Some(current_as_previous(service)),
             cause: RevisionCause::RolledBack { to: Some(revision) },
             message: &format!("manually requested rollback to revision {revision}"),
         };
-        self.begin_rollback(index, at, id, back)
+        self.begin_rollback(index, at, id, rollback_request)
     }
 
     /// Rolls back automatically after a failed update. This clears the previous spec, so that the
@@ -90,7 +90,7 @@ impl State {
         let to = service
             .rollback_target()
             .ok_or_else(|| no_previous(service))?;
-        let back = Rollback {
+        let rollback_request = Rollback {
             previous: None,
             cause: RevisionCause::RolledBackByItself {
                 to: service.revision_of(to.spec_version),
@@ -98,7 +98,7 @@ impl State {
             to,
             message,
         };
-        self.begin_rollback(index, at, id, back)
+        self.begin_rollback(index, at, id, rollback_request)
     }
 
     pub(super) fn fail_rollout(
@@ -177,45 +177,48 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        back: Rollback<'_>,
+        rollback_request: Rollback<'_>,
     ) -> Applied {
         let service = self.require_service(id)?.clone();
         // The old spec's networks and files may have been removed, which makes the rollback
         // impossible.
-        self.check_networks(&back.to.spec)?;
-        self.check_files(&back.to.spec)?;
-        self.check_volumes(id, &back.to.spec)?;
-        self.check_isolation(id, &back.to.spec)?;
+        self.check_networks(&rollback_request.to.spec)?;
+        self.check_files(&rollback_request.to.spec)?;
+        self.check_volumes(id, &rollback_request.to.spec)?;
+        self.check_isolation(id, &rollback_request.to.spec)?;
         // A failed update must be undone even if another service has taken a route since.
-        if !matches!(back.cause, RevisionCause::RolledBackByItself { .. }) {
-            self.check_routes(id, &back.to.spec)?;
+        if !matches!(
+            rollback_request.cause,
+            RevisionCause::RolledBackByItself { .. }
+        ) {
+            self.check_routes(id, &rollback_request.to.spec)?;
         }
-        let endpoint = self.allocate_endpoint(id, &back.to.spec, &service.endpoint)?;
+        let endpoint = self.allocate_endpoint(id, &rollback_request.to.spec, &service.endpoint)?;
         let mut service = Arc::unwrap_or_clone(service);
         service.record_initial_revision();
         self.record_health(&mut service, at);
-        let mut spec_version = back.to.spec_version;
-        if self.has_unreachable_tasks(&service, &back.to.spec) {
+        let mut spec_version = rollback_request.to.spec_version;
+        if self.has_unreachable_tasks(&service, &rollback_request.to.spec) {
             spec_version = index;
             service.renewed = index;
         }
         let redeploys = service.spec_version != spec_version;
-        let mut spec = back.to.spec;
+        let mut spec = rollback_request.to.spec;
         service.scaling = service.scaling_after_rollback(&mut spec, index);
         let old = std::mem::replace(&mut service.spec, spec);
         service.spec_version = spec_version;
-        service.previous = back.previous;
+        service.previous = rollback_request.previous;
         service.endpoint = endpoint;
         service
             .specs
             .insert(service.spec_version, service.spec.clone());
-        service.record_revision(at, back.cause);
+        service.record_revision(at, rollback_request.cause);
         if service.job.is_none() {
             let rollback = Rollout::started(
                 RolloutState::RollbackStarted,
                 service.spec_version,
                 at,
-                back.message,
+                rollback_request.message,
             );
             service.rollout = Some(rollback.follows(service.rollout.as_ref()));
         }
@@ -235,7 +238,7 @@ fn no_previous(service: &Service) -> Rejected {
     }
 }
 
-fn present(service: &Service) -> Previous {
+fn current_as_previous(service: &Service) -> Previous {
     Previous {
         spec: service.spec.clone(),
         spec_version: service.spec_version,

@@ -59,7 +59,7 @@ impl State {
             };
             cluster.certificates_since = index;
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(written)
     }
 
@@ -115,7 +115,7 @@ impl State {
             let root_key = cluster.authority.key_pem.clone();
             self.replace_other_keys(index, at, &root_key);
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Written { version: index })
     }
 

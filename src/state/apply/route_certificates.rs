@@ -16,7 +16,7 @@ use crate::{DocumentKey, State};
 impl State {
     pub(super) fn change_certificates(&mut self, index: u64, change: CertificateChange) -> Applied {
         self.certificates.change(change)?;
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
         Ok(Reply::Written { version: index })
     }
 
@@ -26,7 +26,7 @@ impl State {
             && self.has_routes()
             && self.index_route_secret(&format!("{}/{}", key.namespace, key.name))
         {
-            self.touched.everything(index);
+            self.touched.mark_all_assignments(index);
         }
     }
 }

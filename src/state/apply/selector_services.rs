@@ -34,7 +34,7 @@ impl State {
                 .get(name)
                 .and_then(|id| self.service(*id));
             let has_dns_name = service.is_none_or(|it| it.spec.semantics().has_dns_name);
-            if has_dns_name && self.has_name_in_any_case(name) {
+            if has_dns_name && self.has_name_ignoring_case(name) {
                 let kind = Kind::Service;
                 let name = name.to_owned();
                 return Err(Rejected::NameTaken { kind, name });
@@ -42,11 +42,11 @@ impl State {
         }
         self.check_nodes_support("selector services")?;
         let network = self.selector_network(&spec.network)?.clone();
-        let had = previous
+        let previous_count = previous
             .as_ref()
             .map_or(0, |it| it.published_ports().count());
         let requested_ports = spec.ports.iter().filter(|it| it.published.is_some());
-        let more = requested_ports.count().saturating_sub(had);
+        let more = requested_ports.count().saturating_sub(previous_count);
         self.check_quota(name, QuotaResource::PublishedPorts, more)?;
         let published = self.allocate_selector_ports(&spec, previous.as_deref())?;
         if !spec.kubernetes {
@@ -139,8 +139,8 @@ impl State {
             self.change_network(network.id, |it| it.allocate_at(offset, Holder::Selector));
             return Ok(spec.address);
         }
-        let held = self.change_network(network.id, |it| it.hold(Holder::Selector));
-        Ok(held.flatten())
+        let allocated = self.change_network(network.id, |it| it.hold(Holder::Selector));
+        Ok(allocated.flatten())
     }
 
     fn release_selector_address(&mut self, selector: &SelectorService) {
@@ -172,7 +172,7 @@ impl State {
         self.settle_gateways(&networks);
         // Tasks may be waiting for the addresses that were released.
         self.touch_waiting(index);
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 }
 

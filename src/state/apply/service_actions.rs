@@ -18,15 +18,15 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        steer: ServiceAction,
+        action: ServiceAction,
     ) -> Applied {
         let service = self.require_service(id)?;
-        if let ServiceAction::RollBackTo { revision } = steer {
+        if let ServiceAction::RollBackTo { revision } = action {
             return self.roll_back_to(index, at, id, revision);
         }
         let mut service = Service::clone(service);
         let is_workload = service.spec.is_workload();
-        let changed = match steer {
+        let changed = match action {
             ServiceAction::Promote { from, to_the_end } => promote(&mut service, from, to_the_end)?,
             // A workload's document says whether it is paused, also while it has no rollout.
             ServiceAction::Pause if is_workload => pause(&mut service).unwrap_or(false),

@@ -31,14 +31,14 @@ impl State {
     ) -> Applied {
         // If the ID is known, this is a retry of a request whose reply was lost. The service may
         // have been removed in the meantime, so check the removed services too.
-        if let Some(made) = self.service_or_departed(id) {
+        if let Some(existing) = self.service_or_departed(id) {
             return Ok(Reply::Written {
-                version: made.meta.version,
+                version: existing.meta.version,
             });
         }
         // DNS is case-insensitive, so names that differ only in case would collide.
         let differs_in_case =
-            || self.level() >= ClusterVersion::THIRD && self.has_name_in_any_case(&spec.name);
+            || self.level() >= ClusterVersion::THIRD && self.has_name_ignoring_case(&spec.name);
         if self.service_names.contains_key(&spec.name) || differs_in_case() {
             return Err(Rejected::NameTaken {
                 kind: Kind::Service,
@@ -322,11 +322,11 @@ impl State {
     /// Updates the index of services whose tasks are rebalanced, either on request or
     /// automatically.
     pub(crate) fn index_balance(&mut self, id: ServiceId) {
-        let wants = self.services.get(&id).is_some_and(|service| {
+        let is_rebalanced = self.services.get(&id).is_some_and(|service| {
             let extension = service.spec.swarmr.as_ref();
             service.rebalance || extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto))
         });
-        if wants {
+        if is_rebalanced {
             self.balanced.insert(id);
         } else {
             self.balanced.remove(&id);

@@ -42,7 +42,7 @@ impl State {
         let address = match self.networks.get(&network) {
             Some(overlay) => {
                 let fixed = fixed_address(overlay, request)?;
-                Some(self.hold_for_container(node, network, fixed)?)
+                Some(self.allocate_container_address(node, network, fixed)?)
             }
             None => None,
         };
@@ -79,7 +79,9 @@ impl State {
                 && match (self.networks.get(&network), container.address) {
                     (Some(overlay), fixed @ Some(_)) => {
                         overlay.spec.attachable
-                            && self.hold_for_container(node, network, fixed).is_ok()
+                            && self
+                                .allocate_container_address(node, network, fixed)
+                                .is_ok()
                     }
                     (None, None) => self.local_networks.contains_key(&network),
                     _ => false,
@@ -148,7 +150,7 @@ impl State {
     ///
     /// Containers of one node may share a fixed address: Compose creates the replacement of a
     /// container before it removes the old one, and the engine lets only one of them run.
-    fn hold_for_container(
+    fn allocate_container_address(
         &mut self,
         node: NodeId,
         id: NetworkId,
@@ -208,9 +210,9 @@ impl State {
             0 => self.attachments.remove(&node),
             _ => self.attachments.insert(node, Arc::new(attachments)),
         };
-        let held = before.map(|it| it.addresses()).unwrap_or_default();
+        let allocated = before.map(|it| it.addresses()).unwrap_or_default();
         let mut freed = BTreeSet::new();
-        for (network, address) in held.difference(&used) {
+        for (network, address) in allocated.difference(&used) {
             self.change_network(*network, |network| network.release(*address));
             freed.insert(*network);
         }
@@ -218,7 +220,7 @@ impl State {
             self.settle_gateways(&freed);
             self.touch_waiting(index);
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 }
 

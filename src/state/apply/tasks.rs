@@ -22,7 +22,7 @@ impl State {
         let changed = self.tasks.change(id, |task| {
             let had_ended = task.has_ended();
             change(task);
-            settle(task, at);
+            update_derived_fields(task, at);
             task.meta.write(index, at);
             task.has_ended() && !had_ended
         });
@@ -63,7 +63,7 @@ impl State {
     pub(crate) fn touch_waiting(&mut self, index: u64) {
         // Once per command is enough. A service that starts waiting later in the same command is
         // marked by that change.
-        if !self.touched.begin_waking(index) {
+        if !self.touched.mark_waiting_once(index) {
             return;
         }
         let waiting: Vec<ServiceId> = self
@@ -110,7 +110,7 @@ impl State {
 }
 
 /// Updates the fields that follow from a task's new state.
-fn settle(task: &mut Task, at: Timestamp) {
+fn update_derived_fields(task: &mut Task, at: Timestamp) {
     if task.node.is_none() && !task.is_wanted() && !task.has_ended() {
         // No node will report the shutdown of a task that was never assigned.
         task.status.state = TaskState::Shutdown;

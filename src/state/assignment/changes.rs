@@ -29,14 +29,14 @@ impl Changes {
     pub(crate) fn between(old: &State, new: &State) -> Self {
         let overlays = new.changed_networks(old).filter(is_redefined);
         let local = new.changed_local_networks(old);
-        let networks: BTreeSet<NetworkId> = (overlays.filter_map(either).map(|it| it.id))
-            .chain(local.filter_map(either).map(|it| it.id))
+        let networks: BTreeSet<NetworkId> = (overlays.filter_map(new_or_old).map(|it| it.id))
+            .chain(local.filter_map(new_or_old).map(|it| it.id))
             .collect();
 
         let departed = between(&old.departed, &new.departed);
         let services = new.changed_services(old).chain(departed);
         let mut services: BTreeSet<ServiceId> =
-            services.filter_map(either).map(|it| it.id).collect();
+            services.filter_map(new_or_old).map(|it| it.id).collect();
         if old.level() != new.level() {
             services.extend(new.services.keys().chain(new.departed.keys()));
         } else if !networks.is_empty() {
@@ -50,8 +50,12 @@ impl Changes {
         }
 
         let nodes = new.changed_nodes(old).filter(affects_tasks);
-        let tasks: Vec<_> = (new.changed_tasks(old).into_iter().filter_map(either))
-            .chain(nodes.filter_map(either).flat_map(|it| new.tasks_on(it.id)))
+        let tasks: Vec<_> = (new.changed_tasks(old).into_iter().filter_map(new_or_old))
+            .chain(
+                nodes
+                    .filter_map(new_or_old)
+                    .flat_map(|it| new.tasks_on(it.id)),
+            )
             .chain(services.iter().flat_map(|id| new.tasks_of(*id)))
             .collect();
         services.extend(tasks.iter().map(|task| task.service));
@@ -105,8 +109,8 @@ pub(crate) fn readdressed_services(old: &State, new: &State) -> BTreeSet<Service
     let is_relabelled = |task: &Arc<Task>| old.task_metadata(task.id) != new.task_metadata(task.id);
     let tasks =
         tasks.filter(|&(old, new)| placed(old) != placed(new) || new.is_some_and(is_relabelled));
-    (services.filter_map(either).map(|it| it.id))
-        .chain(tasks.filter_map(either).map(|it| it.service))
+    (services.filter_map(new_or_old).map(|it| it.id))
+        .chain(tasks.filter_map(new_or_old).map(|it| it.service))
         .collect()
 }
 
@@ -127,15 +131,15 @@ fn changed_hosts_and_secrets(old: &State, new: &State) -> (BTreeSet<String>, BTr
     let used = routes.iter().flat_map(|route| route.secrets());
     secrets.extend(used.map(str::to_owned));
 
-    let certificates = new.changed_route_certificates(old).filter_map(either);
+    let certificates = new.changed_route_certificates(old).filter_map(new_or_old);
     let challenges = between(&old.certificates.challenges, &new.certificates.challenges);
     let hosts = (routes.iter().map(|route| &route.host))
         .chain(certificates.map(|it| &it.host))
-        .chain(challenges.filter_map(either).map(|it| &it.host));
+        .chain(challenges.filter_map(new_or_old).map(|it| &it.host));
     (hosts.cloned().collect(), secrets)
 }
 
-fn either<T>((old, new): (Option<T>, Option<T>)) -> Option<T> {
+fn new_or_old<T>((old, new): (Option<T>, Option<T>)) -> Option<T> {
     new.or(old)
 }
 

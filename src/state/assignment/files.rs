@@ -13,7 +13,7 @@ use swarmr_spec::{ConfigId, SecretId, ServiceId, ServiceSpec};
 use super::spec_counts::SpecCounts;
 use crate::State;
 use crate::objects::document::DocumentKey;
-use crate::objects::pod::hashed;
+use crate::objects::pod::hash_128;
 use crate::store::file_followers::follows_files;
 
 /// Limit on the payloads in one assignment: half of a session's maximum message size.
@@ -97,7 +97,7 @@ impl State {
             namespace,
             &reference.name,
         ))?;
-        let bits = hashed(&format!(
+        let bits = hash_128(&format!(
             "{} {} {}",
             document.key, document.content.uid, document.meta.version
         ));
@@ -123,24 +123,24 @@ impl State {
             .filter(|(_, spec)| follows_files(spec))
     }
 
-    /// Returns the files of a spec whose payloads are not in `given` yet.
+    /// Returns the files of a spec whose payloads are not in `included` yet.
     fn files_of(
         &self,
         spec: &ServiceSpec,
-        given: &BTreeMap<FileId, AssignedFile>,
+        included: &BTreeMap<FileId, AssignedFile>,
     ) -> Vec<AssignedFile> {
-        let is_given = |id| given.get(&id).is_some_and(|file| file.data.is_some());
+        let is_included = |id| included.get(&id).is_some_and(|file| file.data.is_some());
         let named = spec.value_refs().filter(|it| !it.kubernetes);
         let named = named.filter_map(|it| self.file_named(it.kind, &it.name));
         let ids: BTreeSet<FileId> = spec.files().map(|file| file.id).chain(named).collect();
-        let missing = ids.into_iter().filter(|id| !is_given(*id));
+        let missing = ids.into_iter().filter(|id| !is_included(*id));
         let namespace = self.namespace_of(&spec.name);
         let documents = spec
             .value_refs()
             .filter(|it| it.kubernetes)
             .filter_map(|it| self.document_file(namespace, it));
         let documents: BTreeMap<FileId, AssignedFile> = documents
-            .filter(|it| !is_given(it.id))
+            .filter(|it| !is_included(it.id))
             .map(|it| (it.id, it))
             .collect();
         missing

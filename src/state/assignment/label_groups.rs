@@ -85,9 +85,10 @@ impl State {
                 tasks,
             };
             let is_labelled_alone = |task: &&Task| self.has_own_labels(service, task);
-            let (alone, alike): (Vec<_>, Vec<_>) = tasks.into_iter().partition(is_labelled_alone);
-            groups.extend((!alike.is_empty()).then(|| group(alike)));
-            groups.extend(alone.into_iter().map(|task| group(vec![task])));
+            let (individual, shared): (Vec<_>, Vec<_>) =
+                tasks.into_iter().partition(is_labelled_alone);
+            groups.extend((!shared.is_empty()).then(|| group(shared)));
+            groups.extend(individual.into_iter().map(|task| group(vec![task])));
         }
         groups
     }

@@ -35,9 +35,9 @@ impl State {
         let pods = self
             .following_specs(specs)
             .filter(|it| it.1.needs_sandbox());
-        let incoming = self.volume_moves().flat_map(|moving| {
-            let volumes = moving.volumes.keys();
-            volumes.flat_map(move |volume| self.incoming_specs(moving, volume, node))
+        let incoming = self.volume_moves().flat_map(|volume_move| {
+            let volumes = volume_move.volumes.keys();
+            volumes.flat_map(move |volume| self.incoming_specs(volume_move, volume, node))
         });
         for (service, spec) in waiting.chain(pods).chain(incoming) {
             let Some(service) = self.services.get(&service) else {

@@ -268,7 +268,7 @@ impl State {
             tables.update(self, network);
             assignment.networks.push(AssignedNetwork {
                 services: self.services_on(network),
-                held: self.held_on(network),
+                held: self.live_task_addresses_on(network),
                 ..tables.assemble(node)?
             });
             let selectors = self
@@ -302,11 +302,11 @@ impl State {
     ) -> Option<Assignment> {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
-        let is_recent = cluster.level >= ClusterVersion::THIRD;
+        let has_third_level = cluster.level >= ClusterVersion::THIRD;
         Some(Assignment {
             // Host access stays disabled below the third level, where managers can still be
             // downgraded, because the cluster setting that disables it also requires that level.
-            host_access: is_recent && !cluster.spec.denies_task_host_access(),
+            host_access: has_third_level && !cluster.spec.denies_task_host_access(),
             node_addresses: Vec::new(),
             local_networks: self.assigned_local_networks(node, specs),
             attachments: self.attachments.get(&node).cloned(),

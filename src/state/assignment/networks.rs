@@ -283,7 +283,7 @@ impl State {
         !task.has_ended() && self.is_on_live_node(task)
     }
 
-    pub(super) fn held_on(&self, network: &Network) -> Vec<Ipv4Addr> {
+    pub(super) fn live_task_addresses_on(&self, network: &Network) -> Vec<Ipv4Addr> {
         let held = network.held.iter().filter(|(_, holder)| match holder {
             Holder::Task(id) => self.task(*id).is_some_and(|it| self.keeps_connections(it)),
             _ => false,

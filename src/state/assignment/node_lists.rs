@@ -81,9 +81,9 @@ pub(super) struct NodeListsDelta {
 
 impl NodeListsDelta {
     pub(super) fn between(old: &NodeLists, new: &NodeLists) -> Self {
-        let alone = |it: &ClusterMember| ClusterMembers(vec![*it]);
+        let encode_member = |it: &ClusterMember| ClusterMembers(vec![*it]);
         Self {
-            members: diff_shared(&old.members, &new.members, |it| it.node, alone),
+            members: diff_shared(&old.members, &new.members, |it| it.node, encode_member),
             addresses: diff_shared(&old.addresses, &new.addresses, |it| *it, Clone::clone),
             addresses6: diff_shared(&old.addresses6, &new.addresses6, |it| *it, Clone::clone),
             revoked: diff_shared(&old.revoked, &new.revoked, |it| *it, Clone::clone),

@@ -140,7 +140,10 @@ impl<'a> Resolver<'a> {
         if targets.is_empty() {
             return entries;
         }
-        let sources: Vec<_> = ingress.iter().map(|it| self.numbered(it, groups)).collect();
+        let sources: Vec<_> = ingress
+            .iter()
+            .map(|it| self.rule_with_numbered_ports(it, groups))
+            .collect();
         let egress = spec.egress.as_ref().map(|rules| {
             let split = rules.iter().flat_map(|rule| self.egress(rule, groups));
             split.collect::<Vec<_>>()
@@ -167,7 +170,11 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns a rule with all its peers, and only the ports that it gives by number.
-    fn numbered(&self, rule: &PolicyRule, groups: &[LabelGroup<'_>]) -> AssignedRule {
+    fn rule_with_numbered_ports(
+        &self,
+        rule: &PolicyRule,
+        groups: &[LabelGroup<'_>],
+    ) -> AssignedRule {
         let peers = groups.iter().filter(|it| self.is_peer(rule, it));
         let addresses: BTreeSet<Ipv4Addr> = peers.flat_map(LabelGroup::addresses).collect();
         let blocks = rule.peers.iter().filter_map(|peer| {
@@ -206,8 +213,9 @@ impl<'a> Resolver<'a> {
             ports,
             ..AssignedRule::default()
         });
-        let numbered = Some(self.numbered(rule, groups)).filter(|it| keeps_ports(rule, it));
-        numbered.into_iter().chain(named).collect()
+        let rule_with_numbered_ports =
+            Some(self.rule_with_numbered_ports(rule, groups)).filter(|it| keeps_ports(rule, it));
+        rule_with_numbered_ports.into_iter().chain(named).collect()
     }
 
     fn is_target(&self, group: &LabelGroup<'_>) -> bool {

@@ -98,7 +98,7 @@ impl State {
         protocol: Protocol,
     ) -> bool {
         // A task's default route is on its first network that is not internal.
-        let is_routed_elsewhere = || {
+        let has_other_default_network = || {
             let mut networks = self.networks_of(spec).into_iter();
             let first = networks.find(|id| self.network(*id).is_some_and(|it| !it.spec.internal));
             first.is_some_and(|id| id != network)
@@ -107,7 +107,7 @@ impl State {
         // which may differ from the address that received the request.
         spec.combines_default_bridge()
             || self.local_networks_of(spec).next().is_some()
-            || (protocol == Protocol::Udp && is_routed_elsewhere())
+            || (protocol == Protocol::Udp && has_other_default_network())
     }
 }
 

@@ -19,11 +19,11 @@ impl State {
             let key = DocumentKey::new(SECRETS, self.namespace_of(&spec.name), name);
             let entries = entries(&self.document(&key)?.json())?;
             let images = || spec.images().filter(|it| image::registry(it) == registry);
-            let fitting = entries
+            let matching = entries
                 .as_object()?
                 .iter()
                 .filter(|(key, _)| images().any(|it| covers(key, it)));
-            let (_, entry) = fitting.max_by_key(|(key, _)| key.len())?;
+            let (_, entry) = matching.max_by_key(|(key, _)| key.len())?;
             let (username, password) = credentials(entry)?;
             let auth =
                 json!({"username": username, "password": password, "serveraddress": registry});

@@ -32,7 +32,7 @@ pub(super) fn split(percent: u64, new: &mut [RouteBackend], old: &mut [RouteBack
     let for_new = for_new / common;
     let for_old = for_old / common;
     // Rounding is needed only for thousands of tasks with large weight labels.
-    let largest = (heaviest(new) * for_new).max(heaviest(old) * for_old);
+    let largest = (max_weight(new) * for_new).max(max_weight(old) * for_old);
     let divisor = largest.div_ceil(u32::MAX.into());
     for (group, factor) in [(new, for_new), (old, for_old)] {
         for backend in group {
@@ -46,7 +46,7 @@ fn sum(backends: &[RouteBackend]) -> u64 {
     backends.iter().map(|it| u64::from(it.weight)).sum()
 }
 
-fn heaviest(backends: &[RouteBackend]) -> u64 {
+fn max_weight(backends: &[RouteBackend]) -> u64 {
     let weights = backends.iter().map(|it| u64::from(it.weight));
     weights.max().unwrap_or(0)
 }

@@ -16,7 +16,7 @@ pub(super) struct SpecCounts {
 
 impl SpecCounts {
     pub(super) fn add(&mut self, task: &Task) {
-        for counts in self.counting(task) {
+        for counts in self.counters_for(task) {
             *counts.entry((task.service, task.spec_version)).or_default() += 1;
         }
     }
@@ -24,7 +24,7 @@ impl SpecCounts {
     /// Reverses [`Self::add`].
     pub(super) fn remove(&mut self, task: &Task) {
         let key = (task.service, task.spec_version);
-        for counts in self.counting(task) {
+        for counts in self.counters_for(task) {
             match counts.get_mut(&key) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => drop(counts.remove(&key)),
@@ -54,7 +54,7 @@ impl SpecCounts {
         self.waiting.keys().copied()
     }
 
-    fn counting(&mut self, task: &Task) -> impl Iterator<Item = &mut BTreeMap<SpecKey, usize>> {
+    fn counters_for(&mut self, task: &Task) -> impl Iterator<Item = &mut BTreeMap<SpecKey, usize>> {
         let is_waiting =
             task.desired <= DesiredState::Running && task.status.state < TaskState::Starting;
         let counts = [

@@ -135,9 +135,10 @@ impl State {
     ) -> AssignedTask {
         let claims = task.claims.as_deref().cloned().unwrap_or_default();
         let devices = claims.devices.iter().filter_map(|claimed| {
-            let has = |device: &&Device| device.kind == claimed.kind && device.id == claimed.id;
+            let is_claimed =
+                |device: &&Device| device.kind == claimed.kind && device.id == claimed.id;
             Some(AssignedDevice {
-                device: node.description.devices.iter().find(has)?.clone(),
+                device: node.description.devices.iter().find(is_claimed)?.clone(),
                 request: claimed.request,
             })
         });

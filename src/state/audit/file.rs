@@ -15,8 +15,8 @@ pub fn line(entry: &Entry) -> String {
 }
 
 /// The number of the last record among these lines.
-pub fn last_number(written: &str) -> Option<u64> {
-    let mut lines = written.lines().rev();
+pub fn last_number(file_text: &str) -> Option<u64> {
+    let mut lines = file_text.lines().rev();
     lines.find_map(|line| Some(read(line)?.1.number))
 }
 
@@ -29,13 +29,13 @@ fn read(line: &str) -> Option<(Digest, Record, &str)> {
 
 /// Returns all records, oldest first: those on disk, then those in the state that have not been
 /// written yet. Unreadable lines are skipped.
-pub fn records(written: &str, trail: &AuditLog) -> Vec<Record> {
-    let mut records: Vec<Record> = written
+pub fn records(file_text: &str, audit_log: &AuditLog) -> Vec<Record> {
+    let mut records: Vec<Record> = file_text
         .lines()
         .filter_map(|line| Some(read(line)?.1))
         .collect();
     let last = records.last().map_or(0, |record| record.number);
-    records.extend(trail.after(last).map(|entry| entry.record.clone()));
+    records.extend(audit_log.after(last).map(|entry| entry.record.clone()));
     records
 }
 
@@ -52,20 +52,20 @@ pub struct Verification {
 
 /// Verifies the hash chain from the lines on disk up to the replicated head. An attacker who edits
 /// a record can recompute the later hashes on disk, but not those in the replicated state.
-pub fn examine(written: &str, trail: &AuditLog) -> Verification {
+pub fn examine(file_text: &str, audit_log: &AuditLog) -> Verification {
     let mut verifier = Verifier::default();
-    for (index, line) in written.lines().enumerate() {
+    for (index, line) in file_text.lines().enumerate() {
         match read(line) {
-            Some((hash, record, json)) => verifier.step(trail, record.number, hash, json),
+            Some((hash, record, json)) => verifier.step(audit_log, record.number, hash, json),
             None => verifier.problem(format!("line {} cannot be parsed", index + 1)),
         }
     }
-    for entry in trail.after(verifier.previous.map_or(0, |previous| previous.number)) {
-        verifier.step(trail, entry.record.number, entry.hash, &entry.json);
+    for entry in audit_log.after(verifier.previous.map_or(0, |previous| previous.number)) {
+        verifier.step(audit_log, entry.record.number, entry.hash, &entry.json);
     }
     Verification {
         first: verifier.first.unwrap_or(0),
-        head: trail.head(),
+        head: audit_log.head(),
         problems: verifier.problems,
     }
 }
@@ -78,8 +78,8 @@ struct Verifier {
 }
 
 impl Verifier {
-    fn step(&mut self, trail: &AuditLog, number: u64, hash: Digest, json: &str) {
-        let here = Link { number, hash };
+    fn step(&mut self, audit_log: &AuditLog, number: u64, hash: Digest, json: &str) {
+        let link = Link { number, hash };
         self.first.get_or_insert(number);
         // Records before the first one may have been deleted to free space.
         let previous = self.previous.or((number == 1).then_some(Link::START));
@@ -91,17 +91,20 @@ impl Verifier {
             Some(expected) if number < expected.number => {
                 self.problem(format!("record {number} is out of order"));
             }
-            Some(expected) if here != expected => {
+            Some(expected) if link != expected => {
                 self.problem(format!("record {number} was modified"));
             }
-            _ if trail.link(number).is_some_and(|agreed| agreed != here) => {
+            _ if audit_log
+                .link(number)
+                .is_some_and(|replicated| replicated != link) =>
+            {
                 self.problem(format!(
                     "record {number} does not match the replicated hash: it or an earlier record was modified"
                 ));
             }
             _ => {}
         }
-        self.previous = Some(here);
+        self.previous = Some(link);
     }
 
     fn problem(&mut self, problem: String) {

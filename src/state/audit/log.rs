@@ -192,15 +192,15 @@ impl AuditLog {
     }
 
     pub(crate) fn from_stored(stored: Stored) -> Self {
-        let mut trail = Self {
+        let mut audit_log = Self {
             base: stored.base,
             forgotten: stored.forgotten,
             ..Self::default()
         };
         for (record, digest) in stored.records {
-            trail.push(record, digest);
+            audit_log.push(record, digest);
         }
-        trail
+        audit_log
     }
 }
 

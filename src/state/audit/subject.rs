@@ -46,7 +46,7 @@ impl Subject {
     }
 
     /// Describes a write that creates an object if it has no `version`, and otherwise updates it.
-    fn written([create, update]: [&'static str; 2], version: Option<u64>, name: &str) -> Self {
+    fn of_write([create, update]: [&'static str; 2], version: Option<u64>, name: &str) -> Self {
         Self::new(version.map_or(create, |_| update), &"", name)
     }
 }
@@ -63,18 +63,18 @@ impl State {
                 ..
             } => {
                 let rotates = worker_token.is_some() || manager_token.is_some();
-                self.about_cluster(if rotates {
+                self.cluster_subject(if rotates {
                     "join-token --rotate"
                 } else {
                     "swarm update"
                 })
             }
-            Op::ChangeRoot { change, .. } => self.about_cluster(match **change {
+            Op::ChangeRoot { change, .. } => self.cluster_subject(match **change {
                 RootChange::Replace(_) => "ca --rotate",
                 RootChange::Supplant { .. } => "ca --rotate --emergency",
                 RootChange::Keep => "ca --abort",
             }),
-            Op::EndRotation { .. } => self.about_cluster("ca"),
+            Op::EndRotation { .. } => self.cluster_subject("ca"),
             Op::AddNode(node) | Op::AddNodeByToken { node, .. } => {
                 Subject::new("join", &node.id, &*node.description.hostname)
             }
@@ -82,14 +82,16 @@ impl State {
                 let node = &recovery.node;
                 Subject::new("recover", &node.id, &*node.description.hostname)
             }
-            Op::UpdateNode { id, spec, .. } => self.about_node(self.verb_of(*id, spec), *id),
-            Op::RemoveNode { id, .. } => self.about_node("node rm", *id),
+            Op::UpdateNode { id, spec, .. } => {
+                self.node_subject(self.node_update_action(*id, spec), *id)
+            }
+            Op::RemoveNode { id, .. } => self.node_subject("node rm", *id),
             Op::SetMember { node, .. }
             | Op::NodeFenced { node, .. }
             | Op::NodeShutsDown { node, .. }
             | Op::ReserveAttachment { node, .. }
             | Op::ChangeAttachments { node, .. }
-            | Op::FormerManagerTold { node } => self.about_node("node", *node),
+            | Op::FormerManagerTold { node } => self.node_subject("node", *node),
 
             Op::CreateService { id, spec, .. } => Subject::new("service create", id, &*spec.name),
             Op::UpdateService { id, change, .. } => {
@@ -97,11 +99,11 @@ impl State {
                     ServiceChange::Spec(_) => "service update",
                     ServiceChange::RollBack => "service rollback",
                 };
-                self.about_service(action, *id)
+                self.service_subject(action, *id)
             }
-            Op::RemoveService { id } => self.about_service("service rm", *id),
-            Op::RunJob { id, .. } => self.about_service("service run-now", *id),
-            Op::Rebalance { service } => self.about_service("service rebalance", *service),
+            Op::RemoveService { id } => self.service_subject("service rm", *id),
+            Op::RunJob { id, .. } => self.service_subject("service run-now", *id),
+            Op::Rebalance { service } => self.service_subject("service rebalance", *service),
             Op::SteerService { id, steer } => {
                 let action = match steer {
                     ServiceAction::Promote { .. } => "service promote",
@@ -112,7 +114,7 @@ impl State {
                     ServiceAction::Stop | ServiceAction::Suspend { .. } => "service stop",
                     ServiceAction::Start | ServiceAction::EndSuspension => "service start",
                 };
-                self.about_service(action, *id)
+                self.service_subject(action, *id)
             }
 
             Op::CreateNetwork { id, spec } => Subject::new("network create", id, &*spec.name),
@@ -162,19 +164,19 @@ impl State {
                 Subject::new("sign-out", &"", user)
             }
 
-            Op::WriteNamespace { version, spec } => Subject::written(
+            Op::WriteNamespace { version, spec } => Subject::of_write(
                 ["namespace create", "namespace update"],
                 *version,
                 &spec.name,
             ),
             Op::RemoveNamespace { name } => Subject::new("namespace rm", &"", &**name),
             Op::WriteSelectorService { version, spec } => {
-                Subject::written(["selector create", "selector update"], *version, &spec.name)
+                Subject::of_write(["selector create", "selector update"], *version, &spec.name)
             }
             Op::RemoveSelectorService { name } => Subject::new("selector rm", &"", &**name),
             Op::WriteNetworkPolicy { version, spec } => {
                 let actions = ["network policy create", "network policy update"];
-                Subject::written(actions, *version, &spec.name)
+                Subject::of_write(actions, *version, &spec.name)
             }
             Op::RemoveNetworkPolicy { name } => Subject::new("network policy rm", &"", &**name),
 
@@ -187,9 +189,9 @@ impl State {
                 task,
                 respect_budget: true,
                 ..
-            } => self.about_task("pods evict", *task),
-            Op::DeleteTask { task, .. } => self.about_task("pods delete", *task),
-            Op::SetTaskMetadata { task, .. } => self.about_task("pods update", *task),
+            } => self.task_subject("pods evict", *task),
+            Op::DeleteTask { task, .. } => self.task_subject("pods delete", *task),
+            Op::SetTaskMetadata { task, .. } => self.task_subject("pods update", *task),
             Op::ChangeVolume { name, action } => {
                 let action = match action {
                     VolumeAction::Bind { .. } => "volume bind",
@@ -226,17 +228,17 @@ impl State {
         }
     }
 
-    fn about_cluster(&self, action: &'static str) -> Subject {
+    fn cluster_subject(&self, action: &'static str) -> Subject {
         let id = self.cluster().map(|cluster| cluster.id.to_string());
         Subject::new(action, &id.unwrap_or_default(), "")
     }
 
-    fn about_node(&self, action: &'static str, id: NodeId) -> Subject {
+    fn node_subject(&self, action: &'static str, id: NodeId) -> Subject {
         let hostname = self.node(id).map(|node| &*node.description.hostname);
         Subject::new(action, &id, hostname.unwrap_or_default())
     }
 
-    fn about_task(&self, action: &'static str, id: TaskId) -> Subject {
+    fn task_subject(&self, action: &'static str, id: TaskId) -> Subject {
         let name = self.task(id).map(|task| {
             format!(
                 "{}/{}",
@@ -247,13 +249,13 @@ impl State {
         Subject::new(action, &id, name.unwrap_or_default())
     }
 
-    fn about_service(&self, action: &'static str, id: ServiceId) -> Subject {
+    fn service_subject(&self, action: &'static str, id: ServiceId) -> Subject {
         let name = self.service(id).map(|service| service.name());
         Subject::new(action, &id, name.unwrap_or_default())
     }
 
     /// Returns the CLI command that changes the node's spec to `spec`.
-    fn verb_of(&self, id: NodeId, spec: &NodeSpec) -> &'static str {
+    fn node_update_action(&self, id: NodeId, spec: &NodeSpec) -> &'static str {
         let Some(node) = self.node(id) else {
             return "node update";
         };

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_backup_is_written_in_chunks_and_damage_in_any_of_them_is_named() {
+    fn large_backup_is_chunked_and_corruption_is_detected() {
         let mut state = cluster(&ClusterVersion::NEWEST.to_string());
         for number in 2..6 {
             let spec =

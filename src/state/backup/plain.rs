@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_could_not_be_read_back_is_not_written() {
+    fn state_over_4_gib_is_rejected() {
         let largest = bin_header(u32::MAX.into()).unwrap();
         assert_eq!(bin_length(&mut &largest[..]).unwrap(), u64::from(u32::MAX));
         let error = bin_header(1 << 32).unwrap_err().to_string();

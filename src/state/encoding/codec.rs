@@ -12,7 +12,7 @@ use super::msgpack::{Deserializer, Source};
 const VERSION: u8 = 1;
 /// Maximum nesting depth when decoding. Specs hold JSON of up to 128 levels and are themselves
 /// nested a few levels deep. Each level uses stack space, even in fields that are ignored.
-const LEVELS_MAX: usize = 192;
+const MAX_DEPTH: usize = 192;
 
 /// An error from decoding.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +76,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 }
 
 fn deserialize<T: DeserializeOwned>(source: Source<'_>) -> Result<T, DecodeError> {
-    Ok(T::deserialize(&mut Deserializer::new(source, LEVELS_MAX))?)
+    Ok(T::deserialize(&mut Deserializer::new(source, MAX_DEPTH))?)
 }
 
 #[cfg(test)]

@@ -102,13 +102,13 @@ mod tests {
 
     #[test]
     fn default_box_serializes_transparently() {
-        let usual = DefaultBox::<Gate>::default();
-        assert_eq!(*usual, Gate::default());
+        let default_gate = DefaultBox::<Gate>::default();
+        assert_eq!(*default_gate, Gate::default());
         let mut other = DefaultBox::from(Gate {
             not_before: Some(Timestamp(1)),
             ..Gate::default()
         });
-        assert_ne!(usual, other);
+        assert_ne!(default_gate, other);
         let json = serde_json::to_string(&other).unwrap();
         assert_eq!(json, serde_json::to_string(&*other).unwrap());
         assert_eq!(
@@ -116,7 +116,7 @@ mod tests {
             other
         );
         other.not_before = None;
-        assert_eq!(usual, other, "it is the value that counts");
+        assert_eq!(default_gate, other, "it is the value that counts");
         assert_eq!(other.into_inner(), Gate::default());
     }
 }

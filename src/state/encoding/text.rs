@@ -30,14 +30,14 @@ pub struct Text(Repr);
 #[derive(Clone, PartialEq, Eq)]
 enum Repr {
     /// An index into `INTERNED`.
-    Usual(u8),
+    Interned(u8),
     Other(Box<str>),
 }
 
 impl Text {
     pub fn as_str(&self) -> &str {
         match &self.0 {
-            Repr::Usual(index) => INTERNED
+            Repr::Interned(index) => INTERNED
                 .get(usize::from(*index))
                 .copied()
                 .unwrap_or_default(),
@@ -47,13 +47,13 @@ impl Text {
 
     fn interned(text: &str) -> Option<Self> {
         let index = INTERNED.iter().position(|interned| *interned == text)?;
-        Some(Self(Repr::Usual(u8::try_from(index).ok()?)))
+        Some(Self(Repr::Interned(u8::try_from(index).ok()?)))
     }
 }
 
 impl Default for Text {
     fn default() -> Self {
-        Self(Repr::Usual(0))
+        Self(Repr::Interned(0))
     }
 }
 

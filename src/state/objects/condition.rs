@@ -251,9 +251,9 @@ mod tests {
     #[test]
     fn disk_is_nearly_full_before_the_next_snapshot_cannot_fit() {
         assert_eq!(find(256, None, 0, None), None);
-        let short = find(255, None, 0, None).unwrap();
+        let shortage = find(255, None, 0, None).unwrap();
         assert_eq!(
-            short.to_string(),
+            shortage.to_string(),
             "255 MiB free for the log in /log, 256 MiB required"
         );
         // A state of 300 MiB needs more.
@@ -264,18 +264,21 @@ mod tests {
     #[test]
     fn inode_shortage_is_detected_where_inodes_are_reported() {
         assert_eq!(find(9_000, Some(1_000), 0, None), None);
-        let short = find(9_000, Some(999), 0, None).unwrap();
-        assert_eq!(short.of, Scarce::Files);
+        let shortage = find(9_000, Some(999), 0, None).unwrap();
+        assert_eq!(shortage.of, Scarce::Files);
         assert_eq!(find(100, Some(999), 0, None).unwrap().of, Scarce::Bytes);
     }
 
     #[test]
     fn shortage_has_hysteresis_and_updates_on_large_changes() {
-        let short = find(200, None, 0, None).unwrap();
-        assert_eq!(find(180, None, 0, Some(&short)).as_ref(), Some(&short));
-        assert_eq!(find(100, None, 0, Some(&short)).unwrap().free, 100 * MIB);
-        assert!(find(287, None, 0, Some(&short)).is_some());
-        assert_eq!(find(288, None, 0, Some(&short)), None);
+        let shortage = find(200, None, 0, None).unwrap();
+        assert_eq!(
+            find(180, None, 0, Some(&shortage)).as_ref(),
+            Some(&shortage)
+        );
+        assert_eq!(find(100, None, 0, Some(&shortage)).unwrap().free, 100 * MIB);
+        assert!(find(287, None, 0, Some(&shortage)).is_some());
+        assert_eq!(find(288, None, 0, Some(&shortage)), None);
         // A shortage of inodes does not raise the threshold for bytes.
         let files = find(9_000, Some(1), 0, None).unwrap();
         assert_eq!(find(260, None, 0, Some(&files)), None);

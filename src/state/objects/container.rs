@@ -107,11 +107,11 @@ mod tests {
 
     #[test]
     fn container_id_round_trips() {
-        let usual = "4a9f".repeat(16);
+        let hex_id = "4a9f".repeat(16);
         for text in [
-            usual.as_str(),
-            &usual.to_uppercase(),
-            &usual[1..],
+            hex_id.as_str(),
+            &hex_id.to_uppercase(),
+            &hex_id[1..],
             &"g".repeat(64),
             &"é".repeat(32),
             "",
@@ -122,17 +122,17 @@ mod tests {
             assert_eq!(json, serde_json::to_string(text).unwrap());
             assert_eq!(serde_json::from_str::<ContainerId>(&json).unwrap(), id);
         }
-        assert_ne!(ContainerId::from(usual.as_str()), ContainerId::default());
+        assert_ne!(ContainerId::from(hex_id.as_str()), ContainerId::default());
     }
 
     #[test]
     fn container_id_matches_by_prefix() {
-        let usual = ContainerId::from("4a9f".repeat(16).as_str());
+        let hex_id = ContainerId::from("4a9f".repeat(16).as_str());
         for start in ["", "4", "4a9f4", &"4a9f".repeat(16)] {
-            assert!(usual.starts_with(start), "{start}");
+            assert!(hex_id.starts_with(start), "{start}");
         }
         for other in ["a", "4A", "4a9g", &"4a9f".repeat(17)] {
-            assert!(!usual.starts_with(other), "{other}");
+            assert!(!hex_id.starts_with(other), "{other}");
         }
         assert!(ContainerId::from("short").starts_with("sh"));
     }

@@ -48,7 +48,7 @@ impl fmt::Display for Unmet {
 }
 
 /// The names of the services that a spec depends on.
-fn named(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+fn dependency_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     spec.swarmr
         .iter()
         .flat_map(|extension| &extension.depends_on)
@@ -74,16 +74,19 @@ impl State {
     pub(crate) fn dependency_cycle(&self, spec: &ServiceSpec) -> Option<Vec<String>> {
         let mut seen = BTreeSet::new();
         let mut paths: Vec<Vec<String>> = vec![vec![spec.name.clone()]];
-        while let Some(way) = paths.pop() {
-            let last = way.last()?;
-            let next: Vec<&str> = if way.len() == 1 {
-                named(spec).collect()
+        while let Some(path) = paths.pop() {
+            let last = path.last()?;
+            let next: Vec<&str> = if path.len() == 1 {
+                dependency_names(spec).collect()
             } else {
                 let service = self.find_service_named(last);
-                service.iter().flat_map(|it| named(&it.spec)).collect()
+                service
+                    .iter()
+                    .flat_map(|it| dependency_names(&it.spec))
+                    .collect()
             };
             for name in next {
-                let mut longer = way.clone();
+                let mut longer = path.clone();
                 longer.push(name.to_owned());
                 if name == spec.name {
                     return Some(longer);
@@ -99,11 +102,14 @@ impl State {
     /// Updates the reverse dependency index for a service: removes the dependencies of its previous
     /// spec, `former`, and adds those of its current spec.
     pub(crate) fn index_dependencies(&mut self, id: ServiceId, previous: Option<&ServiceSpec>) {
-        for name in previous.into_iter().flat_map(named) {
+        for name in previous.into_iter().flat_map(dependency_names) {
             self.dependents.remove(&(name.to_owned(), id));
         }
-        let now = self.services.get(&id).cloned();
-        for name in now.iter().flat_map(|service| named(&service.spec)) {
+        let current = self.services.get(&id).cloned();
+        for name in current
+            .iter()
+            .flat_map(|service| dependency_names(&service.spec))
+        {
             self.dependents.insert((name.to_owned(), id));
         }
     }

@@ -28,8 +28,8 @@ pub trait FileSpec: Clone + Eq + fmt::Debug {
     };
     fn name(&self) -> &str;
     fn labels(&self) -> &Labels;
-    /// Returns a copy with the labels of `by`, or `None` if `by` also changes anything else.
-    fn relabelled(&self, by: Self) -> Option<Self>;
+    /// Returns a copy with the labels of `update`, or `None` if `update` also changes anything else.
+    fn relabelled(&self, update: Self) -> Option<Self>;
     fn payload(&self) -> &[u8];
 
     /// Returns the size of the payload and the labels, in bytes.
@@ -141,12 +141,12 @@ impl FileSpec for ConfigSpec {
     fn labels(&self) -> &Labels {
         &self.labels
     }
-    fn relabelled(&self, by: Self) -> Option<Self> {
-        let same = by.name == self.name
-            && by.templating == self.templating
-            && (by.data.0.is_empty() || by.data == self.data);
+    fn relabelled(&self, update: Self) -> Option<Self> {
+        let same = update.name == self.name
+            && update.templating == self.templating
+            && (update.data.0.is_empty() || update.data == self.data);
         same.then(|| Self {
-            labels: by.labels,
+            labels: update.labels,
             ..self.clone()
         })
     }
@@ -164,12 +164,12 @@ impl FileSpec for SecretSpec {
     fn labels(&self) -> &Labels {
         &self.labels
     }
-    fn relabelled(&self, by: Self) -> Option<Self> {
-        let same = by.name == self.name
-            && by.templating == self.templating
-            && (by.data.expose().is_empty() || by.data == self.data);
+    fn relabelled(&self, update: Self) -> Option<Self> {
+        let same = update.name == self.name
+            && update.templating == self.templating
+            && (update.data.expose().is_empty() || update.data == self.data);
         same.then(|| Self {
-            labels: by.labels,
+            labels: update.labels,
             ..self.clone()
         })
     }

@@ -254,11 +254,11 @@ impl Job {
         let mut surplus = self.records.len().saturating_sub(live + keep);
         let newest = self.iteration;
         self.records.retain(|record| {
-            let stays = match record {
+            let is_protected = match record {
                 Record::Run(run) => run.end.is_none() || run.number == newest,
                 Record::Omission(_) => false,
             };
-            let is_pruned = surplus > 0 && !stays;
+            let is_pruned = surplus > 0 && !is_protected;
             surplus -= usize::from(is_pruned);
             !is_pruned
         });

@@ -49,11 +49,11 @@ pub fn run_job_name(workload: &Workload, run: u64) -> String {
 
 /// Returns the UID of the Job that represents a run of a CronJob.
 pub fn run_job_uid(workload: &Workload, run: u64) -> String {
-    uid(hashed(&format!("{}/{run}", workload.uid)))
+    uid(hash_128(&format!("{}/{run}", workload.uid)))
 }
 
 /// Returns 128 bits of the SHA-256 of `text`.
-pub(crate) fn hashed(text: &str) -> u128 {
+pub(crate) fn hash_128(text: &str) -> u128 {
     let hash = Sha256::digest(text);
     hash.iter()
         .take(16)

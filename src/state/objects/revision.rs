@@ -43,13 +43,13 @@ pub enum RevisionCause {
 
 impl fmt::Display for RevisionCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (words, to) = match self {
+        let (text, to) = match self {
             Self::Created => ("created", None),
             Self::Updated => ("updated", None),
             Self::RolledBack { to } => ("rolled back", *to),
             Self::RolledBackByItself { to } => ("rolled back automatically", *to),
         };
-        f.write_str(words)?;
+        f.write_str(text)?;
         to.map_or(Ok(()), |to| write!(f, " to {to}"))
     }
 }

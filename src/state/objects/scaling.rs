@@ -74,8 +74,8 @@ impl Scaling {
     /// Records that the load requires `needed` of the current `replicas` at time `at`. `window` is
     /// how long the observation is taken into account.
     pub fn note(&mut self, at: Timestamp, needed: u64, replicas: u64, window: Nanos) {
-        let part = Nanos(window.0 / Self::WINDOW_BUCKETS);
-        let seen = self.peaks.last().map(|newest| newest.at + part);
+        let bucket = Nanos(window.0 / Self::WINDOW_BUCKETS);
+        let seen = self.peaks.last().map(|newest| newest.at + bucket);
         if seen.is_some_and(|seen| at - seen > Self::GAP_MAX) {
             self.peaks.clear();
         }
@@ -83,7 +83,7 @@ impl Scaling {
             // An empty history means that all replicas were needed until now.
             self.peaks.push(Peak { at, replicas });
         }
-        let is_known = |peak: &Peak| peak.replicas >= needed && at - peak.at < part;
+        let is_known = |peak: &Peak| peak.replicas >= needed && at - peak.at < bucket;
         if self.peaks.iter().any(is_known) {
             return;
         }
@@ -118,7 +118,7 @@ impl Scaling {
         self.steps.push(step);
     }
 
-    fn has_forgotten(&self, version: u64) -> bool {
+    fn history_is_truncated_after(&self, version: u64) -> bool {
         let oldest = self.steps.first().map(|step| step.version);
         self.steps.len() >= Self::STEPS && oldest > Some(version)
     }
@@ -128,8 +128,8 @@ impl Peak {
     /// Returns whether the peak is within the window. The window is extended by one bucket, because
     /// the peak may have lasted that much longer than recorded.
     fn counts(&self, at: Timestamp, window: Nanos) -> bool {
-        let part = window.0 / Scaling::WINDOW_BUCKETS;
-        at - self.at <= Nanos(window.0.saturating_add(part))
+        let bucket = window.0 / Scaling::WINDOW_BUCKETS;
+        at - self.at <= Nanos(window.0.saturating_add(bucket))
     }
 }
 
@@ -137,7 +137,7 @@ impl Service {
     /// Returns the replica count that a client saw at `version`, or `None` if the history does not
     /// reach back that far. A client that sends this count back has not requested a change.
     fn replicas_at(&self, version: u64) -> Option<u64> {
-        if self.scaling.has_forgotten(version) {
+        if self.scaling.history_is_truncated_after(version) {
             return None;
         }
         let mut steps = self.scaling.steps.iter();
@@ -259,8 +259,8 @@ mod tests {
 
     #[test]
     fn fluctuating_need_causes_few_writes() {
-        let wavers = [10, 9, 10, 8].into_iter().cycle();
-        let needs: Vec<_> = (0..400).map(|step| step * 5).zip(wavers).collect();
+        let fluctuating = [10, 9, 10, 8].into_iter().cycle();
+        let needs: Vec<_> = (0..400).map(|step| step * 5).zip(fluctuating).collect();
         let (scaling, writes) = record_needs(&needs);
         assert!(writes <= 400 * 5 / 60 * 5, "{writes}");
         assert!(scaling.peaks.len() <= 12, "{scaling:?}");

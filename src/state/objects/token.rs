@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_root_changes_the_digest_and_nothing_else() {
+    fn with_digest_replaces_only_the_root_digest() {
         assert_eq!(
             with_digest("SWMTKN-1-old-secret", "new"),
             "SWMTKN-1-new-secret"

@@ -131,8 +131,8 @@ impl fmt::Display for Waiting {
             }
             Self::NoSuitableNode(rejections) => {
                 f.write_str("no suitable node (")?;
-                for (place, (rejection, count)) in rejections.iter().enumerate() {
-                    let comma = if place == 0 { "" } else { "; " };
+                for (index, (rejection, count)) in rejections.iter().enumerate() {
+                    let comma = if index == 0 { "" } else { "; " };
                     let plural = if *count == 1 { "" } else { "s" };
                     match rejection {
                         NodeRejection::NotAvailable => {
@@ -144,7 +144,7 @@ impl fmt::Display for Waiting {
                 f.write_str(")")
             }
             Self::Dependency(unmet) => unmet.fmt(f),
-            Self::Leaving(stay) => stay.fmt(f),
+            Self::Leaving(blocker) => blocker.fmt(f),
             Self::Volume(wait) => wait.fmt(f),
             Self::Quota(wait) => wait.fmt(f),
             Self::Ordered(slot) => {

@@ -34,13 +34,13 @@ impl fmt::Display for Violation {
 /// valid state.
 pub fn check(state: &State) -> Vec<Violation> {
     let mut found = Violations::default();
-    indexes(state, &mut found);
+    check_indexes(state, &mut found);
     for service in state.services.values() {
         specs(service, &mut found);
     }
     for (id, service) in &state.departed {
-        let leaving = !state.services.contains_key(id) && state.tasks_of(*id).next().is_some();
-        found.require(leaving, format!("service {}", service.name()), || {
+        let is_valid = !state.services.contains_key(id) && state.tasks_of(*id).next().is_some();
+        found.require(is_valid, format!("service {}", service.name()), || {
             "is kept for tasks that are gone".to_owned()
         });
     }
@@ -49,11 +49,11 @@ pub fn check(state: &State) -> Vec<Violation> {
     }
     ports(state, &mut found);
     let networks: Vec<_> = state.networks.values().collect();
-    for (place, network) in networks.iter().enumerate() {
+    for (index, network) in networks.iter().enumerate() {
         addresses(state, network, &mut found);
-        for other in &networks[..place] {
-            let apart = !network.subnet.overlaps(&other.subnet) && network.vni != other.vni;
-            found.require(apart, named(network), || {
+        for other in &networks[..index] {
+            let are_disjoint = !network.subnet.overlaps(&other.subnet) && network.vni != other.vni;
+            found.require(are_disjoint, network_object(network), || {
                 format!("shares its subnet or VNI with {}", other.name())
             });
         }
@@ -130,58 +130,58 @@ impl<T: fmt::Display> fmt::Display for Object<T> {
     }
 }
 
-fn named(network: &Network) -> Object<&str> {
+fn network_object(network: &Network) -> Object<&str> {
     Object("network", network.name())
 }
 
 /// Checks that the indexes match the tables.
-fn indexes(state: &State, found: &mut Violations) {
+fn check_indexes(state: &State, found: &mut Violations) {
     let mut fresh = state.clone();
     fresh.rebuild_indexes();
-    let mut same = |holds: bool, index: &str| {
+    let mut check_index = |holds: bool, index: &str| {
         found.require(holds, "the state", || format!("index {index} is wrong"));
     };
-    same(fresh.tasks == state.tasks, "tasks");
-    same(fresh.drained == state.drained, "drained");
-    same(fresh.down == state.down, "down");
-    same(fresh.blocked == state.blocked, "blocked");
-    same(fresh.tunnel_addrs == state.tunnel_addrs, "tunnel_addrs");
-    same(fresh.volume_copies == state.volume_copies, "volume_copies");
-    same(
+    check_index(fresh.tasks == state.tasks, "tasks");
+    check_index(fresh.drained == state.drained, "drained");
+    check_index(fresh.down == state.down, "down");
+    check_index(fresh.blocked == state.blocked, "blocked");
+    check_index(fresh.tunnel_addrs == state.tunnel_addrs, "tunnel_addrs");
+    check_index(fresh.volume_copies == state.volume_copies, "volume_copies");
+    check_index(
         fresh.affinity_services == state.affinity_services,
         "keeping_near",
     );
-    same(
+    check_index(
         fresh.anti_affinity_services == state.anti_affinity_services,
         "keeping_apart",
     );
-    same(fresh.service_names == state.service_names, "service_names");
-    same(fresh.service_index == state.service_index, "service_index");
-    same(fresh.route_index == state.route_index, "route_index");
-    same(
+    check_index(fresh.service_names == state.service_names, "service_names");
+    check_index(fresh.service_index == state.service_index, "service_index");
+    check_index(fresh.route_index == state.route_index, "route_index");
+    check_index(
         fresh.selector_index == state.selector_index,
         "selector_index",
     );
-    same(
+    check_index(
         fresh.namespace_index == state.namespace_index,
         "namespace_index",
     );
-    same(
+    check_index(
         fresh.file_followers == state.file_followers,
         "file_followers",
     );
-    same(
+    check_index(
         fresh.document_users == state.document_users,
         "document_users",
     );
     let documents = Documents::new(state.all_documents().cloned(), state.documents.writes());
-    same(documents == state.documents, "documents");
-    same(fresh.balanced == state.balanced, "balanced");
-    same(fresh.dependents == state.dependents, "dependents");
-    same(fresh.network_names == state.network_names, "network_names");
-    same(state.configs.is_indexed(), "configs");
-    same(state.secrets.is_indexed(), "secrets");
-    same(state.trail.is_indexed(), "trail");
+    check_index(documents == state.documents, "documents");
+    check_index(fresh.balanced == state.balanced, "balanced");
+    check_index(fresh.dependents == state.dependents, "dependents");
+    check_index(fresh.network_names == state.network_names, "network_names");
+    check_index(state.configs.is_indexed(), "configs");
+    check_index(state.secrets.is_indexed(), "secrets");
+    check_index(state.trail.is_indexed(), "trail");
 }
 
 fn specs(service: &Service, found: &mut Violations) {
@@ -195,8 +195,8 @@ fn specs(service: &Service, found: &mut Violations) {
 
 fn check_task(state: &State, task: &Task, found: &mut Violations) {
     let object = Object("task", task.id);
-    let is_family = task.id.family() == task.service.family();
-    found.require(is_family, object, || {
+    let has_service_suffix = task.id.family() == task.service.family();
+    found.require(has_service_suffix, object, || {
         format!("has an ID that does not belong to service {}", task.service)
     });
     match state.service(task.service) {
@@ -232,11 +232,11 @@ fn check_task(state: &State, task: &Task, found: &mut Violations) {
                 attachment.address
             )
         });
-        let reached = task.node.is_some_and(|node| {
+        let is_node_attached = task.node.is_some_and(|node| {
             !state.nodes.contains_key(&node)
                 || network.is_some_and(|network| network.gateway(node).is_some())
         });
-        found.require(reached, object, || {
+        found.require(is_node_attached, object, || {
             format!("its node is not attached to network {}", attachment.network)
         });
     }
@@ -246,7 +246,7 @@ fn check_task(state: &State, task: &Task, found: &mut Violations) {
 fn addresses(state: &State, network: &Network, found: &mut Violations) {
     for (offset, holder) in &network.held {
         let Some(address) = network.subnet.host(*offset) else {
-            found.require(false, named(network), || {
+            found.require(false, network_object(network), || {
                 format!("offset {offset} is outside of {}", network.subnet)
             });
             continue;
@@ -257,7 +257,7 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
                 service.endpoint.virtual_addresses.get(&network.id) == Some(&address)
             }),
             Holder::Task(task) => state.task(*task).is_some_and(|task| {
-                !task.has_ended() && attached(task, network.id) == Some(address)
+                !task.has_ended() && address_on(task, network.id) == Some(address)
             }),
             Holder::Reserved => true,
             Holder::Selector => {
@@ -271,7 +271,7 @@ fn addresses(state: &State, network: &Network, found: &mut Violations) {
                     && network.gateway(*node).is_some()
             }),
         };
-        found.require(known, named(network), || {
+        found.require(known, network_object(network), || {
             format!("{address} is held by {holder:?}, which has no record of it")
         });
     }
@@ -348,7 +348,7 @@ fn attachments(state: &State, found: &mut Violations) {
     }
 }
 
-fn attached(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
+fn address_on(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
     task.attachments
         .iter()
         .find(|attachment| attachment.network == network)
@@ -372,8 +372,8 @@ fn ports(state: &State, found: &mut Violations) {
             let others = taken.entry((port.protocol, port.published_port));
             let others = others.or_default();
             for binding in service.spec.bindings(port) {
-                let clashes = |(other, theirs): &(PortBinding, bool)| {
-                    (meshed || *theirs) && other.overlaps(&binding)
+                let clashes = |(other, other_meshed): &(PortBinding, bool)| {
+                    (meshed || *other_meshed) && other.overlaps(&binding)
                 };
                 found.require(!others.iter().any(clashes), object, || {
                     format!("published port {binding} is not allocated to it")

@@ -110,9 +110,9 @@ impl State {
 
 pub(crate) fn between<'a, K: Ord, T: PartialEq>(
     previous: &'a Table<K, T>,
-    now: &'a Table<K, T>,
+    current: &'a Table<K, T>,
 ) -> impl Iterator<Item = Difference<'a, T>> {
-    previous.diff(now).map(|item| match item {
+    previous.diff(current).map(|item| match item {
         DiffItem::Add(_, new) => (None, Some(new)),
         DiffItem::Remove(_, old) => (Some(old), None),
         DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
@@ -121,10 +121,10 @@ pub(crate) fn between<'a, K: Ord, T: PartialEq>(
 
 fn between_files<'a, S: FileSpec>(
     previous: &'a Files<S>,
-    now: &'a Files<S>,
+    current: &'a Files<S>,
 ) -> impl Iterator<Item = Difference<'a, crate::objects::files::File<S>>> {
     let newest = |file: &&Arc<crate::objects::files::File<S>>| !file.superseded;
-    between(&previous.all, &now.all)
+    between(&previous.all, &current.all)
         .map(move |(old, new)| (old.filter(newest), new.filter(newest)))
         .filter(|(old, new)| old.is_some() || new.is_some())
 }

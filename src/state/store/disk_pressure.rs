@@ -22,8 +22,8 @@ impl fmt::Display for DiskPressure {
         f.write_str(
             "the disks of too many managers are nearly full, so non-essential writes are rejected: ",
         )?;
-        for (place, (name, shortage)) in self.0.iter().enumerate() {
-            let separator = if place == 0 { "" } else { "; " };
+        for (index, (name, shortage)) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "; " };
             write!(f, "{separator}{name} has {shortage}")?;
         }
         f.write_str(
@@ -37,14 +37,14 @@ impl State {
     /// Returns the reason for refusing writes that need disk space, if there is one.
     pub fn no_room(&self) -> Option<DiskPressure> {
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
-        let with_space = managers.iter().filter(|it| has_room(it)).count();
-        let short = managers.iter().filter_map(|it| {
+        let with_space = managers.iter().filter(|it| has_disk_space(it)).count();
+        let shortages = managers.iter().filter_map(|it| {
             let shortage = it.description.condition.shortage.clone()?;
             Some((it.name_text().to_owned(), shortage))
         });
-        let short: Vec<_> = short.collect();
+        let shortages: Vec<_> = shortages.collect();
         let is_majority = 2 * with_space > managers.len();
-        (!is_majority && !short.is_empty()).then_some(DiskPressure(short))
+        (!is_majority && !shortages.is_empty()).then_some(DiskPressure(shortages))
     }
 
     /// Returns a manager with free disk space that can take over from `leader`, if the leader's
@@ -53,13 +53,13 @@ impl State {
         // Return early, because this is called on every state change.
         self.node(leader)?.description.condition.shortage.as_ref()?;
         let mut others = self.nodes();
-        let successor = others.find(|it| it.member.is_some() && has_room(it));
+        let successor = others.find(|it| it.member.is_some() && has_disk_space(it));
         successor.map(|it| it.id)
     }
 }
 
 /// Returns whether the node is ready and has free disk space.
-fn has_room(node: &Arc<Node>) -> bool {
+fn has_disk_space(node: &Arc<Node>) -> bool {
     node.status.state == NodeState::Ready && node.description.condition.shortage.is_none()
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn follows_files(spec: &ServiceSpec) -> bool {
 }
 
 /// Returns whether a variable or a directory of `spec` refers to a secret or config by name.
-pub(crate) fn names_file(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
+pub(crate) fn references_file_by_name(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
     spec.value_refs()
         .any(|it| !it.kubernetes && it.kind == kind && it.name == name)
 }
@@ -36,13 +36,16 @@ impl State {
         let ids = self.file_followers.iter();
         let services = ids.filter_map(|id| self.service_or_departed(*id));
         let mut specs = services.flat_map(|service| service.specs.values());
-        specs.any(|spec| names_file(spec, kind, name))
+        specs.any(|spec| references_file_by_name(spec, kind, name))
     }
 
     /// Updates the index after the stored specs of a service changed, or the service was deleted.
     pub(crate) fn index_file_follower(&mut self, id: ServiceId) {
         self.index_document_users(id);
-        if self.service_or_departed(id).is_some_and(|it| follows(it)) {
+        if self
+            .service_or_departed(id)
+            .is_some_and(|it| is_file_follower(it))
+        {
             self.file_followers.insert(id);
         } else {
             self.file_followers.remove(&id);
@@ -50,7 +53,9 @@ impl State {
     }
 
     pub(crate) fn rebuild_file_followers(&mut self) {
-        let followers = self.services_and_departed().filter(|it| follows(it));
+        let followers = self
+            .services_and_departed()
+            .filter(|it| is_file_follower(it));
         self.file_followers = followers.map(|it| it.id).collect();
         self.document_users = DocumentUsers::default();
         for id in self.file_followers.clone() {
@@ -68,6 +73,6 @@ impl State {
     }
 }
 
-fn follows(service: &Service) -> bool {
+fn is_file_follower(service: &Service) -> bool {
     service.specs.values().any(|spec| follows_files(spec))
 }

@@ -16,24 +16,24 @@ use crate::objects::usage::{self, Share, Usage};
 
 /// The tasks of one service. A separate small map has good locality, and avoids searching a table
 /// of a million tasks when a service is reconciled.
-type OfService = IdMap<TaskId, Arc<Task>>;
+type ServiceTasks = IdMap<TaskId, Arc<Task>>;
 
 /// The task table and its indexes, which are always updated together.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Tasks {
     /// Keyed by the ID suffix that a service's tasks share, so that a task can be found by its ID
     /// alone. Services without tasks have no entry.
-    by_service: OrdMap<Family, OfService>,
+    by_service: OrdMap<Family, ServiceTasks>,
     count: usize,
     /// The tasks assigned to each node.
-    by_node: IdMap<NodeId, Arc<OnNode>>,
+    by_node: IdMap<NodeId, Arc<NodeTasks>>,
     /// Number of tasks of each service that wait for a node. Services with none have no entry.
     unplaced: OrdMap<ServiceId, u64>,
 }
 
 /// The tasks assigned to one node.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct OnNode {
+struct NodeTasks {
     /// Includes finished tasks. Persistent, because every command that changes them clones this.
     tasks: TaskSet,
     /// The resources that these tasks occupy.
@@ -42,7 +42,7 @@ struct OnNode {
     networks: BTreeMap<NetworkId, usize>,
 }
 
-impl OnNode {
+impl NodeTasks {
     /// Counts an unfinished task.
     fn add(&mut self, task: &Task, share: Share) {
         let claims = task.claims.as_deref();
@@ -85,8 +85,8 @@ impl Tasks {
     /// proportional to the changes.
     pub(crate) fn changes<'a>(&'a self, previous: &'a Self) -> Vec<Difference<'a, Task>> {
         let mut changes = Vec::new();
-        for of_service in previous.by_service.diff(&self.by_service) {
-            match of_service {
+        for service_diff in previous.by_service.diff(&self.by_service) {
+            match service_diff {
                 DiffItem::Add(_, new) => changes.extend(new.values().map(|new| (None, Some(new)))),
                 DiffItem::Remove(_, old) => {
                     changes.extend(old.values().map(|old| (Some(old), None)));
@@ -133,14 +133,14 @@ impl Tasks {
 
     /// Services that have tasks.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
-        let first = |tasks: &OfService| tasks.first().map(|task| task.service);
+        let first = |tasks: &ServiceTasks| tasks.first().map(|task| task.service);
         self.by_service.values().filter_map(first)
     }
 
     /// Returns whether an unfinished task on `node` has an address on `network`.
     pub(crate) fn uses_network(&self, node: NodeId, network: NetworkId) -> bool {
-        let on = self.by_node.get(node);
-        on.is_some_and(|on| on.networks.contains_key(&network))
+        let node_tasks = self.by_node.get(node);
+        node_tasks.is_some_and(|node_tasks| node_tasks.networks.contains_key(&network))
     }
 
     /// Services that have tasks without a node.
@@ -152,7 +152,7 @@ impl Tasks {
     pub(crate) fn is_valid_new_id(&self, id: TaskId, service: ServiceId) -> bool {
         // A collision with another service's ID suffix is practically impossible, but is still
         // rejected.
-        let fits = |siblings: &OfService| {
+        let fits = |siblings: &ServiceTasks| {
             let other = siblings.first();
             other.is_none_or(|other| other.service == service) && siblings.get(id).is_none()
         };
@@ -230,18 +230,18 @@ impl Tasks {
     }
 
     fn add_to_node(&mut self, node: NodeId, task: &Task) {
-        let put = |on: &mut OnNode| {
-            on.tasks.insert(task.id);
+        let put = |node_tasks: &mut NodeTasks| {
+            node_tasks.tasks.insert(task.id);
             if let Some(share) = Share::of(task) {
-                on.add(task, share);
+                node_tasks.add(task, share);
             }
         };
-        if let Some(on) = self.by_node.get_mut(node) {
-            return put(Arc::make_mut(on));
+        if let Some(node_tasks) = self.by_node.get_mut(node) {
+            return put(Arc::make_mut(node_tasks));
         }
-        let mut on = OnNode::default();
-        put(&mut on);
-        self.by_node.insert_all(vec![(node, Arc::new(on))]);
+        let mut node_tasks = NodeTasks::default();
+        put(&mut node_tasks);
+        self.by_node.insert_all(vec![(node, Arc::new(node_tasks))]);
     }
 
     fn remove_from_node(&mut self, node: NodeId, task: &Task) {
@@ -257,7 +257,7 @@ impl Tasks {
         }
     }
 
-    fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut OnNode)) {
+    fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut NodeTasks)) {
         if let Some(on) = self.by_node.get_mut(node) {
             change(Arc::make_mut(on));
         }

@@ -28,7 +28,7 @@ pub struct Touched {
 struct Journal {
     changes: Vector<(u64, NodeId)>,
     /// Changes up to this log index have been dropped.
-    forgotten: u64,
+    truncated_at: u64,
 }
 
 impl Journal {
@@ -39,7 +39,7 @@ impl Journal {
     /// journal does not reach back that far.
     fn since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
         let later = self.changes.iter().rev();
-        (index >= self.forgotten).then(|| {
+        (index >= self.truncated_at).then(|| {
             later
                 .take_while(move |(at, _)| *at > index)
                 .map(|(_, node)| *node)
@@ -48,9 +48,9 @@ impl Journal {
 
     fn push(&mut self, index: u64, node: NodeId) {
         if self.changes.len() == Self::LENGTH
-            && let Some((forgotten, _)) = self.changes.pop_front()
+            && let Some((truncated_at, _)) = self.changes.pop_front()
         {
-            self.forgotten = forgotten;
+            self.truncated_at = truncated_at;
         }
         self.changes.push_back((index, node));
     }
@@ -58,7 +58,7 @@ impl Journal {
     /// Clears the journal, and treats all changes up to `index` as unknown.
     fn begin(&mut self, index: u64) {
         *self = Self {
-            forgotten: index,
+            truncated_at: index,
             ..Self::default()
         };
     }
@@ -93,7 +93,7 @@ impl Touched {
 
     /// Returns `true` only on the first call for each log index, so that the caller marks the
     /// services with waiting tasks for reconciliation once per command.
-    pub(crate) const fn begin_waking(&mut self, index: u64) -> bool {
+    pub(crate) const fn mark_waiting_once(&mut self, index: u64) -> bool {
         let begins = self.waiting != index;
         self.waiting = index;
         begins
@@ -128,7 +128,7 @@ impl Touched {
         self.assignments = index;
     }
 
-    pub(crate) const fn everything(&mut self, index: u64) {
+    pub(crate) const fn mark_all_assignments(&mut self, index: u64) {
         self.assignments = index;
     }
 

@@ -17,7 +17,7 @@ use crate::objects::rejected::Rejected;
 use crate::objects::task::{ContainerStatus, TaskState, Waiting};
 
 #[test]
-fn a_task_has_its_addresses_from_its_placement_to_its_end() {
+fn task_addresses_are_allocated_at_placement_and_released_on_exit() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "");
     log.create(1, on_network(named("web"), 2));
@@ -84,7 +84,7 @@ fn a_previous_gateway_is_free_for_others() {
 }
 
 #[test]
-fn a_full_network_holds_a_task_back_once() {
+fn exhausted_network_marks_task_waiting_once() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "10.9.0.0/29");
     log.create(1, on_network(named("web"), 2));
@@ -203,12 +203,12 @@ fn ipv6_connections_go_only_to_ipv6_capable_tasks() {
     let assignment = log.state.assignment(node(1), stamp, &BTreeSet::new());
     let port = &assignment.unwrap().published[0];
     assert_eq!(port.backends.len(), 2);
-    let takes = &log.state.task(task_of(1, 2)).unwrap().attachments[0];
-    assert_eq!(port.backends6, [takes.address]);
+    let ipv6_attachment = &log.state.task(task_of(1, 2)).unwrap().attachments[0];
+    assert_eq!(port.backends6, [ipv6_attachment.address]);
 }
 
 #[test]
-fn addresses_come_from_the_range_and_spare_the_gateway() {
+fn allocation_uses_ip_range_and_skips_gateway() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "10.9.0.0/24");
     let mut app = (**log.state.network(network(2)).unwrap()).clone();

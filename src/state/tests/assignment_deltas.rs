@@ -107,7 +107,7 @@ fn a_new_node_costs_each_other_node_the_same_in_a_small_and_a_large_cluster() {
 }
 
 #[test]
-fn only_what_changed_is_computed_again() {
+fn changes_list_only_modified_services_and_tasks() {
     let mut log = Log::started();
     create_network(&mut log, 2, "back", "10.9.0.0/16");
     for id in 1..=3 {

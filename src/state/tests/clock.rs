@@ -28,7 +28,7 @@ impl Log {
 }
 
 #[test]
-fn commands_after_a_jump_get_the_new_time_and_running_times_stay() {
+fn clock_jump_shifts_new_timestamps_and_preserves_uptime() {
     let mut log = Log::started();
     let created = log.create_now(1);
     log.running(1, 1, 1);
@@ -47,7 +47,7 @@ fn commands_after_a_jump_get_the_new_time_and_running_times_stay() {
 }
 
 #[test]
-fn objects_written_by_a_wrong_clock_get_the_right_time_when_it_is_corrected() {
+fn clock_correction_fixes_object_timestamps() {
     for wrong in [&[1][..], &[-1], &[1, -1], &[-9_000, 5]] {
         let mut log = Log::started();
         let mut created = vec![(1, log.create_now(1))];
@@ -64,7 +64,7 @@ fn objects_written_by_a_wrong_clock_get_the_right_time_when_it_is_corrected() {
 }
 
 #[test]
-fn a_clock_that_an_earlier_level_left_in_the_future_is_set_back_after_the_upgrade() {
+fn future_clock_is_corrected_after_level_upgrade() {
     let mut first = add_node(1, Role::Manager);
     first.description.release = Some(Release {
         level: ClusterVersion::SECOND,
@@ -87,7 +87,7 @@ fn a_clock_that_an_earlier_level_left_in_the_future_is_set_back_after_the_upgrad
 }
 
 #[test]
-fn a_jump_neither_ends_nor_extends_the_life_of_a_token() {
+fn clock_jump_preserves_token_lifetime() {
     let mut log = Log::started();
     let id = TokenId::from_bits(1);
     log.apply(Op::CreateToken(Box::new(JoinToken {

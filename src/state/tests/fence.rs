@@ -8,7 +8,7 @@ use crate::objects::node::NodeState;
 use crate::objects::rejected::Rejected;
 
 /// A strict service with its task on node 2.
-fn strict() -> Log {
+fn strict_cluster() -> Log {
     let mut log = Log::started();
     log.worker(2);
     let mut spec = named("db");
@@ -30,7 +30,7 @@ fn fence(log: &mut Log, since: Timestamp) -> bool {
 
 #[test]
 fn node_is_fenced_only_for_the_measured_outage() {
-    let mut log = strict();
+    let mut log = strict_cluster();
     let before = since(&log);
     assert!(!fence(&mut log, before), "it is not down");
     log.observe(2, NodeState::Down);
@@ -45,8 +45,8 @@ fn node_is_fenced_only_for_the_measured_outage() {
 }
 
 #[test]
-fn a_node_that_may_run_a_strict_task_stays_until_its_time_is_over() {
-    let mut log = strict();
+fn node_with_strict_task_cannot_be_removed_until_fenced() {
+    let mut log = strict_cluster();
     let remove = || Op::RemoveNode {
         id: node(2),
         force: true,

@@ -89,7 +89,7 @@ fn secret_is_assigned_only_until_the_container_is_created() {
 }
 
 #[test]
-fn services_move_to_the_new_version_in_one_step_and_can_return() {
+fn secret_renewal_updates_services_atomically_and_allows_rollback() {
     let mut log = Log::started();
     create(&mut log, 1, "a", "old");
     for (id, name) in [(1, "web"), (2, "api")] {
@@ -148,7 +148,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
 }
 
 #[test]
-fn a_secret_stays_until_the_update_is_over_and_a_rollback_to_it_is_then_rejected() {
+fn secret_is_removable_after_rollout_and_then_blocks_rollback() {
     let mut log = Log::started();
     create(&mut log, 1, "a", "old");
     log.create(1, with_secret(named("web"), 1, "a"));

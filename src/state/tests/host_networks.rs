@@ -86,7 +86,7 @@ fn allocation_starts_away_from_common_ranges_and_skips_routes() {
 }
 
 #[test]
-fn routes_that_cover_the_pool_name_the_option_to_change() {
+fn pool_covered_by_host_routes_error_suggests_default_addr_pool() {
     let message = refusal(init(&["10.0.0.0/8"]).1);
     assert!(message.contains("--default-addr-pool"), "{message}");
     assert!(
@@ -127,7 +127,7 @@ fn an_unused_network_moves_when_a_new_node_uses_its_range() {
 }
 
 #[test]
-fn a_node_whose_resolver_is_in_an_overlay_is_blocked_and_no_peer_on_it() {
+fn resolver_in_overlay_subnet_blocks_network_on_node() {
     let (mut log, _) = init(&[]);
     log.worker(2);
     create(&mut log, 2, "10.9.0.0/24");

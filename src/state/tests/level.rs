@@ -131,7 +131,7 @@ fn a_taint_needs_the_third_level() {
 }
 
 #[test]
-fn a_demoted_manager_is_waited_for_until_it_has_no_vote() {
+fn level_raise_waits_until_demoted_manager_leaves_raft() {
     let mut log = older_managers(2);
     let vote = |raft_id| Op::SetMember {
         node: node(2),
@@ -174,7 +174,7 @@ fn hold_level_prevents_a_level_raise() {
 }
 
 #[test]
-fn the_level_does_not_rise_over_a_node_that_has_changed_meanwhile() {
+fn level_raise_is_rejected_if_a_node_changed() {
     let mut log = older_managers(1);
     log.upgrade(1);
     let seen = log.state.index();

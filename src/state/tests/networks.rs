@@ -43,11 +43,11 @@ fn task_also_needs_a_free_address_for_its_node() {
     log.running(1, 1, 1);
     log.running(2, 1, 2);
     let new = new_task(&log.state, 3, 1, 3);
-    let elsewhere = Change::Assign {
+    let assign_to_other_node = Change::Assign {
         task: task(3),
         node: node(2),
     };
-    log.plan(vec![Change::CreateTask(new), elsewhere]);
+    log.plan(vec![Change::CreateTask(new), assign_to_other_node]);
     assert_eq!(log.state.task(task(3)).unwrap().node, None);
     assert_eq!(check(&log.state), []);
 }
@@ -99,13 +99,13 @@ fn ports_of_the_mesh_belong_to_one_service() {
     let reply = log.create(4, publishing(named("h2"), 81, PublishMode::Host));
     assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");
     log.create(5, publishing(named("any"), 0, PublishMode::Ingress));
-    let given = log.state.service(service(5)).unwrap().endpoint.ports[0].published_port;
-    assert!((30_000..=32_767).contains(&given));
+    let allocated = log.state.service(service(5)).unwrap().endpoint.ports[0].published_port;
+    assert!((30_000..=32_767).contains(&allocated));
     let mut other = publishing(named("any"), 0, PublishMode::Ingress);
     other.task_template.force_update = 1;
     update(&mut log, 5, ServiceChange::Spec(other));
     let kept = log.state.service(service(5)).unwrap().endpoint.ports[0].published_port;
-    assert_eq!(kept, given, "an update keeps the port");
+    assert_eq!(kept, allocated, "an update keeps the port");
 }
 
 #[test]

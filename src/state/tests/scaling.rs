@@ -10,7 +10,7 @@ use crate::command::{ServiceChange, ServiceScaling};
 use crate::objects::scaling::Peak;
 use crate::store::check::check;
 
-fn of(replicas: Option<u64>, image_name: &str) -> ServiceSpec {
+fn autoscaled_spec(replicas: Option<u64>, image_name: &str) -> ServiceSpec {
     let mut spec = image(named("web"), image_name);
     spec.mode = Mode::Replicated(Replicated { replicas });
     spec.swarmr.get_or_insert_default().autoscale = Some(Autoscale {
@@ -24,7 +24,7 @@ fn of(replicas: Option<u64>, image_name: &str) -> ServiceSpec {
 /// A service that began with three tasks.
 fn autoscaled() -> Log {
     let mut log = Log::started();
-    log.create(1, of(Some(3), "a"));
+    log.create(1, autoscaled_spec(Some(3), "a"));
     log
 }
 
@@ -58,7 +58,7 @@ fn send(log: &mut Log, version: u64, replicas: Option<u64>, image: &str) {
         login: None,
         id: service(1),
         version,
-        change: Box::new(ServiceChange::Spec(of(replicas, image))),
+        change: Box::new(ServiceChange::Spec(autoscaled_spec(replicas, image))),
     });
     assert!(matches!(reply, Reply::Written { .. }), "{reply:?}");
 }
@@ -83,11 +83,11 @@ fn echoed_replica_count_is_not_a_scale_request() {
     }
     send(&mut log, second, Some(7), "b");
     assert_eq!(replicas(&log), Some(9));
-    let now = log.version_of(1);
-    send(&mut log, now, None, "b");
+    let current = log.version_of(1);
+    send(&mut log, current, None, "b");
     assert_eq!(replicas(&log), Some(9));
-    let now = log.version_of(1);
-    send(&mut log, now, Some(7), "b");
+    let current = log.version_of(1);
+    send(&mut log, current, Some(7), "b");
     assert_eq!(replicas(&log), Some(7));
     let scaling = &log.state.service(service(1)).unwrap().scaling;
     assert_eq!((scaling.asked, scaling.peaks.len()), (Some(7), 0));
@@ -97,7 +97,11 @@ fn echoed_replica_count_is_not_a_scale_request() {
 fn stale_scaling_decision_is_rejected() {
     let mut log = autoscaled();
     let seen = written(&log);
-    update(&mut log, 1, ServiceChange::Spec(of(Some(5), "a")));
+    update(
+        &mut log,
+        1,
+        ServiceChange::Spec(autoscaled_spec(Some(5), "a")),
+    );
     assert!(!scale(&mut log, seen, Some(7)));
     assert_eq!(replicas(&log), Some(5));
     let mut plain = image(named("web"), "a");
@@ -121,7 +125,11 @@ fn recording_peaks_does_not_change_the_version() {
 #[test]
 fn rollback_keeps_the_autoscaled_replica_count() {
     let mut log = autoscaled();
-    update(&mut log, 1, ServiceChange::Spec(of(Some(3), "b")));
+    update(
+        &mut log,
+        1,
+        ServiceChange::Spec(autoscaled_spec(Some(3), "b")),
+    );
     let seen = written(&log);
     assert!(scale(&mut log, seen, Some(8)));
     update(&mut log, 1, ServiceChange::RollBack);

@@ -150,7 +150,7 @@ fn rollback_before_the_first_update_is_rejected() {
 }
 
 #[test]
-fn scaling_in_the_middle_of_an_update_does_not_change_what_a_rollback_returns_to() {
+fn scaling_during_update_keeps_rollback_target() {
     let mut log = Log::started();
     log.create(1, image(named("web"), "a"));
     let first = log.state.service(service(1)).unwrap().spec_version;
@@ -196,7 +196,7 @@ fn a_change_of_policy_resumes_a_paused_update() {
 }
 
 #[test]
-fn a_rollback_that_cannot_be_done_pauses_the_update() {
+fn failed_automatic_rollback_pauses_the_update() {
     let mut log = Log::started();
     create_network(&mut log, 2, "app", "");
     log.create(1, on_network(named("web"), 2));

@@ -11,16 +11,16 @@ fn shut_down(log: &mut Log) -> Node {
         node: node(2),
         limit: Nanos(5_000),
     });
-    seen(log)
+    current_node(log)
 }
 
-fn seen(log: &Log) -> Node {
+fn current_node(log: &Log) -> Node {
     Node::clone(log.state.node(node(2)).unwrap())
 }
 
 /// Reports the n-th start of the node's daemon.
 fn start(log: &mut Log, n: u64) {
-    let mut description = seen(log).description;
+    let mut description = current_node(log).description;
     description.start = n;
     log.apply(Op::ObserveNodes(vec![NodeObservation {
         node: node(2),
@@ -59,11 +59,11 @@ fn repeated_shutdown_notice_does_not_extend_the_deadline() {
     log.worker(2);
     let deadline = shut_down(&mut log).drained_by().unwrap();
     assert_eq!(shut_down(&mut log).drained_by(), Some(deadline));
-    assert!(seen(&log).is_draining(Timestamp(deadline.0 - 1)));
-    assert!(!seen(&log).keeps_tasks(deadline));
+    assert!(current_node(&log).is_draining(Timestamp(deadline.0 - 1)));
+    assert!(!current_node(&log).keeps_tasks(deadline));
     // A later shutdown gets a new deadline.
     start(&mut log, 1);
-    assert_eq!(seen(&log).drained_by(), None);
+    assert_eq!(current_node(&log).drained_by(), None);
     assert!(shut_down(&mut log).drained_by() > Some(deadline));
 }
 
@@ -71,16 +71,16 @@ fn repeated_shutdown_notice_does_not_extend_the_deadline() {
 fn node_reason_follows_the_host_shutdown() {
     let mut log = Log::started();
     log.worker(2);
-    assert_eq!(seen(&log).reason(), "");
+    assert_eq!(current_node(&log).reason(), "");
     let node = shut_down(&mut log);
     assert!(node.goes_down() && node.is_expected_back(log.state.clock()));
     assert_eq!(node.reason(), "its host is shutting down");
     log.observe(2, NodeState::Down);
-    let node = seen(&log);
+    let node = current_node(&log);
     assert!(node.was_shut_down() && !node.goes_down());
     assert_eq!(node.reason(), "its host was shut down");
     let later = log.state.clock() + Nanos::from_secs(3_600);
     assert!(!node.is_expected_back(later));
     start(&mut log, 1);
-    assert!(!seen(&log).was_shut_down());
+    assert!(!current_node(&log).was_shut_down());
 }

@@ -16,11 +16,11 @@ const STEPS: usize = 100;
 
 impl PendingChange {
     /// Returns whether the user still has to make a choice.
-    const fn is_open(&self) -> bool {
+    const fn needs_choice(&self) -> bool {
         match &self.choice {
             None => false,
             Some(Choice::Replicas(_)) => self.dry_run.is_none(),
-            Some(Choice::Node { is_made, .. }) => !*is_made,
+            Some(Choice::Node { is_submitted, .. }) => !*is_submitted,
         }
     }
 
@@ -45,7 +45,7 @@ pub(crate) async fn apply(
     ui_request: &UiRequest,
     plan: PendingChange,
 ) -> Response<Body> {
-    if plan.is_open() {
+    if plan.needs_choice() {
         return confirmation_page(ui_user, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
     let method = plan.method.clone();
@@ -80,8 +80,8 @@ pub(super) async fn dry_run(
     target: &str,
     body: Vec<u8>,
 ) -> Result<String, Refusal> {
-    let answer = api_client.change(Method::POST, target, body, None).await?;
-    let mut dry_run: DryRun = serde_json::from_slice(&answer).unwrap_or_default();
+    let response = api_client.change(Method::POST, target, body, None).await?;
+    let mut dry_run: DryRun = serde_json::from_slice(&response).unwrap_or_default();
     if dry_run.steps.len() > STEPS {
         dry_run.steps.truncate(STEPS);
         dry_run.cut_short = true;
@@ -96,7 +96,7 @@ fn confirmation_page(
     status: StatusCode,
     outcome: Result<String, Refusal>,
 ) -> Response<Body> {
-    let can_apply = outcome.is_ok() && !plan.is_open();
+    let can_apply = outcome.is_ok() && !plan.needs_choice();
     let body = html! {
         @if !plan.effect.is_empty() { p { (plan.effect) } }
         @if let Some(choice) = &plan.choice { (chooser(choice)) }

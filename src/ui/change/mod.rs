@@ -78,7 +78,7 @@ pub(crate) enum Choice {
         nodes: Vec<(NodeId, String)>,
         selected: Option<NodeId>,
         /// Whether the user has submitted the selection.
-        is_made: bool,
+        is_submitted: bool,
         /// Why the change would be refused.
         refusal: Option<String>,
     },

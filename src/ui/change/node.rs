@@ -71,9 +71,9 @@ impl NodeChange {
 
     /// Returns the actions that would change the node.
     pub(crate) fn applicable(node: &Node) -> Vec<Self> {
-        let mut fit = Self::ALL.to_vec();
-        fit.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
-        fit
+        let mut actions = Self::ALL.to_vec();
+        actions.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
+        actions
     }
 
     /// Returns the node's availability and role after the action.

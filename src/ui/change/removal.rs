@@ -179,14 +179,14 @@ mod tests {
     #[test]
     fn removal_requires_the_same_role_as_the_api() {
         for removal in Removal::ALL {
-            let wanted = match removal {
+            let expected = match removal {
                 Removal::Node
                 | Removal::Token
                 | Removal::Client
                 | Removal::Object(ObjectKind::Namespace) => ClientRole::Admin,
                 _ => ClientRole::Operator,
             };
-            assert_eq!(removal.required_role(), wanted, "{removal:?}");
+            assert_eq!(removal.required_role(), expected, "{removal:?}");
             assert_eq!(Removal::parse(removal.of(), "remove"), Some(removal));
         }
         assert_eq!(Removal::parse("services", "stop"), None);

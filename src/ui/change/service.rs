@@ -103,27 +103,27 @@ impl ServiceChange {
                 WorkloadKind::DaemonSet | WorkloadKind::Job | WorkloadKind::Pod => Vec::new(),
             };
         }
-        let mut fit = Vec::new();
+        let mut actions = Vec::new();
         if service.spec.mode.scaled(0).is_some() {
-            fit.push(Self::Scale);
+            actions.push(Self::Scale);
         }
         if service.spec.mode.is_job() {
-            fit.push(Self::Run);
-            return fit;
+            actions.push(Self::Run);
+            return actions;
         }
         let rollout = service.rollout.as_ref().filter(|it| it.is_unfinished());
         match rollout.map(|rollout| (rollout.hold, rollout.state.is_paused())) {
             None => {}
-            Some((Some(Hold::Promotion), _)) => fit.extend([Self::Promote, Self::Pause]),
-            Some((_, true)) => fit.push(Self::Resume),
-            Some((_, false)) => fit.push(Self::Pause),
+            Some((Some(Hold::Promotion), _)) => actions.extend([Self::Promote, Self::Pause]),
+            Some((_, true)) => actions.push(Self::Resume),
+            Some((_, false)) => actions.push(Self::Pause),
         }
         if service.stopped {
-            fit.push(Self::Start)
+            actions.push(Self::Start)
         } else {
-            fit.extend([Self::Restart, Self::Stop])
+            actions.extend([Self::Restart, Self::Stop])
         }
-        fit
+        actions
     }
 
     /// Builds the request for a service.
@@ -200,8 +200,8 @@ impl ServiceChange {
 
 /// Describes what a rollback to `revision` would change.
 fn changes(service: &Service, revision: u64) -> String {
-    let then = wire::revision::one(service, revision).and_then(|it| it.spec);
-    let changes = then.map(|then| differences(&service.spec, &then));
+    let old_spec = wire::revision::one(service, revision).and_then(|it| it.spec);
+    let changes = old_spec.map(|old_spec| differences(&service.spec, &old_spec));
     match changes {
         None => format!("Revision {revision} is no longer in the history."),
         Some(changes) if changes.is_empty() => "Nothing would change.".to_owned(),
@@ -214,7 +214,7 @@ fn changes(service: &Service, revision: u64) -> String {
 fn scale(service: &Service, params: &Query) -> PendingChange {
     let name = service.name();
     let id = service.id.to_string();
-    let now = match &service.spec.mode {
+    let current = match &service.spec.mode {
         Mode::ReplicatedJob(job) => job.total_completions(),
         _ => service.spec.replicas().unwrap_or_default(),
     };
@@ -235,13 +235,13 @@ fn scale(service: &Service, params: &Query) -> PendingChange {
     fields.extend(requested.map(|requested| ("replicas", requested.to_string())));
     PendingChange {
         title,
-        effect: format!("Current replicas: {now}."),
+        effect: format!("Current replicas: {current}."),
         method: Method::POST,
         target: target(&["services", &id, "update"], &[("version", &version)]),
         body: serde_json::to_vec(&spec).unwrap_or_default(),
         dry_run,
         params: fields,
-        choice: Some(Choice::Replicas(requested.unwrap_or(now))),
+        choice: Some(Choice::Replicas(requested.unwrap_or(current))),
         back: path(&["services", name]),
         after: path(&["services", name]),
     }

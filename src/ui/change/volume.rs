@@ -118,7 +118,7 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
             choice: Some(Choice::Node {
                 nodes,
                 selected: suggested.as_ref().ok().copied(),
-                is_made: false,
+                is_submitted: false,
                 refusal: suggested.err().map(|rejected| rejected.to_string()),
             }),
             ..VolumeChange::Move.pending(name, format!("Move volume {name}"), effect.to_owned())
@@ -134,7 +134,7 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
         choice: Some(Choice::Node {
             nodes,
             selected: Some(node.id),
-            is_made: true,
+            is_submitted: true,
             refusal: outcome.err(),
         }),
         ..VolumeChange::Move.pending(name, title, effect)

@@ -48,8 +48,8 @@ impl EventFilter {
         }
     }
 
-    /// Returns the last `most` events that are still available.
-    pub(super) async fn last(&self, api_client: &InProcessClient, most: usize) -> Vec<Event> {
+    /// Returns the last `limit` events that are still available.
+    pub(super) async fn last(&self, api_client: &InProcessClient, limit: usize) -> Vec<Event> {
         let now = api_client.now();
         let mut events = self.stream(api_client, Timestamp(0), Some(now));
         let mut last = Vec::new();
@@ -60,7 +60,7 @@ impl EventFilter {
             }
         })
         .await;
-        last.drain(..last.len().saturating_sub(most));
+        last.drain(..last.len().saturating_sub(limit));
         last
     }
 
@@ -94,15 +94,15 @@ impl EventFilter {
             ("since", since.as_str()),
         ];
         query.extend(until.iter().map(|until| ("until", until.as_str())));
-        let reading = EventReader {
+        let reader = EventReader {
             target: target(&["events"], &query),
             api_client: api_client.clone(),
             response: None,
             pending: BytesMut::new(),
         };
-        let events = stream::unfold(reading, |mut reading| async move {
-            let event = reading.next().await?;
-            Some((event, reading))
+        let events = stream::unfold(reader, |mut reader| async move {
+            let event = reader.next().await?;
+            Some((event, reader))
         });
         let text = self.text.clone();
         let matching = events.filter(move |event| std::future::ready(contains_text(event, &text)));
@@ -139,8 +139,8 @@ impl EventReader {
                 let response = self.api_client.client().stream(&self.target).await;
                 self.response = Some(response.ok()?);
             }
-            let piece = self.response.as_mut()?.next().await;
-            self.pending.extend_from_slice(&piece.ok()??);
+            let chunk = self.response.as_mut()?.next().await;
+            self.pending.extend_from_slice(&chunk.ok()??);
         }
     }
 }

@@ -27,7 +27,7 @@ impl Level {
         let field = FIELDS.iter().find_map(|field| line.split_once(field));
         let found = match field {
             Some((_, value)) => Self::read(first_word(value)),
-            None => line.split_whitespace().take(WORDS).find_map(marked),
+            None => line.split_whitespace().take(WORDS).find_map(level_of_word),
         };
         found.unwrap_or(Self::Normal)
     }
@@ -59,7 +59,7 @@ fn first_word(text: &str) -> &str {
 }
 
 /// Recognizes `ERROR`, `WARN:` or `[error]`, but not the same words in ordinary text.
-fn marked(word: &str) -> Option<Level> {
+fn level_of_word(word: &str) -> Option<Level> {
     let bare = word.trim_matches(|char: char| !char.is_ascii_alphabetic());
     let is_marked = word.starts_with('[') || bare.chars().all(|char| char.is_ascii_uppercase());
     Level::read(bare).filter(|_| is_marked)

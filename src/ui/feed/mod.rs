@@ -90,16 +90,16 @@ impl Feed {
     /// Fetches the initial lines.
     pub(crate) async fn begin(&self, api_client: &InProcessClient) -> (Vec<LogLine>, Vec<Event>) {
         match self {
-            Self::Log(want) => (api_client.last_lines(want).await, Vec::new()),
-            Self::Events(wanted) => (Vec::new(), wanted.last(api_client, LINES).await),
+            Self::Log(query) => (api_client.last_lines(query).await, Vec::new()),
+            Self::Events(filter) => (Vec::new(), filter.last(api_client, LINES).await),
         }
     }
 
     /// Streams rendered lines from `since` on.
     fn follow(&self, api_client: &InProcessClient, since: Timestamp) -> BoxStream<'static, Line> {
         match self {
-            Self::Log(want) => {
-                let lines = api_client.follow_lines(want, since);
+            Self::Log(query) => {
+                let lines = api_client.follow_lines(query, since);
                 let api_client = api_client.clone();
                 let lines = lines.map(move |line| Line {
                     at: line.at,
@@ -109,8 +109,8 @@ impl Feed {
                 // reconnecting.
                 lines.chain(stream::pending()).boxed()
             }
-            Self::Events(wanted) => {
-                let events = wanted.follow(api_client, since);
+            Self::Events(filter) => {
+                let events = filter.follow(api_client, since);
                 let lines = events.map(|event| Line {
                     at: Timestamp(event.time_nano),
                     html: line::of_event(&event).into_string(),
@@ -163,8 +163,8 @@ pub(crate) fn follow(
         let message = feed_stream.next().await?;
         Some((message, feed_stream))
     });
-    let pieces = events.map(Bytes::from);
-    reply::plain("text/event-stream", streamed(ui_user, pieces, permit))
+    let chunks = events.map(Bytes::from);
+    reply::plain("text/event-stream", streaming_body(ui_user, chunks, permit))
 }
 
 impl FeedStream {
@@ -204,7 +204,7 @@ pub(crate) async fn download(
         .api_client
         .all_lines_of(&log_sources.into_query(query))
         .await;
-    let text = streamed(ui_user, lines, permit);
+    let text = streaming_body(ui_user, lines, permit);
     let mut response = reply::plain("text/plain; charset=utf-8", text);
     let name = HeaderValue::from_static("attachment; filename=\"swarmr.log\"");
     response.headers_mut().insert(CONTENT_DISPOSITION, name);
@@ -212,16 +212,16 @@ pub(crate) async fn download(
 }
 
 /// Returns a body that ends at server shutdown at the latest, and holds the permit until it ends.
-fn streamed(
+fn streaming_body(
     ui_user: &UiUser,
-    pieces: impl Stream<Item = Bytes> + Send + 'static,
+    chunks: impl Stream<Item = Bytes> + Send + 'static,
     permit: OwnedSemaphorePermit,
 ) -> Body {
     let shutdown = ui_user.api_client.shutdown().cancelled_owned();
-    let pieces = pieces.take_until(Box::pin(shutdown));
-    let frames = pieces.map(move |piece| {
+    let chunks = chunks.take_until(Box::pin(shutdown));
+    let frames = chunks.map(move |chunk| {
         let _held = &permit;
-        Ok(Frame::data(piece))
+        Ok(Frame::data(chunk))
     });
     StreamBody::new(frames).boxed_unsync()
 }

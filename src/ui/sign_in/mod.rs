@@ -64,7 +64,7 @@ pub(crate) async fn submit(
         .begin(name, ui_request.came.from, Instant::now())
     {
         Ok(attempt) => attempt,
-        Err(wait) => return too_many(ui_request, wait),
+        Err(wait) => return too_many_attempts(ui_request, wait),
     };
     let secret = new_secret();
     let started = ui_request.start_session(name, password, session_id(&secret), SESSION_LIFETIME);
@@ -103,7 +103,7 @@ pub(crate) async fn sign_out(ui_request: &UiRequest) -> Response<Body> {
     Layout::anonymous("You are still signed in").answer(StatusCode::SERVICE_UNAVAILABLE, body)
 }
 
-fn too_many(ui_request: &UiRequest, wait: Duration) -> Response<Body> {
+fn too_many_attempts(ui_request: &UiRequest, wait: Duration) -> Response<Body> {
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
     let why = format!("Too many failed attempts. Try again in {seconds} s.");
     let mut response = form(ui_request, StatusCode::TOO_MANY_REQUESTS, Some(&why));
@@ -113,12 +113,12 @@ fn too_many(ui_request: &UiRequest, wait: Duration) -> Response<Body> {
 
 /// Returns the page to show after signing in: the one that the user asked for.
 fn destination(ui_request: &UiRequest) -> &str {
-    let wanted = if ui_request.method == Method::GET {
+    let requested = if ui_request.method == Method::GET {
         Some(ui_request.target.as_str())
     } else {
         ui_request.form.get("next")
     };
-    wanted.filter(|target| is_view(target)).unwrap_or(PAGE)
+    requested.filter(|target| is_view(target)).unwrap_or(PAGE)
 }
 
 /// Returns whether a redirect to `target` stays within the web UI, and leaves the sign-in page.

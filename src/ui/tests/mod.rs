@@ -1,8 +1,8 @@
 //! Compares each view of a synthetic cluster with the files in `golden`. `SWARMR_BLESS=1 cargo test
 //! -p swarmr-ui` updates them.
 
-pub(crate) mod made_up;
-mod operating;
+pub(crate) mod fixtures;
+mod view_content;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use swarmr_state::objects::alert::Severity;
 use swarmr_state::{Alert, State};
 use test_support::golden_file;
 
-use self::made_up::{SECOND, WEB, cluster, populated_cluster};
+use self::fixtures::{SECOND, WEB, cluster, populated_cluster};
 use crate::context::{ViewContext, ViewData};
 use crate::layout::parts;
 use crate::view::View;
 
 /// Two hours after the cluster was created.
 const NOW: Timestamp = Timestamp(7200 * SECOND);
-const WAITS: &str =
+const PENDING_MESSAGE: &str =
     "1 task of web is not running: no suitable node (insufficient resources on 2 nodes)";
 
 fn ctx(state: State) -> ViewContext {
@@ -62,7 +62,7 @@ fn ctx(state: State) -> ViewContext {
                 leader: Some("n1".to_owned()),
                 converging: vec!["web: 1/2 running".to_owned()],
                 problems: vec![
-                    problem(WAITS, ""),
+                    problem(PENDING_MESSAGE, ""),
                     problem("node n9 is down", "start it again"),
                 ],
                 warnings: vec!["the cluster has only one manager".to_owned()],
@@ -72,7 +72,7 @@ fn ctx(state: State) -> ViewContext {
                     about: "web".to_owned(),
                     since: NOW,
                     raised_at: NOW,
-                    what: WAITS.to_owned(),
+                    what: PENDING_MESSAGE.to_owned(),
                     next: String::new(),
                 }],
                 ..StatusReport::default()
@@ -155,13 +155,13 @@ fn compare(ctx: &ViewContext, views: &[(&str, View)]) -> Vec<String> {
     for (name, view) in views {
         let rendered = view.render(ctx).unwrap();
         let feed = rendered.feed.clone().unwrap_or_default();
-        let drawn = rendered.tools.0.clone() + &parts(&rendered).0 + &feed.0;
+        let html = rendered.tools.0.clone() + &parts(&rendered).0 + &feed.0;
         // One element per line keeps diffs readable.
-        let drawn = drawn.replace("><", ">\n<") + "\n";
+        let html = html.replace("><", ">\n<") + "\n";
         let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/golden")
             .join(format!("{name}.html"));
-        differ.extend(golden_file::compare(&golden, &drawn));
+        differ.extend(golden_file::compare(&golden, &html));
     }
     differ
 }
@@ -175,7 +175,7 @@ fn views_render_unchanged() {
         &first,
         &[
             ("overview", View::Overview),
-            ("board", View::Board),
+            ("board", View::Nodes),
             ("services", View::Services),
             ("stacks", View::Stacks),
             ("service", View::Service("web".to_owned())),
@@ -260,13 +260,13 @@ fn volumes_are_listed_with_their_nodes_and_sizes() {
 #[test]
 fn only_admins_see_join_tokens_and_clients() {
     let mut ctx = ctx(populated_cluster());
-    let drawn = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).0;
+    let html = |ctx: &ViewContext| parts(&View::Access.render(ctx).unwrap()).0;
     let secrets = ["--token worker", "--token manager", "rack 7", "alice"];
     ctx.role = ClientRole::Admin;
-    let seen = drawn(&ctx);
+    let seen = html(&ctx);
     assert!(secrets.iter().all(|secret| seen.contains(secret)), "{seen}");
     ctx.role = ClientRole::Operator;
-    let seen = drawn(&ctx);
+    let seen = html(&ctx);
     assert!(
         !secrets.iter().any(|secret| seen.contains(secret)),
         "{seen}"

@@ -52,11 +52,11 @@ fn root(ctx: &ViewContext, cluster: &Cluster) -> Markup {
     let end = expires_at(&cluster.authority.root_pem);
     let all = ctx.state.nodes().len();
     let waiting = ctx.state.nodes_under_former_root().count();
-    let life = age::in_words(cluster.certificate_life());
+    let lifetime = age::in_words(cluster.certificate_life());
     html! {
         (facts(&[
             ("Valid", html! { @if let Some(end) = end { (until(end, ctx.now)) } }),
-            ("Node certificate lifetime", html! { (life.to_lowercase()) }),
+            ("Node certificate lifetime", html! { (lifetime.to_lowercase()) }),
             ("Cluster", html! { (cluster.id) }),
         ]))
         @if cluster.rotation.is_some() {
@@ -104,7 +104,7 @@ fn certificate(ctx: &ViewContext, node: &Node) -> Markup {
 fn join(ctx: &ViewContext, cluster: &Cluster) -> Markup {
     let managers = ctx.state.manager_addrs();
     let address = managers.first().map_or("", |manager| manager.addr.as_str());
-    let usual = [
+    let standard_tokens = [
         (
             Role::Worker,
             &cluster.join_tokens.worker,
@@ -117,7 +117,7 @@ fn join(ctx: &ViewContext, cluster: &Cluster) -> Markup {
         ),
     ];
     html! {
-        @for (role, token, rotation) in usual {
+        @for (role, token, rotation) in standard_tokens {
             p { "To add a " (role) ", run this command on the host:" }
             pre tabindex="0" { "swarmr join --token " (token) " " (address) }
             p.buttons { (button(ctx.role, &rotation, &role.to_string())) }

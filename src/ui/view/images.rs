@@ -17,12 +17,12 @@ const MAX_LISTED: usize = 5;
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     if ctx.namespaces.is_some() {
         let why = "they belong to the nodes, and your role is limited to namespaces";
-        return RenderedView::new("Images", vec![unknown(why)]);
+        return RenderedView::new("Images", vec![error_part(why)]);
     }
     let part = match ctx.data.images.as_deref() {
         Some(Ok(images)) => list(ctx, images),
-        Some(Err(why)) => unknown(why),
-        None => unknown("no node was queried"),
+        Some(Err(why)) => error_part(why),
+        None => error_part("no node was queried"),
     };
     RenderedView {
         tools: search(ctx),
@@ -30,7 +30,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     }
 }
 
-fn unknown(why: &str) -> Part {
+fn error_part(why: &str) -> Part {
     let body = html! { p { "Cannot list images: " (why) } };
     Part::section("list", "Images", Some(body))
 }

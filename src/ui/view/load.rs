@@ -39,9 +39,9 @@ pub(super) fn requests(ctx: &ViewContext) -> Markup {
 /// `id` is the prefix of the charts' IDs.
 fn charts(ctx: &ViewContext, report: &LoadReport, id: &str, metrics: &[HistoryMetric]) -> Markup {
     let now = now(report);
-    let nothing = LoadHistory::default();
-    let history = report.history.as_ref().unwrap_or(&nothing);
-    let steps = known(history, metrics);
+    let empty_history = LoadHistory::default();
+    let history = report.history.as_ref().unwrap_or(&empty_history);
+    let steps = measured_steps(history, metrics);
     let length = length(history, steps);
     let is_known = (steps.iter().chain([&now])).any(|usage| is_measured(usage, metrics));
     let chart = |index: usize, metric: &HistoryMetric| {
@@ -74,7 +74,7 @@ fn is_measured(usage: &Usage, metrics: &[HistoryMetric]) -> bool {
 }
 
 /// Drops leading steps without measurements, down to the minimum time range of a chart.
-fn known<'a>(history: &'a LoadHistory, metrics: &[HistoryMetric]) -> &'a [Usage] {
+fn measured_steps<'a>(history: &'a LoadHistory, metrics: &[HistoryMetric]) -> &'a [Usage] {
     let mut steps = &history.steps[..];
     while let [first, later @ ..] = steps
         && !is_measured(first, metrics)
@@ -118,9 +118,9 @@ fn now(report: &LoadReport) -> Usage {
 fn spans(ctx: &ViewContext) -> Markup {
     let requested = Span::requested(&ctx.query);
     html! {
-        @for (span, word, words) in [(Span::Hour, "hour", "Last hour"), (Span::Day, "day", "Last 24 hours")] {
-            @if span == requested { strong { (words) } } @else {
-                a href={ "?" (ctx.query.with("span", word)) } { (words) }
+        @for (span, word, label) in [(Span::Hour, "hour", "Last hour"), (Span::Day, "day", "Last 24 hours")] {
+            @if span == requested { strong { (label) } } @else {
+                a href={ "?" (ctx.query.with("span", word)) } { (label) }
             }
             @if span == Span::Hour { " · " }
         }

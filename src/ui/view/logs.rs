@@ -71,15 +71,15 @@ fn tools(ctx: &ViewContext, log_sources: &LogSources) -> Markup {
 fn stacks(ctx: &ViewContext) -> Part {
     let mut stacks: Vec<&str> = ctx.state.services().map(|it| stack_of(it)).collect();
     stacks.retain(|stack| !stack.is_empty());
-    named("stacks", "By stack", stacks)
+    log_links("stacks", "By stack", stacks)
 }
 
 fn services(ctx: &ViewContext) -> Part {
     let services = ctx.state.services().map(|service| service.name());
-    named("services", "By service", services.collect())
+    log_links("services", "By service", services.collect())
 }
 
-fn named(id: &str, heading: &str, mut names: Vec<&str>) -> Part {
+fn log_links(id: &str, heading: &str, mut names: Vec<&str>) -> Part {
     names.sort_by(|one, other| natural::compare(one, other));
     names.dedup();
     let links = short_list(&names, |name| {

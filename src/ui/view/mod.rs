@@ -45,7 +45,7 @@ pub(crate) type NotFound = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) enum View {
     Overview,
     Waiting,
-    Board,
+    Nodes,
     Services,
     Routes,
     Stacks,
@@ -80,7 +80,7 @@ impl View {
         ("Routes", &["routes"], Self::Routes),
         ("Stacks", &["stacks"], Self::Stacks),
         ("Namespaces", &[Namespace.path()], Self::Objects(Namespace)),
-        ("Nodes", &["nodes"], Self::Board),
+        ("Nodes", &["nodes"], Self::Nodes),
         ("Networks", &["networks"], Self::Networks),
         (
             "Selector services",
@@ -136,7 +136,7 @@ impl View {
         Ok(match self {
             Self::Overview => overview::render(ctx),
             Self::Waiting => waiting::render(ctx),
-            Self::Board => nodes::render(ctx),
+            Self::Nodes => nodes::render(ctx),
             Self::Services => services::render(ctx),
             Self::Routes => routes::render(ctx),
             Self::Stacks => stacks::render(ctx),

@@ -86,6 +86,6 @@ pub(super) fn kind(network: &Network) -> String {
     ];
     let flags = flags
         .into_iter()
-        .filter_map(|(is_so, words)| is_so.then_some(words));
+        .filter_map(|(is_set, label)| is_set.then_some(label));
     flags.collect::<Vec<_>>().join(", ")
 }

@@ -32,7 +32,7 @@ pub(super) fn render(ctx: &ViewContext, node: &Node) -> RenderedView {
 }
 
 fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
-    let machine = &node.description;
+    let description = &node.description;
     let mut others = node.spec.labels.clone();
     let taints = node.spec.taints().map(|taint| {
         others.remove(&taint.label().0);
@@ -41,17 +41,17 @@ fn summary(ctx: &ViewContext, node: &Node, shown: &wire::Node) -> Part {
     let taints: Vec<String> = taints.collect();
     let role = ctx.cluster_role();
     let id = node.id.to_string();
-    let release = machine.release.as_ref().map(|it| it.version.as_str());
+    let release = description.release.as_ref().map(|it| it.version.as_str());
     let body = html! {
         p { (condition(ctx, node)) }
         @if !shown.status.message.is_empty() { p.refusal { (shown.status.message) } }
         (facts(&[
             ("In use", in_use(ctx, node)),
             ("Address", html! { (shown.status.addr) }),
-            ("CPUs", html! { (machine.nano_cpus as f64 / 1e9) }),
-            ("Memory", html! { (size(machine.memory_bytes)) }),
-            ("Platform", html! { (format!("{} {}", machine.os, machine.architecture).trim()) }),
-            ("Engine", html! { (machine.engine_version) }),
+            ("CPUs", html! { (description.nano_cpus as f64 / 1e9) }),
+            ("Memory", html! { (size(description.memory_bytes)) }),
+            ("Platform", html! { (format!("{} {}", description.os, description.architecture).trim()) }),
+            ("Engine", html! { (description.engine_version) }),
             ("swarmr", html! { (release.unwrap_or_default()) }),
             ("Labels", labels(&others)),
             ("Taints", html! { (taints.join(", ")) }),

@@ -31,7 +31,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     parts.extend(shown.iter().map(|node| card(ctx, node)));
     parts.push(Part::plain("pages", pages));
     RenderedView {
-        shape: "board",
+        layout_class: "board",
         ..RenderedView::new("Nodes", parts)
     }
 }
@@ -90,14 +90,14 @@ pub(super) fn in_use(ctx: &ViewContext, node: &Node) -> Markup {
     let usage = ctx.state.usage(node.id);
     let tasks = usize::try_from(usage.present).unwrap_or(usize::MAX);
     let cpus = |nanos: i64| nanos as f64 / 1e9;
-    let machine = &node.description;
+    let description = &node.description;
     html! {
         (count(tasks, "task"))
         @if usage.nano_cpus > 0 {
-            " · " (cpus(usage.nano_cpus)) " of " (cpus(machine.nano_cpus)) " CPUs reserved"
+            " · " (cpus(usage.nano_cpus)) " of " (cpus(description.nano_cpus)) " CPUs reserved"
         }
         @if usage.memory_bytes > 0 {
-            " · " (size(usage.memory_bytes)) " of " (size(machine.memory_bytes)) " reserved"
+            " · " (size(usage.memory_bytes)) " of " (size(description.memory_bytes)) " reserved"
         }
     }
 }

@@ -18,20 +18,20 @@ const STEPS: i64 = 120;
 pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
     let body = service.spec.autoscale().map(|autoscale| {
         let lines = ctx.data.explanations.iter().flat_map(|it| &it.scaling);
-        let now = service.spec.replicas().unwrap_or_default();
+        let current = service.spec.replicas().unwrap_or_default();
         let first = service.scaling.steps.first();
         let first = first.map_or(ctx.now, |step| step.at);
         let length = Span::requested(&ctx.query).range_since(first, ctx.now);
-        let moments = (1..=STEPS).map(|step| {
+        let sample_times = (1..=STEPS).map(|step| {
             let ago = length.0 / STEPS * (STEPS - step);
             Timestamp(ctx.now.0 - ago)
         });
-        let samples = moments.map(|at| tasks_at(&service.scaling, now, at));
+        let samples = sample_times.map(|at| tasks_at(&service.scaling, current, at));
         let samples: Vec<Option<f64>> = samples.collect();
         let chart = Chart {
             id: "replicas",
             title: "Desired replicas",
-            now: Some(now as f64),
+            now: Some(current as f64),
             samples: &samples,
             length,
             // Scale the axis to the highest possible replica count.
@@ -49,12 +49,12 @@ pub(super) fn part(ctx: &ViewContext, service: &Service) -> Part {
     Part::section("scaling", "Autoscaling", body)
 }
 
-/// Returns the desired replica count at `at`, if the history reaches that far. `now` is the current
+/// Returns the desired replica count at `at`, if the history reaches that far. `current` is the current
 /// count.
-fn tasks_at(scaling: &Scaling, now: u64, at: Timestamp) -> Option<f64> {
+fn tasks_at(scaling: &Scaling, current: u64, at: Timestamp) -> Option<f64> {
     let first = scaling.steps.first()?;
     let next = scaling.steps.iter().find(|step| step.at > at);
-    let tasks = next.map_or(now, |next| next.from);
+    let tasks = next.map_or(current, |next| next.from);
     (at >= first.at).then_some(tasks as f64)
 }
 

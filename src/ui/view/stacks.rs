@@ -47,24 +47,24 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 
 fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
     let counts = services.iter().map(|service| status(service, &ctx.state));
-    let (running, wanted) = counts.fold((0, 0), |(running, wanted), it| {
-        (running + it.running_tasks, wanted + it.desired_tasks)
+    let (running, desired) = counts.fold((0, 0), |(running, desired), it| {
+        (running + it.running_tasks, desired + it.desired_tasks)
     });
-    let tone = if running < wanted {
+    let tone = if running < desired {
         Tone::Busy
     } else {
         Tone::Good
     };
-    let of = encode(name);
+    let encoded_name = encode(name);
     html! {
         tr {
-            th scope="row" { a href={ (path(&["services"])) "?stack=" (of) } { (name) } }
+            th scope="row" { a href={ (path(&["services"])) "?stack=" (encoded_name) } { (name) } }
             td { (services.len()) }
-            td { (state(tone, &format!("{running}/{wanted}"))) }
+            td { (state(tone, &format!("{running}/{desired}"))) }
             td {
-                a href={ (path(&["logs"])) "?of=" (of) } { "Logs" }
+                a href={ (path(&["logs"])) "?of=" (encoded_name) } { "Logs" }
                 @if ctx.role_for(&format!("{name}_")) >= ClientRole::Operator {
-                    " · " a href={ (path(&["stacks", "deploy"])) "?stack=" (of) } { "Redeploy" }
+                    " · " a href={ (path(&["stacks", "deploy"])) "?stack=" (encoded_name) } { "Redeploy" }
                 }
             }
         }

@@ -74,13 +74,13 @@ fn actions(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> M
     let id = task.id.to_string();
     let name = encode(&container.name);
     let logs = format!("{}?of={id}&container={name}", path(&["logs"]));
-    let may_enter = container.state == TaskContainerState::Running
+    let can_exec = container.state == TaskContainerState::Running
         && ctx.role_for_task(task) >= ClientRole::Operator;
     html! {
         div.buttons {
             @if !container.container_id.is_empty() { a.button href=(logs) { "Logs" } }
             @if container.previous.is_some() { a.button href={ (logs) "&previous=1" } { "Previous logs" } }
-            @if may_enter {
+            @if can_exec {
                 a.button href={ (path(&["tasks", &id, "shell"])) "?container=" (name) } { "Shell" }
             }
         }

@@ -37,7 +37,7 @@ pub(crate) struct Member {
 
 /// The values from extended headers, which override the fields of an entry's own header.
 #[derive(Clone, Default)]
-struct Extended {
+struct ExtendedHeaders {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Alternating offsets and lengths, from GNU tar's sparse formats 0.0 and 0.1.
     sparse_map: Vec<u64>,
@@ -48,7 +48,7 @@ pub(crate) struct ArchiveReader<R> {
     input: R,
     position: u64,
     /// The values from pax global headers, which apply to all later entries.
-    defaults: Extended,
+    defaults: ExtendedHeaders,
     buffer: Vec<u8>,
 }
 
@@ -57,7 +57,7 @@ impl<R: Read> ArchiveReader<R> {
         Self {
             input,
             position: 0,
-            defaults: Extended::default(),
+            defaults: ExtendedHeaders::default(),
             buffer: vec![0; COPY_BYTES],
         }
     }
@@ -65,10 +65,10 @@ impl<R: Read> ArchiveReader<R> {
     /// The next entry, or `None` at the end of a complete archive. Call [`Self::content`] after each.
     pub(crate) fn next_member(&mut self) -> Result<Option<Member>> {
         let mut extended = self.defaults.clone();
-        let mut is_announced = false;
+        let mut has_extended_header = false;
         loop {
             let Some(header) = self.header()? else {
-                return if is_announced {
+                return if has_extended_header {
                     Err(self.malformed("an extended header has no entry"))
                 } else {
                     self.trailer().map(|()| None)
@@ -96,7 +96,7 @@ impl<R: Read> ArchiveReader<R> {
             }
             match flag {
                 b'g' => self.defaults = extended.clone(),
-                _ => is_announced |= flag != b'V',
+                _ => has_extended_header |= flag != b'V',
             }
         }
     }
@@ -119,7 +119,7 @@ impl<R: Read> ArchiveReader<R> {
         self.skip_padding()
     }
 
-    fn member(&mut self, header: &Header, extended: &Extended) -> Result<Member> {
+    fn member(&mut self, header: &Header, extended: &ExtendedHeaders) -> Result<Member> {
         let named = extended.get("GNU.sparse.name").or(extended.get("path"));
         let name = named.map_or_else(|| header.path_bytes().into_owned(), <[u8]>::to_vec);
         let path = TreePath::parse(&name)?;
@@ -178,7 +178,7 @@ impl<R: Read> ArchiveReader<R> {
     fn layout(
         &mut self,
         header: &Header,
-        extended: &Extended,
+        extended: &ExtendedHeaders,
         mut stored: u64,
     ) -> Result<(u64, Vec<Range<u64>>)> {
         let (size, map) = if header.entry_type().is_gnu_sparse() {
@@ -353,7 +353,7 @@ fn extents(map: &[u64], size: u64, mut stored: u64) -> Option<Vec<Range<u64>>> {
     (end <= size && stored == 0).then_some(extents)
 }
 
-impl Extended {
+impl ExtendedHeaders {
     fn add(&mut self, header: &[u8]) -> Option<()> {
         for (key, value) in pax::parse(header)? {
             match key {

@@ -52,7 +52,7 @@ impl<'a> Patch<'a> {
         self.reader.hashing.block_bytes
     }
 
-    fn checked(&self, offset: u64) -> Result<u64> {
+    fn check_offset(&self, offset: u64) -> Result<u64> {
         if offset <= SIZE_MAX {
             Ok(offset)
         } else {
@@ -61,7 +61,7 @@ impl<'a> Patch<'a> {
     }
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
-        let end = self.checked(offset)? + bytes.len() as u64;
+        let end = self.check_offset(offset)? + bytes.len() as u64;
         let block = self.block_bytes();
         let written = self.inode.file().write_all_at(bytes, offset);
         written.context("write", self.path)?;
@@ -70,7 +70,7 @@ impl<'a> Patch<'a> {
 
     pub(super) fn punch_hole(&mut self, number: u64) -> Result<()> {
         let block = self.block_bytes();
-        let offset = self.checked(number.saturating_mul(block))?;
+        let offset = self.check_offset(number.saturating_mul(block))?;
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match rustix::fs::fallocate(&self.inode, flags, offset, block) {
             Err(Errno::NOTSUP) => self.write(offset, &vec![0; block as usize]),
@@ -117,7 +117,7 @@ impl<'a> Patch<'a> {
         metadata: &Metadata,
         accessed: Time,
     ) -> Result<Record> {
-        let size = self.checked(size)?;
+        let size = self.check_offset(size)?;
         let block = self.block_bytes();
         let path = self.path;
         let written = self.inode.file().metadata().context("inspect", path)?.len();

@@ -111,7 +111,7 @@ impl Source {
         channel.send(&Message::Begin { hashing, total })?;
         channel.flush()?;
         let settled = match round {
-            Round::Live => Settled::after_flush(&root)?,
+            Round::Live => SettleCutoff::after_flush(&root)?,
             Round::Final(_) => None,
         };
         let Message::Digest(digest) = channel.receive()? else {
@@ -215,12 +215,12 @@ fn receive_index<S: Read + Write>(channel: &mut Channel<S>) -> Result<Index> {
 /// flush all pages are clean, so a file that last changed well before the flush cannot change
 /// unnoticed.
 #[derive(Clone, Copy)]
-struct Settled {
+struct SettleCutoff {
     device: u64,
     before: Time,
 }
 
-impl Settled {
+impl SettleCutoff {
     fn after_flush(root: &Inode) -> Result<Option<Self>> {
         let path = TreePath::default();
         let file_system = rustix::fs::fstatfs(root).context("inspect", &path)?;
@@ -262,7 +262,7 @@ struct Differ<'a, S> {
     removed: Option<&'a TreePath>,
     /// Paths that have a new inode on the target, so that their hard links must be created again.
     replaced: BTreeSet<TreePath>,
-    settled: Option<Settled>,
+    settled: Option<SettleCutoff>,
     index: Index,
 }
 

@@ -134,7 +134,7 @@ fn acls_in_text_form_are_restored() {
 }
 
 /// An archive of entries without content, with paths that tar would refuse to write.
-fn crafted(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
+fn craft_archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (kind, path, link) in entries {
         let mut header = Header::new_gnu();
@@ -169,20 +169,23 @@ fn a_bad_archive_changes_nothing() {
         (vec![b'x'; 2_000], "not a tar archive"),
         (gnu_tar(&pair.from, &["-cz", "."], &[]), "gzip -dc"),
         (
-            crafted(&[(Regular, "../from/new", "")]),
+            craft_archive(&[(Regular, "../from/new", "")]),
             "\"..\" is not allowed",
         ),
         (
-            crafted(&[(Link, "a", "../from/file")]),
+            craft_archive(&[(Link, "a", "../from/file")]),
             "\"..\" is not allowed",
         ),
-        (crafted(&[(Symlink, ".", "../from")]), "must be a directory"),
         (
-            crafted(&[(Symlink, "a", "../from"), (Regular, "a/file", "")]),
+            craft_archive(&[(Symlink, ".", "../from")]),
+            "must be a directory",
+        ),
+        (
+            craft_archive(&[(Symlink, "a", "../from"), (Regular, "a/file", "")]),
             "below a symbolic link",
         ),
         (
-            crafted(&[(Symlink, "a", "../from"), (Link, "b", "a/file")]),
+            craft_archive(&[(Symlink, "a", "../from"), (Link, "b", "a/file")]),
             "not an earlier file",
         ),
     ];
@@ -201,7 +204,11 @@ fn missing_parents_are_created_and_the_root_keeps_its_owner() {
     let pair = Pair::new();
     std::os::unix::fs::chown(&pair.to, Some(999), Some(999)).unwrap();
     let root = listing(&pair.to).remove(0);
-    restore(&pair.to, &crafted(&[(EntryType::Regular, "/a/b/c", "")])).unwrap();
+    restore(
+        &pair.to,
+        &craft_archive(&[(EntryType::Regular, "/a/b/c", "")]),
+    )
+    .unwrap();
     assert!(pair.to.join("a/b/c").is_file());
     assert_eq!(listing(&pair.to)[0], root);
 }

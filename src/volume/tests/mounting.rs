@@ -50,7 +50,7 @@ fn missing_directories_are_created_like_the_root() {
 }
 
 #[test]
-fn a_group_gets_access_to_everything_but_the_targets_of_links() {
+fn set_group_applies_recursively_without_following_symlinks() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().join("volume");
     let outside = folder.path().join("outside");
@@ -73,7 +73,7 @@ fn a_group_gets_access_to_everything_but_the_targets_of_links() {
 }
 
 #[test]
-fn a_mount_inside_the_volume_is_no_sub_path_and_keeps_its_group() {
+fn nested_mount_is_rejected_as_sub_path_and_skipped_by_set_group() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().join("volume");
     let outside = folder.path().join("outside");

@@ -9,11 +9,11 @@ use swarmr::api::EngineAddress;
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, TestResponse, service};
 
-/// Asserts that the response has this status and that its message contains `says`.
-fn verify(asked: &str, response: &TestResponse, status: u16, expected_text: &str) {
+/// Asserts that the response has this status and that its message contains `expected_text`.
+fn assert_error(request: &str, response: &TestResponse, status: u16, expected_text: &str) {
     let output = response.message();
-    assert_eq!(response.status.as_u16(), status, "{asked}\n{output}");
-    assert!(output.contains(expected_text), "{asked}\n{output}");
+    assert_eq!(response.status.as_u16(), status, "{request}\n{output}");
+    assert!(output.contains(expected_text), "{request}\n{output}");
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn invalid_requests_for_other_objects_are_rejected() {
                 &body,
             )
             .await;
-        verify(&format!("{method} {path}"), &response, status, message);
+        assert_error(&format!("{method} {path}"), &response, status, message);
         assert_eq!(response.headers["api-version"], "1.53");
     }
     let after = server.control.state();
@@ -220,7 +220,7 @@ async fn joining_and_initialising_badly_is_refused() {
     ];
     for (path, body, status, message) in rows {
         let response = server.post(path, &body).await;
-        verify(&format!("{path} {body}"), &response, status, message);
+        assert_error(&format!("{path} {body}"), &response, status, message);
     }
     assert_eq!(server.control.state().index(), 0);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::verify;
+use super::assert_error;
 use crate::api::harness::{Server, service};
 
 /// A service with one thing changed.
@@ -331,7 +331,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
     ];
     for (body, status, message) in rows {
         let response = server.http_request("POST", "/services/create", &body).await;
-        verify(&body, &response, status, message);
+        assert_error(&body, &response, status, message);
     }
     assert_eq!(
         before.services().count(),

@@ -25,13 +25,13 @@ pub(super) struct AcmeServer {
     pub(super) directory: String,
     /// The certificate by which the server's own TLS is trusted.
     pub(super) root: String,
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<AcmeState>>,
     _task: AbortOnDropHandle<()>,
 }
 
 /// How the server behaves, and what it has done.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct AcmeState {
     /// How many requests in a row get their nonce rejected, before each that is accepted.
     pub(super) bad_nonces: u32,
     /// The type of the problem with which the next order is refused. A rate limit lasts a day.
@@ -70,9 +70,9 @@ impl AcmeServer {
             .with_single_cert(vec![own.cert.der().clone()], key)
             .unwrap();
         let tls = TlsAcceptor::from(Arc::new(config));
-        let shared = Arc::new(Mutex::new(Shared {
+        let shared = Arc::new(Mutex::new(AcmeState {
             lifetime: Duration::from_secs(3600),
-            ..Shared::default()
+            ..AcmeState::default()
         }));
         let directory = format!("{base}/directory");
         let served = shared.clone();
@@ -98,13 +98,13 @@ impl AcmeServer {
         }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, AcmeState> {
         self.shared.lock().unwrap()
     }
 }
 
 async fn handle(
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<AcmeState>>,
     base: String,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -152,7 +152,7 @@ fn problem(kind: &str) -> Value {
     json!({"type": format!("urn:ietf:params:acme:error:{kind}"), "detail": "as the test asked"})
 }
 
-impl Shared {
+impl AcmeState {
     fn respond(
         &mut self,
         base: &str,

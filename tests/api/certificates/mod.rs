@@ -164,9 +164,13 @@ async fn validation_waits_for_every_proxy_and_survives_rejected_nonces() {
     report_proxy(&server, worker, index);
     assert_eq!(issued(&server, HOST).await.issuer, acme.directory);
     assert_eq!(server.control.state().route_challenge(HOST), None);
-    let seen = acme.lock();
+    let acme_state = acme.lock();
     assert_eq!(
-        (seen.accounts.len(), seen.orders, seen.validations),
+        (
+            acme_state.accounts.len(),
+            acme_state.orders,
+            acme_state.validations
+        ),
         (1, 1, 1)
     );
 }
@@ -193,9 +197,9 @@ async fn a_new_leader_renews_with_the_same_account() {
     let second = second.await;
     assert!(second.not_before - first.not_before >= Nanos::from_secs(6));
     assert_ne!(second.key, first.key);
-    let seen = acme.lock();
-    assert_eq!(seen.accounts, [json!(["mailto:ops@shop.test"])]);
-    assert_eq!(seen.orders, orders + 1);
+    let acme_state = acme.lock();
+    assert_eq!(acme_state.accounts, [json!(["mailto:ops@shop.test"])]);
+    assert_eq!(acme_state.orders, orders + 1);
 }
 
 async fn reissued(server: &Server, previous: &IssuedCertificate) -> IssuedCertificate {
@@ -221,9 +225,13 @@ async fn renewal_information_brings_a_renewal_forward() {
     let first = issued(&server, HOST).await;
     assert_eq!(acme.lock().order["replaces"], json!(null));
     assert_ne!(reissued(&server, &first).await.key, first.key);
-    let seen = acme.lock();
-    assert!(seen.order["replaces"].is_string(), "{}", seen.order);
-    assert!(seen.revoked.is_empty());
+    let acme_state = acme.lock();
+    assert!(
+        acme_state.order["replaces"].is_string(),
+        "{}",
+        acme_state.order
+    );
+    assert!(acme_state.revoked.is_empty());
 }
 
 #[tokio::test]
@@ -239,8 +247,11 @@ async fn an_emergency_rotation_replaces_the_account_and_revokes_certificates() {
     let revoked = WAIT.poll(|| acme.lock().revoked.pop()).await;
     let leaf = CertificateDer::from_pem_slice(first.chain.as_bytes()).unwrap();
     assert_eq!(revoked, leaf.as_ref());
-    let seen = acme.lock();
-    assert_eq!((seen.deactivations, seen.accounts.len()), (1, 2));
+    let acme_state = acme.lock();
+    assert_eq!(
+        (acme_state.deactivations, acme_state.accounts.len()),
+        (1, 2)
+    );
 }
 
 #[tokio::test]

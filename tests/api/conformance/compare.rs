@@ -86,8 +86,8 @@ fn compare(got: &Value, expected: &Value, path: &str, key: &str, differences: &m
                     expected.len()
                 ));
             }
-            for (place, (got, expected)) in got.iter().zip(expected).enumerate() {
-                compare(got, expected, &format!("{path}[{place}]"), key, differences);
+            for (index, (got, expected)) in got.iter().zip(expected).enumerate() {
+                compare(got, expected, &format!("{path}[{index}]"), key, differences);
             }
         }
         (got, expected) if VOLATILE_KEYS.contains(&key) => {

@@ -218,7 +218,7 @@ async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
         let got = server.get("/networks").await.expect(200).json();
         let list = recorded.read("networks");
         for name in ["ov1", "ingress"] {
-            let of = |networks: &Value| {
+            let find_network = |networks: &Value| {
                 let networks = networks.as_array().unwrap();
                 networks
                     .iter()
@@ -226,8 +226,8 @@ async fn nodes_networks_secrets_and_configs_match_the_engine_format() {
                     .unwrap()
                     .clone()
             };
-            let mut got = of(&got);
-            let mut expected = of(&list);
+            let mut got = find_network(&got);
+            let mut expected = find_network(&list);
             if name == "ingress" {
                 // swarmr's ingress network also accepts IPv6 clients.
                 expected["EnableIPv6"] = json!(true);
@@ -291,7 +291,7 @@ async fn a_ping_has_the_headers_of_an_engine() {
         for method in ["HEAD", "GET"] {
             let got = server.http_request(method, "/_ping", "").await.expect(200);
             for (name, value) in expected.as_object().unwrap() {
-                let of_the_engine = [
+                let engine_specific = [
                     "Api-Version",
                     "Server",
                     "Date",
@@ -299,7 +299,7 @@ async fn a_ping_has_the_headers_of_an_engine() {
                     "Content-Length",
                 ];
                 let header = got.headers.get(name).map(|value| value.to_str().unwrap());
-                if !of_the_engine.contains(&name.as_str()) {
+                if !engine_specific.contains(&name.as_str()) {
                     assert_eq!(header, value.as_str(), "{method} {name}");
                 }
             }

@@ -38,7 +38,7 @@ async fn logs_of_all_nodes_are_merged_by_timestamp() {
     ]);
     let response = server.get(&path).await.expect(200);
     assert_eq!(texts(&response.body), ["a", "b", "c", "d"]);
-    let of_task = format!("/tasks/{}/logs?{QUERY}", cluster.theirs);
+    let of_task = format!("/tasks/{}/logs?{QUERY}", cluster.remote_task);
     let response = server.get(&of_task).await.expect(200);
     assert_eq!(texts(&response.body), ["b", "c"]);
 
@@ -46,7 +46,7 @@ async fn logs_of_all_nodes_are_merged_by_timestamp() {
     let response = server.get(&path).await.expect(200);
     assert_eq!(texts(&response.body), ["a", "d"]);
     let text = String::from_utf8_lossy(&response.body).into_owned();
-    let missing = format!("web.2.{}", cluster.theirs);
+    let missing = format!("web.2.{}", cluster.remote_task);
     assert!(
         text.contains("incomplete log stream") && text.contains(&missing),
         "{text}"
@@ -71,7 +71,7 @@ async fn followed_log_includes_new_tasks() {
         .set_log(&["2026-11-23T00:00:02.000000000Z there"]);
     server
         .control
-        .report(cluster.theirs, REMOTE_NODE, TaskState::Shutdown);
+        .report(cluster.remote_task, REMOTE_NODE, TaskState::Shutdown);
     server.control.set_proxy(REMOTE_NODE, None);
     let request = Request::builder()
         .uri(format!("/services/web/logs?follow=1&{QUERY}"))
@@ -79,27 +79,31 @@ async fn followed_log_includes_new_tasks() {
         .body(Full::default())
         .unwrap();
     let body = send(&server.socket, request).await.into_body();
-    let mut pieces = std::pin::pin!(body.into_data_stream());
+    let mut chunks = std::pin::pin!(body.into_data_stream());
     let mut output = String::new();
-    let mut until = async |expected: &str| {
+    let mut read_until = async |expected: &str| {
         let read = async {
             while !output.contains(expected) {
-                let piece = pieces
+                let chunk = chunks
                     .next()
                     .await
                     .expect("the stream is still open")
                     .unwrap();
-                output.push_str(&String::from_utf8_lossy(&piece));
+                output.push_str(&String::from_utf8_lossy(&chunk));
             }
         };
         timeout(WAIT_LIMIT, read).await.unwrap();
     };
-    until("here\n").await;
-    until(&format!("the log of web.2.{} is missing", cluster.theirs)).await;
+    read_until("here\n").await;
+    read_until(&format!(
+        "the log of web.2.{} is missing",
+        cluster.remote_task
+    ))
+    .await;
     let web = server.control.state().find_service("web").unwrap().id;
     let node = Recorded::load("api-1.41").node;
     let next = server
         .control
         .run_task(web, Slot::Replica(2), node, TaskState::Running);
-    until(&format!("com.docker.swarm.task.id={next} here\n")).await;
+    read_until(&format!("com.docker.swarm.task.id={next} here\n")).await;
 }

@@ -31,8 +31,8 @@ pub(crate) struct Cluster {
     pub(crate) here: FakeEngine,
     pub(crate) there: FakeEngine,
     pub(crate) server: Server,
-    ours: TaskId,
-    theirs: TaskId,
+    local_task: TaskId,
+    remote_task: TaskId,
 }
 
 impl Cluster {
@@ -60,15 +60,15 @@ impl Cluster {
             engine.add_container(&container(task), created, &labels);
             task
         };
-        let ours = run(1, recorded.node, &here, 10);
-        let theirs = run(2, REMOTE_NODE, &there, 20);
+        let local_task = run(1, recorded.node, &here, 10);
+        let remote_task = run(2, REMOTE_NODE, &there, 20);
         there.add_container(PRIVATE, 30, &json!({}));
         Self {
             here,
             there,
             server,
-            ours,
-            theirs,
+            local_task,
+            remote_task,
         }
     }
 
@@ -89,13 +89,13 @@ fn container(task: TaskId) -> String {
 #[tokio::test]
 async fn a_list_has_the_containers_of_every_node() {
     let cluster = Cluster::start().await;
-    let ours = container(cluster.ours);
-    let theirs = container(cluster.theirs);
+    let local_container = container(cluster.local_task);
+    let remote_container = container(cluster.remote_task);
     // The fake engine filters nothing.
-    let all = [ours.as_str(), theirs.as_str(), PRIVATE];
+    let all = [local_container.as_str(), remote_container.as_str(), PRIVATE];
     assert_eq!(
         cluster.list("?all=1").await[0],
-        ours,
+        local_container,
         "this node's come first"
     );
     let mut listed = cluster.list("").await;
@@ -106,7 +106,7 @@ async fn a_list_has_the_containers_of_every_node() {
     assert_eq!(cluster.list("?limit=1").await, [PRIVATE], "the latest");
     assert_eq!(
         cluster.list("?filters={%22node%22:[%22eco1%22]}").await,
-        std::slice::from_ref(&ours)
+        std::slice::from_ref(&local_container)
     );
     let request_log = cluster.there.request_log().join("\n");
     assert!(
@@ -123,18 +123,22 @@ async fn a_list_has_the_containers_of_every_node() {
     // The engine that has the reference container applies the filter itself, which the fake engine
     // does not.
     assert_eq!(
-        relative("since", &theirs).await,
-        std::slice::from_ref(&theirs)
+        relative("since", &remote_container).await,
+        std::slice::from_ref(&remote_container)
     );
-    assert_eq!(relative("before", &ours).await, std::slice::from_ref(&ours));
     assert_eq!(
-        relative("since", &ours).await,
-        [ours.clone(), theirs.clone()]
+        relative("before", &local_container).await,
+        std::slice::from_ref(&local_container)
+    );
+    assert_eq!(
+        relative("since", &local_container).await,
+        [local_container.clone(), remote_container.clone()]
     );
     let request_log = cluster.there.request_log();
-    let knows =
-        |request_log: &String| request_log.contains("since") && request_log.contains(&theirs);
-    assert!(request_log.iter().any(knows), "{request_log:?}");
+    let has_since_filter = |request_log: &String| {
+        request_log.contains("since") && request_log.contains(&remote_container)
+    };
+    assert!(request_log.iter().any(has_since_filter), "{request_log:?}");
     let unknown = format!(
         "/containers/json?filters={{%22since%22:[%22{}%22]}}",
         "0".repeat(64)
@@ -151,9 +155,9 @@ async fn a_list_has_the_containers_of_every_node() {
 async fn a_command_runs_in_a_container_on_another_node() {
     let cluster = Cluster::start().await;
     let server = &cluster.server;
-    let id = container(cluster.theirs);
+    let id = container(cluster.remote_task);
     for reference in [
-        format!("web.2.{}", cluster.theirs),
+        format!("web.2.{}", cluster.remote_task),
         id.clone(),
         id[..48].to_owned(),
     ] {
@@ -174,10 +178,13 @@ async fn a_command_runs_in_a_container_on_another_node() {
                 .contains(&reference)
         );
     }
-    let made = server
+    let created = server
         .post(&format!("/containers/{id}/exec"), &json!({}))
         .await;
-    let exec = made.expect(201).json()["Id"].as_str().unwrap().to_owned();
+    let exec = created.expect(201).json()["Id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     assert_eq!(exec, format!("e.{REMOTE_NODE}"));
 
     let request = Request::builder()
@@ -191,14 +198,14 @@ async fn a_command_runs_in_a_container_on_another_node() {
     let mut response = send(&server.socket, request).await;
     assert_eq!(response.status().as_u16(), 101);
     let mut stream = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
-    let conversation = async {
+    let exchange = async {
         stream.write_all(b"hello").await.unwrap();
         stream.shutdown().await.unwrap();
         let mut output = String::new();
         stream.read_to_string(&mut output).await.unwrap();
         assert_eq!(output, "hellogot 5 bytes");
     };
-    timeout(WAIT_LIMIT, conversation).await.unwrap();
+    timeout(WAIT_LIMIT, exchange).await.unwrap();
     let here = cluster.here.request_log();
     assert!(!here.iter().any(|line| line.contains("exec")), "{here:?}");
 }
@@ -221,12 +228,12 @@ async fn connect_tunnels_to_a_container_port_on_another_node() {
         let request = request.body(Full::default()).unwrap();
         send(&cluster.server.socket, request).await
     };
-    for task in [cluster.ours, cluster.theirs] {
+    for task in [cluster.local_task, cluster.remote_task] {
         let mut response = http_request(&container(task), port).await;
         assert_eq!(response.status().as_u16(), 101);
         let mut client = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
         let (mut application, _) = listener.accept().await.unwrap();
-        let conversation = async {
+        let exchange = async {
             client.write_all(b"question").await.unwrap();
             client.shutdown().await.unwrap();
             let mut received = String::new();
@@ -236,17 +243,23 @@ async fn connect_tunnels_to_a_container_port_on_another_node() {
             client.read_to_string(&mut received).await.unwrap();
             assert_eq!(received, "questionanswer");
         };
-        timeout(WAIT_LIMIT, conversation).await.unwrap();
+        timeout(WAIT_LIMIT, exchange).await.unwrap();
     }
     drop(listener);
-    let theirs = container(cluster.theirs);
+    let remote_container = container(cluster.remote_task);
     assert_eq!(
-        http_request(&theirs, port).await.status().as_u16(),
+        http_request(&remote_container, port)
+            .await
+            .status()
+            .as_u16(),
         502,
         "nothing listens on the port"
     );
-    assert_eq!(http_request(&theirs, 0).await.status().as_u16(), 400);
-    let path = format!("/swarmr/v1/containers/{theirs}/connect?port=80");
+    assert_eq!(
+        http_request(&remote_container, 0).await.status().as_u16(),
+        400
+    );
+    let path = format!("/swarmr/v1/containers/{remote_container}/connect?port=80");
     let refused = cluster.server.post(&path, &json!({})).await.expect(400);
     assert!(
         refused.message().contains("Upgrade"),
@@ -258,7 +271,7 @@ async fn connect_tunnels_to_a_container_port_on_another_node() {
 #[tokio::test]
 async fn unsupported_cross_node_request_is_rejected_with_the_node_name() {
     let cluster = Cluster::start().await;
-    let path = format!("/containers/{}", container(cluster.theirs));
+    let path = format!("/containers/{}", container(cluster.remote_task));
     let refused = cluster
         .server
         .http_request("DELETE", &path, "")
@@ -309,9 +322,9 @@ async fn node_exposes_only_task_containers_to_peers() {
             .unwrap();
         response.unwrap().status().as_u16()
     };
-    let theirs = container(cluster.theirs);
+    let remote_container = container(cluster.remote_task);
     assert_eq!(
-        http_request("GET", &format!("/v1.41/containers/{theirs}/json")).await,
+        http_request("GET", &format!("/v1.41/containers/{remote_container}/json")).await,
         200
     );
     assert_eq!(
@@ -328,7 +341,7 @@ async fn node_exposes_only_task_containers_to_peers() {
     );
     assert_eq!(http_request("GET", "/v1.41/exec/other/json").await, 404);
     assert_eq!(
-        http_request("DELETE", &format!("/v1.41/containers/{theirs}")).await,
+        http_request("DELETE", &format!("/v1.41/containers/{remote_container}")).await,
         403
     );
     assert_eq!(http_request("POST", "/v1.41/containers/create").await, 403);

@@ -168,11 +168,12 @@ async fn secrets_and_configs_are_created_and_used_by_services() {
     for client in clients() {
         let server = Server::manager();
         let docker = Docker::new(&client, &server);
-        let words = |line: &str| -> Vec<String> { line.split(' ').map(str::to_owned).collect() };
+        let arguments =
+            |line: &str| -> Vec<String> { line.split(' ').map(str::to_owned).collect() };
         let run = async |line: &str| {
-            let words = words(line);
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            docker.run(&words).await
+            let arguments = arguments(line);
+            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            docker.run(&arguments).await
         };
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("payload");
@@ -193,8 +194,8 @@ async fn secrets_and_configs_are_created_and_used_by_services() {
         run(create).await;
         let container = async |list: &str| {
             let format = format!("{{{{json .Spec.TaskTemplate.ContainerSpec.{list}}}}}");
-            let words = ["service", "inspect", "web", "--format", &format];
-            let shown = docker.run(&words).await;
+            let arguments = ["service", "inspect", "web", "--format", &format];
+            let shown = docker.run(&arguments).await;
             let mut shown: Vec<serde_json::Value> = serde_json::from_str(&shown).unwrap();
             shown.sort_by_key(|reference| reference["File"]["Name"].to_string());
             shown

@@ -64,9 +64,9 @@ impl Control for FakeControl {
         _addr: &str,
         mut paths: Vec<String>,
     ) -> Result<Vec<String>, String> {
-        let there = lock(&self.paths).get(&node).cloned();
-        match there {
-            Some(there) => paths.retain(|path| !there.contains(path)),
+        let existing = lock(&self.paths).get(&node).cloned();
+        match existing {
+            Some(existing) => paths.retain(|path| !existing.contains(path)),
             None => std::future::pending().await,
         }
         Ok(paths)
@@ -89,25 +89,25 @@ impl Control for FakeControl {
         &self,
         node: NodeId,
         _addr: &str,
-        want: HistoryQuery,
+        query: HistoryQuery,
     ) -> Result<LoadHistory, String> {
         let load = lock(&self.loads).get(&node).cloned().ok_or("no answer")?;
         let mut history = LoadHistory {
-            since: want.since,
-            step_s: want.step_s,
+            since: query.since,
+            step_s: query.step_s,
             steps: vec![Default::default()],
         };
-        let tasks = load.tasks.iter().filter(|load| match want.of {
+        let tasks = load.tasks.iter().filter(|load| match query.of {
             Subject::Node => false,
             Subject::Service(service) => load.task.family() == service.family(),
             Subject::Task(task) => load.task == task,
         });
         tasks.for_each(|load| history.steps[0].add(&load.usage));
         let routes = load.routes.iter();
-        for route in routes.filter(|route| want.of == Subject::Service(route.service)) {
+        for route in routes.filter(|route| query.of == Subject::Service(route.service)) {
             *history.steps[0].requests_per_s.get_or_insert(0.0) += route.traffic.requests_per_s;
         }
-        if want.of == Subject::Node {
+        if query.of == Subject::Node {
             history.steps[0].add(&load.usage);
         }
         Ok(history)
@@ -115,14 +115,14 @@ impl Control for FakeControl {
 
     async fn remove_image(&self, node: NodeId, _addr: &str, image: &str) -> Result<(), String> {
         let mut images = lock(&self.images);
-        let held = images.entry(node).or_default();
-        if held
+        let existing = images.entry(node).or_default();
+        if existing
             .iter()
-            .any(|held| held.names.contains(&"used:1".to_owned()))
+            .any(|existing| existing.names.contains(&"used:1".to_owned()))
         {
             return Err("a container has it".to_owned());
         }
-        held.retain(|held| !held.names.iter().any(|name| name == image));
+        existing.retain(|existing| !existing.names.iter().any(|name| name == image));
         Ok(())
     }
 
@@ -133,15 +133,15 @@ impl Control for FakeControl {
 
     async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
         let mut volumes = lock(&self.volumes);
-        let held = volumes.get_mut(&node).ok_or("no answer")?;
-        let named = held.iter().filter(|volume| volume.name == name);
+        let existing = volumes.get_mut(&node).ok_or("no answer")?;
+        let named = existing.iter().filter(|volume| volume.name == name);
         if let Some(user) = named.flat_map(|it| &it.containers).find(|it| it.running) {
             return Err(format!(
                 "volume {name} is in use by container {}",
                 user.name
             ));
         }
-        held.retain(|volume| volume.name != name);
+        existing.retain(|volume| volume.name != name);
         Ok(())
     }
 
@@ -216,7 +216,7 @@ impl Control for FakeControl {
             return Err(LifecycleError::AlreadyMember);
         }
         let node = NodeId::from_bits(self.fresh_id());
-        self.begin(
+        self.init_cluster(
             ClusterId::from_bits(self.fresh_id()),
             node,
             NetworkId::from_bits(self.fresh_id()),

@@ -109,7 +109,7 @@ impl FakeControl {
         spec: ClusterSpec,
     ) -> Self {
         let control = Self::outside();
-        control.begin(
+        control.init_cluster(
             fixture.cluster,
             fixture.node,
             fixture.ingress,
@@ -290,7 +290,7 @@ impl FakeControl {
         }]));
     }
 
-    fn begin(
+    fn init_cluster(
         &self,
         cluster: ClusterId,
         node: NodeId,

@@ -84,10 +84,10 @@ impl RemoteManager {
         let created = self.server.post("/swarmr/v1/clients", &client_spec).await;
         let created = created.expect(201).json();
         let pem = |field: &str| created[field].as_str().unwrap().to_owned();
-        self.with(&pem("Ca"), &pem("Certificate"), &pem("Key"))
+        self.client_with_identity(&pem("Ca"), &pem("Certificate"), &pem("Key"))
     }
 
-    fn with(&self, ca: &str, certificate: &str, key: &str) -> Client {
+    fn client_with_identity(&self, ca: &str, certificate: &str, key: &str) -> Client {
         let identity = Identity {
             ca: ca.into(),
             certificate: certificate.into(),
@@ -176,7 +176,7 @@ async fn unknown_clients_are_rejected() {
         .issue_client("a", &cluster, now - 3 * HOUR, now - HOUR)
         .unwrap();
     for issued in [&foreign, &expired] {
-        let client = remote.with(root, &issued.certificate_pem, &issued.key_pem);
+        let client = remote.client_with_identity(root, &issued.certificate_pem, &issued.key_pem);
         let error = client.ping().await.unwrap_err();
         assert!(matches!(error, ClientError::Broken { .. }), "{error:?}");
     }
@@ -188,6 +188,11 @@ async fn unknown_clients_are_rejected() {
         .ca
         .issue(&csr, "n1", Role::Manager, &cluster, HOUR, now)
         .unwrap();
-    let (status, _) = refused(remote.with(root, &node, &key.to_pem()).ping().await);
+    let (status, _) = refused(
+        remote
+            .client_with_identity(root, &node, &key.to_pem())
+            .ping()
+            .await,
+    );
     assert_eq!(status, 403);
 }

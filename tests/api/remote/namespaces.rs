@@ -19,55 +19,64 @@ const REMOTE_NODE: NodeId = NodeId::from_bits(77);
 
 /// Two nodes, and the namespaces `team`, `lab` and `other`.
 struct Cluster {
-    here: RemoteManager,
-    there: FakeEngine,
+    manager: RemoteManager,
+    worker_engine: FakeEngine,
 }
 
 impl Cluster {
     async fn start() -> Self {
-        let here = RemoteManager::start().await;
-        let there = FakeEngine::start().await;
-        let control = &here.server.control;
+        let manager = RemoteManager::start().await;
+        let worker_engine = FakeEngine::start().await;
+        let control = &manager.server.control;
         control.raise_level();
         control.add_worker(REMOTE_NODE, "eco2");
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
-        let proxy = EngineProxy::new(there.address(), here.recorded.cluster, tasks, shutdown);
+        let proxy = EngineProxy::new(
+            worker_engine.address(),
+            manager.recorded.cluster,
+            tasks,
+            shutdown,
+        );
         control.set_proxy(REMOTE_NODE, Some(proxy));
         for name in ["team", "lab", "other"] {
             let spec = json!({"Name": name});
-            let created = here.server.post("/swarmr/v1/namespaces/create", &spec);
+            let created = manager.server.post("/swarmr/v1/namespaces/create", &spec);
             created.await.expect(201);
         }
-        Self { here, there }
+        Self {
+            manager,
+            worker_engine,
+        }
     }
 
     async fn client(&self) -> Client {
         let request_log = json!({"Name": "alice", "Role": "operator", "Lifetime": 3_600_000_000_000_i64,
             "Namespaces": {"team": "operator", "lab": "viewer"}});
         let created = self
-            .here
+            .manager
             .server
             .post("/swarmr/v1/clients", &request_log)
             .await;
         let created = created.expect(201).json();
         let pem = |field: &str| created[field].as_str().unwrap().to_owned();
-        self.here.with(&pem("Ca"), &pem("Certificate"), &pem("Key"))
+        self.manager
+            .client_with_identity(&pem("Ca"), &pem("Certificate"), &pem("Key"))
     }
 
     fn labels(&self, task: TaskId) -> Value {
         json!({"com.docker.swarm.task.id": task.to_string(),
-            "io.swarmr.cluster": self.here.recorded.cluster.to_string()})
+            "io.swarmr.cluster": self.manager.recorded.cluster.to_string()})
     }
 
     /// Creates a service with a task on each node, and returns this node's first.
     async fn service(&self, name: &str) -> [TaskId; 2] {
         let spec = json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}}});
-        let server = &self.here.server;
+        let server = &self.manager.server;
         server.post("/services/create", &spec).await.expect(201);
         let id = server.control.state().find_service(name).unwrap().id;
-        let here = (1, self.here.recorded.node, &self.here.engine);
-        [here, (2, REMOTE_NODE, &self.there)].map(|(slot, node, engine)| {
+        let manager = (1, self.manager.recorded.node, &self.manager.engine);
+        [manager, (2, REMOTE_NODE, &self.worker_engine)].map(|(slot, node, engine)| {
             let slot = Slot::Replica(slot);
             let task = server.control.run_task(id, slot, node, TaskState::Running);
             engine.add_container(&container(task), 1, &self.labels(task));
@@ -76,7 +85,7 @@ impl Cluster {
     }
 }
 
-async fn listed(client: &Client) -> Vec<String> {
+async fn list_container_ids(client: &Client) -> Vec<String> {
     let all: Vec<Value> = client.get("/containers/json?all=1").await.unwrap();
     let ids = all.iter().map(|it| it["Id"].as_str().unwrap().to_owned());
     let mut ids: Vec<String> = ids.collect();
@@ -96,14 +105,14 @@ async fn only_the_containers_of_own_tasks_exist() {
     let viewed = cluster.service("lab_web").await;
     // A container that only claims to belong to a task, as one from a committed image does.
     let impostor = "abcd".repeat(16);
-    let engine = &cluster.here.engine;
+    let engine = &cluster.manager.engine;
     engine.add_container(&impostor, 1, &cluster.labels(own[0]));
     let client = cluster.client().await;
     let exec = json!({"Cmd": ["sh"]});
 
     let mut visible: Vec<String> = own.into_iter().chain(viewed).map(container).collect();
     visible.sort();
-    assert_eq!(listed(&client).await, visible);
+    assert_eq!(list_container_ids(&client).await, visible);
     for id in &visible {
         let path = format!("/containers/{id}/json");
         assert_eq!(http_request(&client, "GET", &path, &exec).await.0, OK);
@@ -137,7 +146,7 @@ async fn only_the_containers_of_own_tasks_exist() {
         assert_eq!(http_request(&client, "POST", &connect, &exec).await.0, 404);
         let since = format!("/containers/json?filters={{%22since%22:[%22{id}%22]}}");
         assert_eq!(http_request(&client, "GET", &since, &exec).await.0, 404);
-        let request_log = [engine.request_log(), cluster.there.request_log()].concat();
+        let request_log = [engine.request_log(), cluster.worker_engine.request_log()].concat();
         assert!(
             !request_log
                 .iter()
@@ -188,11 +197,11 @@ async fn own_execs_are_reached_and_the_rest_of_the_engine_is_not() {
 async fn even_admins_see_neither_secret_variables_nor_sandboxes() {
     let cluster = Cluster::start().await;
     let tasks = cluster.service("web").await;
-    let admin = cluster.here.client("admin").await;
+    let admin = cluster.manager.client("admin").await;
     let mut expected = tasks.map(container).to_vec();
     for (task, engine) in tasks
         .into_iter()
-        .zip([&cluster.here.engine, &cluster.there])
+        .zip([&cluster.manager.engine, &cluster.worker_engine])
     {
         let mut labels = cluster.labels(task);
         labels[LABEL_SECRET_ENV] = json!("PASSWORD");
@@ -213,15 +222,15 @@ async fn even_admins_see_neither_secret_variables_nor_sandboxes() {
         expected.push(name);
     }
     expected.sort();
-    assert_eq!(listed(&admin).await, expected);
+    assert_eq!(list_container_ids(&admin).await, expected);
 }
 
 #[tokio::test]
 async fn viewers_do_not_see_the_arguments_of_processes_that_have_secrets() {
     let cluster = Cluster::start().await;
     let tasks = cluster.service("lab_web").await;
-    let viewer = cluster.here.client("viewer").await;
-    let operator = cluster.here.client("operator").await;
+    let viewer = cluster.manager.client("viewer").await;
+    let operator = cluster.manager.client("operator").await;
     let command = async |client: &Client, container: &str| {
         let list: Value = client
             .get(&format!("/containers/{container}/top"))
@@ -231,7 +240,7 @@ async fn viewers_do_not_see_the_arguments_of_processes_that_have_secrets() {
     };
     for (task, engine) in tasks
         .into_iter()
-        .zip([&cluster.here.engine, &cluster.there])
+        .zip([&cluster.manager.engine, &cluster.worker_engine])
     {
         assert_eq!(
             command(&viewer, &container(task)).await,
@@ -249,7 +258,7 @@ async fn viewers_do_not_see_the_arguments_of_processes_that_have_secrets() {
 #[tokio::test]
 async fn a_new_namespace_does_not_take_over_unreported_volumes() {
     let cluster = Cluster::start().await;
-    let server = &cluster.here.server;
+    let server = &cluster.manager.server;
     let reported = (0..NODE_VOLUMES_MAX).map(|number| NodeVolume {
         name: format!("data{number}"),
         ..NodeVolume::default()

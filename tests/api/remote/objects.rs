@@ -223,8 +223,8 @@ async fn denied_requests_never_reach_the_engine() {
             assert_eq!(status, statuses[rank], "{role}: {path} {body}: {message}");
             let request_log = cluster.engine.request_log().split_off(before);
             let route = path.split(['?', ':']).next().unwrap();
-            let is_it = |line: &String| line.starts_with(method) && line.contains(route);
-            let is_forwarded = request_log.iter().any(is_it);
+            let is_this_request = |line: &String| line.starts_with(method) && line.contains(route);
+            let is_forwarded = request_log.iter().any(is_this_request);
             assert_eq!(
                 is_forwarded,
                 matches!(status, OK | 404),

@@ -53,46 +53,46 @@ async fn each_role_has_its_intended_permissions() {
     let exec = json!({"Cmd": ["sh"]});
     let node = format!("/nodes/{}/update?version=0", remote.recorded.node);
     let demoted = json!({"Role": "worker", "Availability": "active"});
-    let nothing = Value::Null;
+    let no_body = Value::Null;
     // The statuses for a viewer, an operator and an admin, in that order and on one cluster. The fake
     // engine responds with 404 to requests that it does not implement.
     let requests = [
-        ("GET", "/services".to_owned(), nothing.clone(), [OK, OK, OK]),
+        ("GET", "/services".to_owned(), no_body.clone(), [OK, OK, OK]),
         (
             "GET",
             "/containers/json".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [OK, OK, OK],
         ),
-        ("GET", "/secrets".to_owned(), nothing.clone(), [OK, OK, OK]),
+        ("GET", "/secrets".to_owned(), no_body.clone(), [OK, OK, OK]),
         (
             "GET",
             "/swarm/unlockkey".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, OK],
         ),
         (
             "GET",
             "/swarmr/v1/clients".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, OK],
         ),
         (
             "GET",
             "/swarmr/v1/routes".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [OK, OK, OK],
         ),
         (
             "POST",
             "/swarmr/v1/routes/none.test/renew".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, 404],
         ),
         (
             "GET",
             "/swarmr/v1/users".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, OK],
         ),
         (
@@ -110,7 +110,7 @@ async fn each_role_has_its_intended_permissions() {
         (
             "DELETE",
             "/swarmr/v1/users/alice".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, OK],
         ),
         (
@@ -125,7 +125,7 @@ async fn each_role_has_its_intended_permissions() {
         (
             "GET",
             format!("/containers/{plain}/archive?path=/"),
-            nothing.clone(),
+            no_body.clone(),
             [403, 404, 404],
         ),
         (
@@ -220,23 +220,23 @@ async fn each_role_has_its_intended_permissions() {
             json!({"DriverOpts": {"device": "/"}}),
             [403, 403, 404],
         ),
-        ("POST", "/build".to_owned(), nothing.clone(), [403, 403, OK]),
+        ("POST", "/build".to_owned(), no_body.clone(), [403, 403, OK]),
         (
             "POST",
             "/plugins/pull".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, 404],
         ),
         (
             "POST",
             "/session".to_owned(),
-            nothing.clone(),
+            no_body.clone(),
             [403, 403, 404],
         ),
         (
             "DELETE",
             "/services/made".to_owned(),
-            nothing,
+            no_body,
             [403, OK, OK],
         ),
     ];
@@ -263,19 +263,22 @@ async fn every_request_requires_the_role_in_the_table() {
     let remote = RemoteManager::start().await;
     for role in [ClientRole::Viewer, ClientRole::Operator] {
         let client = remote.client(&role.to_string()).await;
-        for (method, path, least, _) in access::rules().filter(|rule| rule.2 > role) {
+        for (method, path, required_role, _) in access::rules().filter(|rule| rule.2 > role) {
             let path = path.replace("{..}", "a/b").replace("{}", "a");
             let (status, message) = match *method {
                 "HEAD" => refused(client.head(&path).await),
                 "PUT" => {
-                    let nothing = futures::stream::empty();
-                    refused(client.send_tar(Method::PUT, &path, nothing).await)
+                    let no_body = futures::stream::empty();
+                    refused(client.send_tar(Method::PUT, &path, no_body).await)
                 }
                 method => http_request(&client, method, &path, &Value::Null).await,
             };
             assert_eq!(status, 403, "{role}: {method} {path}: {message}");
-            let is_said = message.contains(&format!("needs the role {least}"));
-            assert!(is_said || *method == "HEAD", "{method} {path}: {message}");
+            let names_role = message.contains(&format!("needs the role {required_role}"));
+            assert!(
+                names_role || *method == "HEAD",
+                "{method} {path}: {message}"
+            );
         }
     }
 }
@@ -308,7 +311,7 @@ async fn audit_log_records_allowed_and_denied_requests() {
     let (status, _) = refused(operator.get_bytes("/swarmr/v1/audit").await);
     assert_eq!(status, 403, "it is for admins");
 
-    let trail = async {
+    let wait_for_denial = async {
         loop {
             let path = "/swarmr/v1/audit?limit=0";
             let records: Vec<Value> = admin.get(path).await.unwrap();
@@ -319,15 +322,15 @@ async fn audit_log_records_allowed_and_denied_requests() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let records = timeout(WAIT_LIMIT, trail).await.unwrap();
+    let records = timeout(WAIT_LIMIT, wait_for_denial).await.unwrap();
     let by = |name: &str| {
         let mut records = records.iter();
         records.find(|record| record["By"] == name).unwrap().clone()
     };
-    let made = by("the-operator");
-    assert_eq!(made["Action"], "network create");
+    let created = by("the-operator");
+    assert_eq!(created["Action"], "network create");
     assert_eq!(
-        (&made["Name"], &made["From"]),
+        (&created["Name"], &created["From"]),
         (&json!("made"), &json!(HOST))
     );
     let denied = by("the-viewer");
@@ -374,8 +377,8 @@ async fn privileged_containers_are_not_reachable_through_other_nodes_or_files() 
         let proxy = EngineProxy::new(engine.address(), cluster, tasks, stop);
         server.control.set_proxy(REMOTE_NODE, Some(proxy));
         let exec = format!("/containers/{}/exec", container(task));
-        let made = refused(operator.post_bytes(&exec, &json!({"Cmd": ["sh"]})).await);
-        assert_eq!(made.0, status, "{name}: {}", made.1);
+        let created = refused(operator.post_bytes(&exec, &json!({"Cmd": ["sh"]})).await);
+        assert_eq!(created.0, status, "{name}: {}", created.1);
         // Another user's exec, whose ID a client can read.
         let resize = format!("/exec/e.{REMOTE_NODE}/resize?h=1&w=1");
         let (resized, output) = refused(operator.post_empty(&resize).await);

@@ -14,7 +14,7 @@ use cluster::{Cluster, Size};
 use rows::Rows;
 
 #[global_allocator]
-static MEMORY: memory::Counting = memory::Counting;
+static MEMORY: memory::CountingAllocator = memory::CountingAllocator;
 
 /// `--scale N` divides the sizes by N, for a quick test of the benchmark itself.
 fn main() {
@@ -38,7 +38,7 @@ fn main() {
         placement("placement_p99_100k", 100_000, scale, &mut rows);
     }
     if is_selected("roll") {
-        roll(scale, &mut rows);
+        rolling_update(scale, &mut rows);
     }
 }
 
@@ -64,15 +64,15 @@ fn place(scale: u64, just_placing: bool, rows: &mut Rows) {
     let tasks = size.tasks() as f64;
     let calls = (memory::allocations() - calls) as f64;
     rows.number("allocations_per_task", calls / tasks, "count");
-    let held = (memory::live_bytes() - created) as f64;
-    rows.number("bytes_per_task_assigned", held / tasks, "bytes");
+    let used_bytes = (memory::live_bytes() - created) as f64;
+    rows.number("bytes_per_task_assigned", used_bytes / tasks, "bytes");
     if just_placing {
         // This mode is for profiling, so skip freeing the memory.
         return std::mem::forget(cluster);
     }
     cluster.run_all();
-    let held = (memory::live_bytes() - created) as f64;
-    rows.number("bytes_per_task", held / tasks, "bytes");
+    let used_bytes = (memory::live_bytes() - created) as f64;
+    rows.number("bytes_per_task", used_bytes / tasks, "bytes");
     rows.number("bytes_of_nodes", (created - before) as f64, "bytes");
     small_changes("", &mut cluster, rows);
     drop(cluster);
@@ -87,7 +87,7 @@ fn place(scale: u64, just_placing: bool, rows: &mut Rows) {
 }
 
 fn small_changes(suffix: &str, cluster: &mut Cluster, rows: &mut Rows) {
-    let times = (0..200).map(|n| cluster.exit_one(n)).collect();
+    let times = (0..200).map(|n| cluster.fail_one_task(n)).collect();
     rows.median(&format!("pass_after_exit{suffix}"), times);
     let times = (0..20).map(|n| cluster.relabel(n)).collect();
     rows.median(&format!("label_changed{suffix}"), times);
@@ -102,7 +102,7 @@ fn placement(name: &str, nodes: u64, scale: u64, rows: &mut Rows) {
 }
 
 /// Updates the image of a service with ten thousand tasks, a hundred at a time.
-fn roll(scale: u64, rows: &mut Rows) {
+fn rolling_update(scale: u64, rows: &mut Rows) {
     let size = Size {
         nodes: 10_000 / scale,
         services: 1,
@@ -112,6 +112,6 @@ fn roll(scale: u64, rows: &mut Rows) {
     cluster.settle();
     cluster.run_all();
     let start = Instant::now();
-    cluster.roll();
+    cluster.rolling_update();
     rows.seconds("roll_10k", start.elapsed());
 }

@@ -90,7 +90,7 @@ impl<'a> Run<'a> {
         let leader_id = node_id(leader)?;
         let last_term = metric(&leader.api(), TERM)?;
         leader.kill()?;
-        self.phase("failover", |run| run.find_sessions(last_term + 1))?;
+        self.phase("failover", |run| run.wait_for_sessions(last_term + 1))?;
         // The new leader has judged every node by the time that it gives up on the old one.
         let api = self.api()?;
         let path = format!("/nodes/{leader_id}");
@@ -122,10 +122,10 @@ impl<'a> Run<'a> {
 
     /// Records the duration of `work`, which it returns, and the managers' CPU time.
     fn phase(&mut self, name: &str, work: impl FnOnce(&Self) -> Result<()>) -> Result<f64> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let cpu = self.cpu_seconds()?;
         work(self).with_context(|| format!("phase {name}"))?;
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         let cpu = self.cpu_seconds()? - cpu;
         self.record(name, "s", seconds);
         self.record(&format!("{name}_cpu"), "s", cpu);
@@ -136,7 +136,7 @@ impl<'a> Run<'a> {
     fn join(&self) -> Result<()> {
         let leader = self.leader()?;
         self.agents.join(leader, self.size)?;
-        self.find_sessions(0)?;
+        self.wait_for_sessions(0)?;
         wait_for(MANAGER_POLL, || {
             Ok(metric(&leader.api(), READY)? == self.size)
         })
@@ -162,11 +162,11 @@ impl<'a> Run<'a> {
 
     fn steady(&mut self) -> Result<()> {
         let leader = self.leader()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let all = self.cpu_seconds()?;
         let own = cpu_seconds(leader)?;
         sleep(STEADY);
-        let percent = |seconds: f64| 100.0 * seconds / begun.elapsed().as_secs_f64();
+        let percent = |seconds: f64| 100.0 * seconds / started.elapsed().as_secs_f64();
         self.record(
             "steady_cpu",
             "% of a core",
@@ -184,7 +184,7 @@ impl<'a> Run<'a> {
     }
 
     /// Waits until every agent has its complete assignment from a leader of `term` or later.
-    fn find_sessions(&self, term: usize) -> Result<()> {
+    fn wait_for_sessions(&self, term: usize) -> Result<()> {
         wait_for(AGENT_POLL, || {
             Ok(self.agents.in_session_since(term) == self.size)
         })

@@ -62,11 +62,11 @@ pub(crate) fn measure(options: &Options, factor: u32) -> Result<Vec<Row>> {
     };
     let mut rows = Vec::new();
     let mut phase = |name, managers: &[&LocalNode], work: &dyn Fn() -> Result<()>| {
-        let begun = Instant::now();
+        let started = Instant::now();
         let cost = local.explain(cost_of(name, managers, work))?;
         eprintln!(
             "{factor}x {name}: {:.1?}, {:.2} s of CPU",
-            begun.elapsed(),
+            started.elapsed(),
             cost.cpu_s
         );
         let values = [("cpu", "s", cost.cpu_s), ("memory", "MB", cost.peak_mb)];

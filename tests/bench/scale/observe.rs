@@ -48,9 +48,9 @@ pub(crate) fn has_tasks(api: &Api, state: &str, count: usize) -> Result<bool> {
 }
 
 pub(crate) fn wait_for(interval: Duration, is_done: impl Fn() -> Result<bool>) -> Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !is_done()? {
-        ensure!(begun.elapsed() < DEADLINE, "timed out");
+        ensure!(started.elapsed() < DEADLINE, "timed out");
         std::thread::sleep(interval);
     }
     Ok(())

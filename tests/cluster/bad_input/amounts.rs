@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{BadRequest, Mistake, command, mistake};
+use super::super::refusal::{BadInput, BadRequest, bad_input, command};
 use super::bad_service;
 
 fn replicas(number: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
@@ -19,9 +19,9 @@ fn limit(name: &str, amount: Value, phrases: &'static [&'static str]) -> BadRequ
     bad_service(&pointer, amount, 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     vec![
-        mistake(
+        bad_input(
             "a billion replicas",
             command(
                 "service create --replicas 1000000000 web:1",
@@ -30,7 +30,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             replicas(json!(1_000_000_000), &["Replicas", "at most 100000"]),
         ),
-        mistake(
+        bad_input(
             "half a replica",
             command(
                 "service create --replicas 3.5 web:1",
@@ -39,7 +39,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             replicas(json!(3.5), &["Replicas", "3.5", "whole number"]),
         ),
-        mistake(
+        bad_input(
             "a number in words",
             command(
                 "service create --replicas three web:1",
@@ -48,12 +48,12 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             replicas(json!("three"), &["Replicas", "three", "whole number"]),
         ),
-        mistake(
+        bad_input(
             "an empty number",
             command("service create --replicas= web:1", 2, &["--replicas"]),
             replicas(json!(""), &["Replicas", "whole number"]),
         ),
-        mistake(
+        bad_input(
             "more replicas than 64 bits hold",
             command(
                 "service create --replicas 18446744073709551616 web:1",
@@ -65,7 +65,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Replicas", "whole number"],
             ),
         ),
-        mistake(
+        bad_input(
             "a memory size that overflows",
             command(
                 "service create --limit-memory 8192p web:1",
@@ -78,7 +78,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["MemoryBytes", "whole number"],
             ),
         ),
-        mistake(
+        bad_input(
             "a duration without a unit",
             command(
                 "service create --update-delay 5 web:1",
@@ -92,7 +92,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["UpdateConfig.Delay", "whole number"],
             ),
         ),
-        mistake(
+        bad_input(
             "a duration in years",
             command(
                 "service create --update-delay 1y web:1",
@@ -101,7 +101,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             None,
         ),
-        mistake(
+        bad_input(
             "a duration that overflows",
             command(
                 "service create --update-delay 9999999999h web:1",

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::super::look::{cluster, replicated_state, run};
+use super::super::helpers::{cluster, replicated_state, run};
 use super::super::refusal::{command, request, verify_all};
 
 #[test]
@@ -53,8 +53,8 @@ fn unusable_backup_is_explained() {
     command(&no_key, 2, &phrases).verify(node).unwrap();
     let check = "/swarmr/v1/backup/check";
     let phrases = ["x-swarmr-backup-key", "SWMBAK-1-"];
-    let without = request("POST", check, json!("SWARMR BACKUP"), 400, &phrases);
-    without.verify(node).unwrap();
+    let missing_key = request("POST", check, json!("SWARMR BACKUP"), 400, &phrases);
+    missing_key.verify(node).unwrap();
     assert_eq!(replicated_state(node).unwrap(), before);
 }
 

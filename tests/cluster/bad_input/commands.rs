@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::super::look::{cluster, replicated_state};
+use super::super::helpers::{cluster, replicated_state};
 use super::super::refusal::{BadCommand, command, verify_all};
 use super::create_fixtures;
 

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::super::refusal::{Mistake, command, mistake, request};
+use super::super::refusal::{BadInput, bad_input, command, request};
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     vec![
-        mistake(
+        bad_input(
             "an empty secret",
             command(
                 "secret create none /dev/null",
@@ -21,12 +21,12 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["0 bytes", "larger than 0"],
             ),
         ),
-        mistake(
+        bad_input(
             "a folder instead of a file",
             command("config create folder /", 1, &["config file /", "directory"]),
             None,
         ),
-        mistake(
+        bad_input(
             "new labels for a missing config",
             command(
                 "config update nobody --label-add a=b",

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream;
 use anyhow::{Result, ensure};
 use testhosts::LocalNode;
 
-use super::super::look::{RESPONSE_TIMEOUT, cluster, config, config_names, replicated_state};
+use super::super::helpers::{RESPONSE_TIMEOUT, cluster, config, config_names, replicated_state};
 use super::super::refusal::verify_all;
 
 /// Builds a request that creates a config with this body.
@@ -23,12 +23,12 @@ fn create(body: &[u8]) -> Vec<u8> {
     [&head[..], body].concat()
 }
 
-fn send_raw(node: &LocalNode, asked: &[u8]) -> Result<String> {
+fn send_raw(node: &LocalNode, raw_request: &[u8]) -> Result<String> {
     let mut stream = UnixStream::connect(node.socket())?;
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
     // The server may refuse a request without reading all of it.
-    let _ = stream.write_all(asked);
+    let _ = stream.write_all(raw_request);
     let _ = stream.shutdown(Shutdown::Write);
     let mut response = Vec::new();
     let _ = stream.read_to_end(&mut response);
@@ -64,8 +64,8 @@ fn malformed_http_requests_get_a_response() {
             "duplicate key",
         ),
     ];
-    verify_all(table.iter().map(|(what, asked, status, phrases)| {
-        let output = send_raw(node, asked)?;
+    verify_all(table.iter().map(|(what, raw_request, status, phrases)| {
+        let output = send_raw(node, raw_request)?;
         let has_status = output.starts_with(&format!("HTTP/1.1 {status} "));
         ensure!(
             has_status && output.contains(phrases),
@@ -95,9 +95,9 @@ fn client_rejected_on_headers_may_send_the_body_and_retry() -> Result<()> {
     ];
     verify_all(heads.iter().map(|head| {
         let length = body.len();
-        let asked =
+        let raw_request =
             format!("{head}\r\nHost: docker\r\nContent-Length: {length}\r\n\r\n{body}{next}");
-        let output = send_raw(&local[0], asked.as_bytes())?;
+        let output = send_raw(&local[0], raw_request.as_bytes())?;
         let has_both = output.starts_with("HTTP/1.1 400 ") && output.contains("HTTP/1.1 200 ");
         ensure!(has_both, "{head}: {output}");
         Ok(())
@@ -118,8 +118,9 @@ fn rejection_with_an_unread_body_announces_connection_close() -> Result<()> {
         let head = "POST /v1.1/configs/create HTTP/1.1\r\nHost: docker";
         write!(stream, "{head}\r\n{body}\r\n\r\n")?;
         let output = std::io::read_to_string(stream)?;
-        let is_told = output.starts_with("HTTP/1.1 400 ") && output.contains("connection: close");
-        ensure!(is_told, "{body}: {output}");
+        let announces_close =
+            output.starts_with("HTTP/1.1 400 ") && output.contains("connection: close");
+        ensure!(announces_close, "{body}: {output}");
         Ok(())
     }))
 }

@@ -4,19 +4,19 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use testhosts::eventually;
 
-use super::super::look::{
+use super::super::helpers::{
     RESPONSE_TIMEOUT, WAIT_LIMIT, brief, cluster, converged, image, run, running, tasks, text,
 };
-use super::super::refusal::{Mistake, command_of, mistake};
+use super::super::refusal::{BadInput, bad_input, command_of};
 use super::bad_service;
 
 const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
 const LONG_TAG: &str = "web:ttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttttt";
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     let image = |what, image: &'static str, phrases: &'static [&'static str]| {
         let command = command_of(&["service", "create", image], 1, phrases);
-        mistake(
+        bad_input(
             what,
             command,
             bad_service(IMAGE, json!(image), 400, phrases),

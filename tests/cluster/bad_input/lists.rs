@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use super::super::look::{cluster, replicated_state};
+use super::super::helpers::{cluster, replicated_state};
 use super::super::refusal::{
-    BadRequest, Mistake, command, command_of, mistake, request, verify_all,
+    BadInput, BadRequest, bad_input, command, command_of, request, verify_all,
 };
 use super::{bad_service, create_fixtures};
 use crate::api::harness::encoded;
@@ -63,10 +63,10 @@ fn constraint(text: &str, phrases: &'static [&'static str]) -> BadRequest<'stati
     bad_service(pointer, json!([text]), 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     let wrong = |what, text: &'static str, phrases: &'static [&'static str]| {
         let words = ["service", "create", "--constraint", text, "web:1"];
-        mistake(
+        bad_input(
             what,
             command_of(&words, 1, phrases),
             constraint(text, phrases),
@@ -88,7 +88,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             "node.labels.zone==\"a",
             &["Constraints[0]", "invalid value"],
         ),
-        mistake(
+        bad_input(
             "a quote that is not closed in a mount",
             command(
                 "service create --mount type=bind,\"source=/a web:1",

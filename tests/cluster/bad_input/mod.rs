@@ -22,7 +22,7 @@ mod users;
 use serde_json::{Value, json};
 use testhosts::LocalNode;
 
-use super::look::{cluster, converged, create_config, replicated_state, run, text};
+use super::helpers::{cluster, converged, create_config, replicated_state, run, text};
 use super::refusal::{BadRequest, command, request, verify_all};
 
 /// Objects for the tables to clash with.
@@ -47,21 +47,21 @@ fn cli_and_api_report_the_same_error() {
     create_fixtures(node);
     let before = replicated_state(node).unwrap();
     let all = [
-        names::mistakes(),
-        amounts::mistakes(),
-        ports::mistakes(),
-        images::mistakes(),
-        lists::mistakes(),
-        mounts::mistakes(),
-        files::mistakes(),
-        networks::mistakes(),
-        objects::mistakes(),
-        routes::mistakes(),
-        scaling::mistakes(),
-        users::mistakes(),
+        names::bad_inputs(),
+        amounts::bad_inputs(),
+        ports::bad_inputs(),
+        images::bad_inputs(),
+        lists::bad_inputs(),
+        mounts::bad_inputs(),
+        files::bad_inputs(),
+        networks::bad_inputs(),
+        objects::bad_inputs(),
+        routes::bad_inputs(),
+        scaling::bad_inputs(),
+        users::bad_inputs(),
     ];
     let all = all.concat();
-    verify_all(all.iter().map(|mistake| mistake.verify(node))).unwrap();
+    verify_all(all.iter().map(|bad_input| bad_input.verify(node))).unwrap();
     assert_eq!(replicated_state(node).unwrap(), before);
 }
 
@@ -133,8 +133,8 @@ fn a_mistake_that_swarm_accepts_is_a_warning() {
 fn names_that_differ_in_case_conflict() {
     let local = cluster(1, 1).unwrap();
     run(&local[0], "service create -d --name web web:1");
-    let twin = command("service create -d --name WEB web:1", 4, &["already exists"]);
-    twin.verify(&local[0]).unwrap();
+    let duplicate = command("service create -d --name WEB web:1", 4, &["already exists"]);
+    duplicate.verify(&local[0]).unwrap();
 }
 
 /// A service as a client would create it, with one thing changed.
@@ -190,7 +190,7 @@ fn an_ambiguous_name_is_not_guessed() {
 
 #[test]
 fn absent_daemon_is_distinguished_from_one_that_refuses() {
-    let local = super::look::daemons(1).unwrap();
+    let local = super::helpers::daemons(1).unwrap();
     let node = &local[0];
     node.kill().unwrap();
     for words in [

@@ -1,10 +1,10 @@
 //! Mounts that the command line refuses. The API accepts them with a warning, as Swarm does.
 
-use super::super::refusal::{Mistake, command, mistake};
+use super::super::refusal::{BadInput, bad_input, command};
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     vec![
-        mistake(
+        bad_input(
             "a bind mount of a relative path",
             command(
                 "service create --mount type=bind,source=data,target=/x web:1",
@@ -13,7 +13,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             None,
         ),
-        mistake(
+        bad_input(
             "a bind mount without a source",
             command(
                 "service create --mount type=bind,target=/x web:1",
@@ -22,7 +22,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             None,
         ),
-        mistake(
+        bad_input(
             "negative memory",
             command(
                 "service create --mount type=tmpfs,target=/x,tmpfs-size=-1 web:1",

@@ -2,17 +2,17 @@
 
 use serde_json::json;
 
-use super::super::look::config;
-use super::super::refusal::{Mistake, command, command_of, mistake, request};
+use super::super::helpers::config;
+use super::super::refusal::{BadInput, bad_input, command, command_of, request};
 use super::bad_service;
 
 /// One character longer than a name may be.
 const LONG: &str = "nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnn";
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     let network = |name: &str| json!({"Name": name, "Driver": "overlay"});
     vec![
-        mistake(
+        bad_input(
             "an empty name",
             command_of(
                 &["network", "create", "-d", "overlay", ""],
@@ -27,7 +27,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Name", "1 to 63"],
             ),
         ),
-        mistake(
+        bad_input(
             "a name of 64 letters",
             command_of(
                 &["service", "create", "--name", LONG, "web:1"],
@@ -36,7 +36,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             bad_service("/Name", json!(LONG), 400, &["Name", "1 to 63"]),
         ),
-        mistake(
+        bad_input(
             "an underscore in the name of a host",
             command(
                 "registry login --helper ecr-login my_registry.example",
@@ -51,7 +51,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Name", "my_registry.example", "host"],
             ),
         ),
-        mistake(
+        bad_input(
             "an address without its scheme",
             command(
                 "webhook create ops hooks.example",
@@ -66,12 +66,12 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["URL", "http://HOST"],
             ),
         ),
-        mistake(
+        bad_input(
             "a dot at the beginning",
             command("service create --name .web web:1", 1, &[".web", "'.' at 1"]),
             bad_service("/Name", json!(".web"), 400, &[".web", "'.' at 1"]),
         ),
-        mistake(
+        bad_input(
             "a letter that looks like another",
             command(
                 "service create --name w\u{435}b web:1",
@@ -80,7 +80,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             bad_service("/Name", json!("w\u{435}b"), 400, &[r"w\u{435}b", "at 2"]),
         ),
-        mistake(
+        bad_input(
             "a picture",
             command("config create \u{1f680} /dev/null", 1, &[r"\u{1f680}"]),
             request(
@@ -91,7 +91,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &[r"\u{1f680}", "at 1"],
             ),
         ),
-        mistake(
+        bad_input(
             "terminal escape sequences",
             command(
                 "network create -d overlay \u{1b}[31mred",
@@ -106,17 +106,17 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &[r"\u{1b}[31mred"],
             ),
         ),
-        mistake(
+        bad_input(
             "terminal escape sequences in an unknown name",
             command("service rm \u{1b}[2J", 3, &[r"\u{1b}[2J", "not found"]),
             None,
         ),
-        mistake(
+        bad_input(
             "a path out of a folder",
             command("service create --name ../web web:1", 1, &["../web"]),
             bad_service("/Name", json!("../web"), 400, &["../web", "'.' at 1"]),
         ),
-        mistake(
+        bad_input(
             "a name that is reserved on every node",
             command("network create -d overlay host", 1, &["host", "every node"]),
             request(

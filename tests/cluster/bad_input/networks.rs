@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{BadRequest, Mistake, command, mistake, request};
+use super::super::refusal::{BadInput, BadRequest, bad_input, command, request};
 
 const MTU: &str = "com.docker.network.driver.mtu";
 
@@ -12,9 +12,9 @@ fn network(field: &str, value: Value, phrases: &'static [&'static str]) -> BadRe
     request("POST", "/networks/create", body, 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     vec![
-        mistake(
+        bad_input(
             "a subnet of two addresses",
             command(
                 "network create -d overlay --subnet 10.5.0.0/31 odd",
@@ -27,7 +27,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["IPAM.Config.Subnet", "length 8 to 29"],
             ),
         ),
-        mistake(
+        bad_input(
             "the whole address space",
             command(
                 "network create -d overlay --subnet 0.0.0.0/0 odd",
@@ -40,7 +40,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["IPAM.Config.Subnet", "length 8 to 29"],
             ),
         ),
-        mistake(
+        bad_input(
             "a gateway outside of the subnet",
             command(
                 "network create -d overlay --subnet 10.5.0.0/24 --gateway 10.6.0.1 odd",
@@ -53,7 +53,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["IPAM.Config.Gateway", "10.6.0.1", "inside the subnet"],
             ),
         ),
-        mistake(
+        bad_input(
             "packets of ten bytes",
             command(
                 "network create -d overlay --opt com.docker.network.driver.mtu=10 odd",

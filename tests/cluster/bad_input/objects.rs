@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{Mistake, mistake, request};
+use super::super::refusal::{BadInput, bad_input, request};
 use super::bad_service;
 
 type Case = (&'static str, Value, u16, &'static [&'static str]);
 
-fn creations(kind: &str, cases: Vec<Case>) -> Vec<Mistake<'static>> {
+fn create_requests(kind: &str, cases: Vec<Case>) -> Vec<BadInput<'static>> {
     let path = format!("/swarmr/v1/{kind}/create");
     let cases = cases.into_iter();
     cases
         .map(|(what, body, status, phrases)| {
-            mistake(what, None, request("POST", &path, body, status, phrases))
+            bad_input(what, None, request("POST", &path, body, status, phrases))
         })
         .collect()
 }
@@ -106,7 +106,7 @@ fn policies() -> Vec<Case> {
     ]
 }
 
-fn pods() -> Vec<Mistake<'static>> {
+fn pods() -> Vec<BadInput<'static>> {
     let sidecar = json!({"Name": "proxy", "ContainerSpec": {"Image": "proxy:1"}});
     let cases: [Case; 4] = [
         (
@@ -135,7 +135,7 @@ fn pods() -> Vec<Mistake<'static>> {
         ),
     ];
     let refused = cases.map(|(what, extension, status, phrases)| {
-        mistake(
+        bad_input(
             what,
             None,
             bad_service("/Swarmr", extension, status, phrases),
@@ -144,15 +144,15 @@ fn pods() -> Vec<Mistake<'static>> {
     refused.into()
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     let logs = "/services/web/logs?stdout=1&container=db";
     let unknown = request("GET", logs, Value::Null, 400, &["db", "main"]);
     [
-        creations("namespaces", namespaces()),
-        creations("selector-services", selector_services()),
-        creations("network-policies", policies()),
+        create_requests("namespaces", namespaces()),
+        create_requests("selector-services", selector_services()),
+        create_requests("network-policies", policies()),
         pods(),
-        vec![mistake("the log of an unknown container", None, unknown)],
+        vec![bad_input("the log of an unknown container", None, unknown)],
     ]
     .concat()
 }

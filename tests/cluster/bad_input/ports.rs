@@ -2,16 +2,16 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{BadRequest, Mistake, command, mistake};
+use super::super::refusal::{BadInput, BadRequest, bad_input, command};
 use super::bad_service;
 
 fn publish(port: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
     bad_service("/EndpointSpec/Ports", json!([port]), 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     vec![
-        mistake(
+        bad_input(
             "port 65536",
             command("service create --publish 65536:80 web:1", 2, &["65536"]),
             publish(
@@ -19,7 +19,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["PublishedPort", "0 to 65535"],
             ),
         ),
-        mistake(
+        bad_input(
             "a range that ends before it begins",
             command(
                 "service create --publish 80-79:80-79 web:1",
@@ -28,7 +28,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             None,
         ),
-        mistake(
+        bad_input(
             "one published port for two targets",
             command(
                 "service create --publish 80:90-91 web:1",
@@ -37,7 +37,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
             None,
         ),
-        mistake(
+        bad_input(
             "a protocol without ports",
             command(
                 "service create --publish 80:80/icmp web:1",
@@ -49,7 +49,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["icmp", "tcp", "udp"],
             ),
         ),
-        mistake(
+        bad_input(
             "a port twice in a service",
             command(
                 "service create --publish 81:80 --publish 81:82 web:1",
@@ -63,7 +63,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["81", "duplicate published ports"],
             ),
         ),
-        mistake(
+        bad_input(
             "a host port that the routing mesh uses",
             command(
                 "service create --publish mode=host,published=18081,target=80 web:1",
@@ -75,7 +75,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["18081", "service web", "another"],
             ),
         ),
-        mistake(
+        bad_input(
             "a port that is reserved for cluster traffic",
             command(
                 "service create --publish 4789:80/udp web:1",
@@ -87,7 +87,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["2378/udp", "nodes", "for encrypted overlay networks"],
             ),
         ),
-        mistake(
+        bad_input(
             "an IPv6 address without brackets",
             command(
                 "service create --publish ::1:80:80 web:1",

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::look::{cluster, config, replicated_state, text};
+use super::super::helpers::{cluster, config, replicated_state, text};
 use super::super::refusal::{request, verify_all};
 use super::{bad_service, create_fixtures};
 

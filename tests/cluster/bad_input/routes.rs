@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{BadRequest, Mistake, command, mistake, request};
+use super::super::refusal::{BadInput, BadRequest, bad_input, command, request};
 use super::bad_service;
 
 fn route(route: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
     bad_service("/Swarmr", json!({"Routes": [route]}), 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
     let settings = json!({"Swarmr": {"Routing": {"HttpPort": 443}}});
     vec![
-        mistake(
+        bad_input(
             "a URL as a route's host",
             command(
                 "service create --route https://a.test=80 web:1",
@@ -24,12 +24,12 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Routes[0].Host", "https://a.test"],
             ),
         ),
-        mistake(
+        bad_input(
             "a route without a port",
             command("service create --route a.test web:1", 2, &["=PORT"]),
             route(json!({"Host": "a.test"}), &["Routes[0].Port", "1 to 65535"]),
         ),
-        mistake(
+        bad_input(
             "an unknown route option",
             command(
                 "service create --route a.test=80,cache web:1",
@@ -41,7 +41,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Routes[0]", "Cache"],
             ),
         ),
-        mistake(
+        bad_input(
             "ACME for a wildcard",
             None,
             route(
@@ -49,7 +49,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Routes[0].Tls", "wildcard", "secret:NAME"],
             ),
         ),
-        mistake(
+        bad_input(
             "a malformed route label",
             None,
             bad_service(
@@ -59,7 +59,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["swarmr.route", "a.test:80", "=PORT"],
             ),
         ),
-        mistake(
+        bad_input(
             "one port for HTTP and HTTPS",
             None,
             request(

@@ -2,52 +2,63 @@
 
 use serde_json::{Value, json};
 
-use super::super::refusal::{BadRequest, Mistake, command, mistake};
+use super::super::refusal::{BadInput, BadRequest, bad_input, command};
 use super::bad_service;
 
 fn autoscale(settings: Value, phrases: &'static [&'static str]) -> BadRequest<'static> {
     bad_service("/Swarmr", json!({ "Autoscale": settings }), 400, phrases)
 }
 
-pub(super) fn mistakes() -> Vec<Mistake<'static>> {
-    let of_nothing = &[
+pub(super) fn bad_inputs() -> Vec<BadInput<'static>> {
+    let no_limit_phrases = &[
         "CpuPercent",
         "60% without a limit or reservation",
         "--limit-cpu",
     ];
-    let turned = &["Autoscale.Min", "got 6", "the maximum of 5"];
-    let aimless = &["no target or schedule", "cpu=60%"];
-    let deaf = &["Autoscale.Min", "cannot be woken", "min=1"];
+    let inverted_bounds_phrases = &["Autoscale.Min", "got 6", "the maximum of 5"];
+    let no_target_phrases = &["no target or schedule", "cpu=60%"];
+    let cannot_wake_phrases = &["Autoscale.Min", "cannot be woken", "min=1"];
     vec![
-        mistake(
+        bad_input(
             "a percentage target without a limit",
             command(
                 "service create --autoscale max=5,cpu=60% web:1",
                 1,
-                of_nothing,
+                no_limit_phrases,
             ),
-            autoscale(json!({"Max": 5, "CpuPercent": 60}), of_nothing),
+            autoscale(json!({"Max": 5, "CpuPercent": 60}), no_limit_phrases),
         ),
-        mistake(
+        bad_input(
             "a minimum above the maximum",
             command(
                 "service create --autoscale min=6,max=5,requests=9/s web:1",
                 1,
-                turned,
+                inverted_bounds_phrases,
             ),
-            autoscale(json!({"Min": 6, "Max": 5, "RequestsPerS": 9}), turned),
+            autoscale(
+                json!({"Min": 6, "Max": 5, "RequestsPerS": 9}),
+                inverted_bounds_phrases,
+            ),
         ),
-        mistake(
+        bad_input(
             "bounds and nothing else",
-            command("service create --autoscale max=5 web:1", 1, aimless),
-            autoscale(json!({"Max": 5}), aimless),
+            command(
+                "service create --autoscale max=5 web:1",
+                1,
+                no_target_phrases,
+            ),
+            autoscale(json!({"Max": 5}), no_target_phrases),
         ),
-        mistake(
+        bad_input(
             "a service that scales to zero but cannot be woken",
-            command("service create --autoscale min=0,max=5 web:1", 1, deaf),
-            autoscale(json!({"Min": 0, "Max": 5}), deaf),
+            command(
+                "service create --autoscale min=0,max=5 web:1",
+                1,
+                cannot_wake_phrases,
+            ),
+            autoscale(json!({"Min": 0, "Max": 5}), cannot_wake_phrases),
         ),
-        mistake(
+        bad_input(
             "an unknown setting",
             command(
                 "service create --autoscale most=5 web:1",
@@ -59,7 +70,7 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
                 &["Autoscale.Most"],
             ),
         ),
-        mistake(
+        bad_input(
             "an invalid time",
             command(
                 "service create --autoscale-schedule @often web:1",

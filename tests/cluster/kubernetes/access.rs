@@ -6,7 +6,7 @@ use testhosts::eventually;
 
 use super::client::Client;
 use super::{CONFIG_MAPS, Cluster, DEPLOYMENTS, NAMESPACES, PODS, config_map, deployment, named};
-use crate::cluster::look::{WAIT_LIMIT, run, text};
+use crate::cluster::helpers::{WAIT_LIMIT, run, text};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -35,11 +35,11 @@ fn token(cluster: &Cluster, account: &str, spec: &Value) -> String {
     )
 }
 
-fn may(client: &Client, verb: &str, resource: &str) -> Value {
+fn access_review(client: &Client, verb: &str, resource: &str) -> Value {
     let attributes = json!({"verb": verb, "resource": resource, "namespace": "default"});
     let review = json!({"spec": {"resourceAttributes": attributes}});
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    client.post(path, &review).is(201)["status"]["allowed"].take()
+    client.post(path, &review).expect_status(201)["status"]["allowed"].take()
 }
 
 #[test]
@@ -82,16 +82,19 @@ fn users_have_the_permissions_of_their_roles() {
     let path = format!("{DEPLOYMENTS}/root");
     operator
         .delete(&format!("{path}?propagationPolicy=Foreground"))
-        .is(403);
+        .expect_status(403);
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": "1"});
     operator
         .patch(&path, &json!({"metadata": {"ownerReferences": [owner]}}))
-        .is(403);
+        .expect_status(403);
     viewer
         .get(&format!("{PODS}/any/exec?command=sh"))
-        .fails(403, "pods/exec");
+        .expect_error(403, "pods/exec");
     assert_eq!(
-        [may(&viewer, "list", "pods"), may(&viewer, "get", "secrets")],
+        [
+            access_review(&viewer, "list", "pods"),
+            access_review(&viewer, "get", "secrets")
+        ],
         [true, false]
     );
 
@@ -105,19 +108,19 @@ fn users_have_the_permissions_of_their_roles() {
 }
 
 #[test]
-fn an_account_has_the_rights_of_its_bindings_while_they_and_it_exist() {
+fn service_account_permissions_follow_its_bindings_and_lifetime() {
     let cluster = Cluster::start(1);
     let admin = &cluster.admin;
     cluster.create(ACCOUNTS, &named("app"));
     let token = token(&cluster, "app", &json!({}));
     let app = admin.with_token(&token);
-    app.get("/api/v1").is(200);
+    app.get("/api/v1").expect_status(200);
     let refusal = "User \"system:serviceaccount:default:app\" cannot list resource \"configmaps\"";
-    app.get(CONFIG_MAPS).fails(403, refusal);
+    app.get(CONFIG_MAPS).expect_error(403, refusal);
     admin
         .with_token(&format!("{token}x"))
         .get("/api/v1")
-        .is(401);
+        .expect_status(401);
     let review = cluster.create(TOKEN_REVIEWS, &json!({"spec": {"token": token}}));
     assert_eq!(
         review["status"]["user"]["username"],
@@ -130,18 +133,22 @@ fn an_account_has_the_rights_of_its_bindings_while_they_and_it_exist() {
     );
     cluster.create(BINDINGS, &binding("app", ("Role", "maps")));
     let mut watch = app.watch(CONFIG_MAPS, "fieldSelector=metadata.name%3Da");
-    app.post(CONFIG_MAPS, &config_map("a", "1")).is(201);
+    app.post(CONFIG_MAPS, &config_map("a", "1"))
+        .expect_status(201);
     assert_eq!(watch.summaries(1), ["ADDED a"]);
-    app.delete(&format!("{CONFIG_MAPS}/a")).is(403);
-    app.get("/api/v1/namespaces/kube-system/configmaps").is(403);
+    app.delete(&format!("{CONFIG_MAPS}/a")).expect_status(403);
+    app.get("/api/v1/namespaces/kube-system/configmaps")
+        .expect_status(403);
 
-    admin.delete(&format!("{BINDINGS}/app-maps")).is(200);
-    admin.delete(&format!("{CONFIG_MAPS}/a")).is(200);
-    watch.is_cut();
-    admin.delete(&format!("{ACCOUNTS}/app")).is(200);
+    admin
+        .delete(&format!("{BINDINGS}/app-maps"))
+        .expect_status(200);
+    admin.delete(&format!("{CONFIG_MAPS}/a")).expect_status(200);
+    watch.assert_closed();
+    admin.delete(&format!("{ACCOUNTS}/app")).expect_status(200);
     cluster.create(ACCOUNTS, &named("app"));
     app.get("/api/v1")
-        .fails(401, "service account does not exist");
+        .expect_error(401, "service account does not exist");
 }
 
 #[test]
@@ -152,7 +159,7 @@ fn a_token_is_valid_only_for_its_audience_and_while_its_pod_lives() {
     admin
         .with_token(&foreign)
         .get("/api")
-        .fails(401, "audience");
+        .expect_error(401, "audience");
     let review = json!({"spec": {"token": foreign, "audiences": ["vault"]}});
     assert_eq!(
         cluster.create(TOKEN_REVIEWS, &review)["status"]["authenticated"],
@@ -162,10 +169,10 @@ fn a_token_is_valid_only_for_its_audience_and_while_its_pod_lives() {
     let pod = cluster.deploy("web", 1).remove(0);
     let bound = json!({"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}});
     let client = admin.with_token(&token(&cluster, "default", &bound));
-    client.get("/api").is(200);
-    admin.delete(&format!("{PODS}/{pod}")).is(200);
+    client.get("/api").expect_status(200);
+    admin.delete(&format!("{PODS}/{pod}")).expect_status(200);
     cluster.wait_until_gone(&format!("{PODS}/{pod}"));
-    client.get("/api").fails(401, "pod has ended");
+    client.get("/api").expect_error(401, "pod has ended");
 }
 
 #[test]
@@ -177,19 +184,19 @@ fn a_token_ends_with_its_namespace_and_with_the_default_account() {
     let new_client = || {
         let issued = cluster.create(&format!("{account}/token"), &json!({}));
         let client = admin.with_token(&text(&issued, "/status/token"));
-        client.get("/api").is(200);
+        client.get("/api").expect_status(200);
         client
     };
     cluster.create(NAMESPACES, &named("team"));
     let of_first_namespace = new_client();
-    admin.delete(&team).is(200);
+    admin.delete(&team).expect_status(200);
     cluster.wait_until_gone(&team);
     cluster.create(NAMESPACES, &named("team"));
     let of_second_namespace = new_client();
-    of_first_namespace.get("/api").is(401);
+    of_first_namespace.get("/api").expect_status(401);
 
-    admin.delete(&account).is(200);
-    of_second_namespace.get("/api").is(401);
+    admin.delete(&account).expect_status(200);
+    of_second_namespace.get("/api").expect_status(401);
     new_client();
 }
 
@@ -204,18 +211,18 @@ fn token_and_derived_tokens_are_revoked_with_the_requesting_client() {
     cluster.create(BINDINGS, &binding("app", ("Role", "tokens")));
     let request_token = |client: &Client| {
         let issued = client.post(&format!("{ACCOUNTS}/app/token"), &json!({}));
-        client.with_token(&text(&issued.is(201), "/status/token"))
+        client.with_token(&text(&issued.expect_status(201), "/status/token"))
     };
     let first = request_token(&cluster.client("ada", "--role admin"));
     let second = request_token(&first);
     let of_other_client = request_token(&cluster.admin);
-    second.get("/api").is(200);
+    second.get("/api").expect_status(200);
 
     run(cluster.node(), "client rm ada");
     for client in [first, second] {
-        client.get("/api").fails(401, "was removed");
+        client.get("/api").expect_error(401, "was removed");
     }
-    of_other_client.get("/api").is(200);
+    of_other_client.get("/api").expect_status(200);
 }
 
 #[test]
@@ -227,7 +234,7 @@ fn a_token_lives_for_at_most_a_day() {
 }
 
 #[test]
-fn an_emergency_rotation_ends_all_tokens() {
+fn emergency_rotation_revokes_all_tokens() {
     let cluster = Cluster::start(1);
     // The rotation keeps the client's record, so only the new key can invalidate this token.
     let old = token(&cluster, "default", &json!({}));
@@ -236,31 +243,33 @@ fn an_emergency_rotation_ends_all_tokens() {
 
     let admin = cluster.client("successor", "--role admin");
     let issued = admin.post(&format!("{ACCOUNTS}/default/token"), &json!({}));
-    let new = text(&issued.is(201), "/status/token");
-    admin.with_token(&new).get("/api").is(200);
-    admin.with_token(&old).get("/api").is(401);
+    let new = text(&issued.expect_status(201), "/status/token");
+    admin.with_token(&new).get("/api").expect_status(200);
+    admin.with_token(&old).get("/api").expect_status(401);
 }
 
 #[test]
 fn bindings_tokens_and_pods_allow_no_privilege_escalation() {
     let cluster = Cluster::start(1);
     let operator = cluster.client("otto", "--role operator");
-    let everywhere = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+    let cluster_bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
     let all = binding("root", ("ClusterRole", "cluster-admin"));
     cluster.create(ACCOUNTS, &named("root"));
-    operator.post(BINDINGS, &all).is(403);
-    cluster.create(everywhere, &all);
+    operator.post(BINDINGS, &all).expect_status(403);
+    cluster.create(cluster_bindings, &all);
     operator
         .post(&format!("{ACCOUNTS}/root/token"), &json!({}))
-        .is(403);
+        .expect_status(403);
     let mut workload = deployment("web", 1);
     workload["spec"]["template"]["spec"]["serviceAccountName"] = json!("root");
-    operator.post(DEPLOYMENTS, &workload).is(403);
+    operator.post(DEPLOYMENTS, &workload).expect_status(403);
     cluster.create(DEPLOYMENTS, &workload);
     let pods = cluster.wait_for(PODS, "/items/0/status/phase", &json!("Running"));
     let pod = text(&pods, "/items/0/metadata/name");
     for stream in ["exec?command=sh&stdout=true", "attach", "portforward"] {
-        operator.get(&format!("{PODS}/{pod}/{stream}")).is(403);
+        operator
+            .get(&format!("{PODS}/{pod}/{stream}"))
+            .expect_status(403);
     }
 }
 
@@ -269,38 +278,45 @@ fn only_admins_impersonate() {
     let cluster = Cluster::start(1);
     let viewer = cluster.client("vera", "--role viewer");
     let as_user = |user| cluster.admin.with("Impersonate-User", user);
-    as_user("vera").get(CONFIG_MAPS).is(200);
-    as_user("vera").get(SECRETS).fails(403, "User \"vera\"");
-    as_user("stranger").get(CONFIG_MAPS).is(403);
+    as_user("vera").get(CONFIG_MAPS).expect_status(200);
+    as_user("vera")
+        .get(SECRETS)
+        .expect_error(403, "User \"vera\"");
+    as_user("stranger").get(CONFIG_MAPS).expect_status(403);
     let account = as_user("system:serviceaccount:default:default");
-    assert_eq!(may(&account, "list", "pods"), false);
+    assert_eq!(access_review(&account, "list", "pods"), false);
     cluster.create(BINDINGS, &binding("default", ("ClusterRole", "view")));
-    assert_eq!(may(&account, "list", "pods"), true);
+    assert_eq!(access_review(&account, "list", "pods"), true);
     let in_group = as_user("vera").with("Impersonate-Group", "system:masters");
-    in_group.get(SECRETS).fails(400, "system:masters");
+    in_group.get(SECRETS).expect_error(400, "system:masters");
     let as_admin = viewer.with("Impersonate-User", "root");
-    as_admin.get(SECRETS).fails(403, "cannot impersonate");
+    as_admin
+        .get(SECRETS)
+        .expect_error(403, "cannot impersonate");
 }
 
 #[test]
-fn revoking_a_client_cuts_its_watches() {
+fn revoking_a_client_closes_its_watches() {
     let cluster = Cluster::start(1);
     let viewer = cluster.client("vera", "--role viewer");
     let mut watch = viewer.watch(CONFIG_MAPS, "labelSelector=none");
     run(cluster.node(), "client rm vera");
-    watch.is_cut();
-    viewer.get(CONFIG_MAPS).fails(401, "no longer valid");
+    watch.assert_closed();
+    viewer.get(CONFIG_MAPS).expect_error(401, "no longer valid");
 }
 
 #[test]
-fn a_client_that_deletes_a_built_in_object_has_nothing_to_wait_for() {
+fn deleted_built_in_object_is_recreated_with_a_new_uid() {
     let cluster = Cluster::start(1);
     for (path, pointer) in [
         (format!("{ACCOUNTS}/default"), "/metadata/uid"),
         (format!("{CONFIG_MAPS}/kube-root-ca.crt"), "/details/uid"),
     ] {
-        let deleted = text(&cluster.admin.delete(&path).is(200), pointer);
-        let present = text(&cluster.admin.get(&path).is(200), "/metadata/uid");
+        let deleted = text(&cluster.admin.delete(&path).expect_status(200), pointer);
+        let present = text(
+            &cluster.admin.get(&path).expect_status(200),
+            "/metadata/uid",
+        );
         assert!(!deleted.is_empty());
         assert_ne!(deleted, present, "{path}");
     }

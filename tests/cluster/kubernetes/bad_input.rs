@@ -48,24 +48,31 @@ fn bad_requests_are_refused_and_change_nothing() {
         ("GET", "?fieldSelector=data%3Dx", JSON, "", 400, "data"),
         ("GET", "?watch=true&sendInitialEvents=true", JSON, "", 422, "NotOlderThan"),
     ];
-    for (method, rest, kind, body, code, reason) in cases {
+    for (method, rest, content_type, body, code, reason) in cases {
         let path = format!("{CONFIG_MAPS}{rest}");
-        let reply = cluster.admin.send_raw(method, &path, kind, body.as_bytes());
-        reply.unwrap().fails(code, reason);
+        let reply = cluster
+            .admin
+            .send_raw(method, &path, content_type, body.as_bytes());
+        reply.unwrap().expect_error(code, reason);
     }
     let admin = &cluster.admin;
     admin
         .with("Accept", PROTOBUF)
         .get(CONFIG_MAPS)
-        .fails(406, JSON);
+        .expect_error(406, JSON);
     admin
         .get("/api/v1/namespaces/default/nodes")
-        .fails(404, "could not find");
-    admin.delete("/api/v1/configmaps").fails(405, "method");
+        .expect_error(404, "could not find");
+    admin
+        .delete("/api/v1/configmaps")
+        .expect_error(405, "method");
     let missing = admin.post("/api/v1/namespaces/none/configmaps", &config_map("b", ""));
-    missing.fails(404, "namespaces \"none\" not found");
-    assert_eq!(admin.get(&format!("{CONFIG_MAPS}/a")).is(200), stored);
-    admin.get(&format!("{CONFIG_MAPS}/b")).is(404);
+    missing.expect_error(404, "namespaces \"none\" not found");
+    assert_eq!(
+        admin.get(&format!("{CONFIG_MAPS}/a")).expect_status(200),
+        stored
+    );
+    admin.get(&format!("{CONFIG_MAPS}/b")).expect_status(404);
 }
 
 #[test]
@@ -77,14 +84,14 @@ fn unknown_fields_and_parameters_are_reported() {
             .admin
             .post(&format!("{CONFIG_MAPS}?{query}"), &object)
     };
-    post("fieldValidation=Strict").fails(400, "unknown field \"date\"");
+    post("fieldValidation=Strict").expect_error(400, "unknown field \"date\"");
     let warned = post("dryrun=All");
     let expected = [
         r#"299 - "unknown field \"date\"""#,
         r#"299 - "the parameter \"dryrun\" has no effect on this request""#,
     ];
     assert_eq!(warned.warnings, expected);
-    assert!(warned.is(201).get("date").is_none());
+    assert!(warned.expect_status(201).get("date").is_none());
     assert!(post("fieldValidation=Ignore").warnings.is_empty());
 }
 
@@ -106,6 +113,6 @@ fn scaling_or_labelling_does_not_repeat_a_warning() {
         let reply = cluster.admin.patch(&format!("{all}/web{rest}"), &patch);
         let expected = if is_repeated { &warned[..] } else { &[] };
         assert_eq!(reply.warnings, expected, "{patch}");
-        reply.is(200);
+        reply.expect_status(200);
     }
 }

@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 
-use crate::cluster::look::{WAIT_LIMIT, text};
+use crate::cluster::helpers::{WAIT_LIMIT, text};
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const MERGE: &str = "application/merge-patch+json";
@@ -68,7 +68,7 @@ impl Client {
     }
 
     /// Returns the same client, which now verifies the server's certificate for this name or address.
-    pub(super) fn expecting(&self, name: &str) -> Self {
+    pub(super) fn with_server_name(&self, name: &str) -> Self {
         Self {
             server_name: name.to_owned().try_into().unwrap(),
             ..self.clone()
@@ -214,14 +214,14 @@ pub(super) struct Reply {
 impl Reply {
     /// Returns the body of a response that must have this status.
     #[track_caller]
-    pub(super) fn is(self, code: u16) -> Value {
+    pub(super) fn expect_status(self, code: u16) -> Value {
         assert_eq!(self.code, code, "{}: {}", self.request, self.body);
         self.body
     }
 
     /// Checks that the response is a `Status` with this code, whose message contains `reason`.
     #[track_caller]
-    pub(super) fn fails(self, code: u16, reason: &str) {
+    pub(super) fn expect_error(self, code: u16, reason: &str) {
         let is_status = self.body["kind"] == "Status" && self.body["code"] == code;
         let has_reason = text(&self.body, "/message").contains(reason);
         assert!(self.code == code && is_status && has_reason, "{self:?}");
@@ -295,7 +295,7 @@ impl Stream {
 
     /// Checks that the watch ends with at most an error, and does not merely stay silent.
     #[track_caller]
-    pub(super) fn is_cut(&mut self) {
+    pub(super) fn assert_closed(&mut self) {
         match self.try_event() {
             Ok(event) => assert!(event.is_none_or(|it| it["type"] == "ERROR")),
             Err(error) => {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, config_map, deployment, named, names};
-use crate::cluster::look::{check_engine_containers, run};
+use crate::cluster::helpers::{check_engine_containers, run};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
@@ -29,12 +29,12 @@ fn finalizers(list: &[&str]) -> Value {
 fn dependents_are_collected_once_all_of_their_owners_are_gone() {
     let cluster = Cluster::start(1);
     let [one, two] = ["one", "two"].map(|it| cluster.create(CONFIG_MAPS, &named(it)));
-    let node = cluster.admin.get("/api/v1/nodes").is(200)["items"][0].take();
+    let node = cluster.admin.get("/api/v1/nodes").expect_status(200)["items"][0].take();
     let child = cluster.create(CONFIG_MAPS, &dependent("child", &[&one]));
     cluster.create(CONFIG_MAPS, &dependent("grandchild", &[&child]));
     cluster.create(CONFIG_MAPS, &dependent("shared", &[&one, &two]));
     cluster.create(CONFIG_MAPS, &dependent("of-node", &[&node]));
-    cluster.admin.delete(&path("one")).is(200);
+    cluster.admin.delete(&path("one")).expect_status(200);
     cluster.wait_until_gone(&path("grandchild"));
     cluster.wait_for(
         &path("shared"),
@@ -45,11 +45,11 @@ fn dependents_are_collected_once_all_of_their_owners_are_gone() {
     cluster
         .admin
         .delete(&path("two?propagationPolicy=Orphan"))
-        .is(200);
+        .expect_status(200);
     cluster.wait_until_gone(&path("two"));
-    let orphan = cluster.admin.get(&path("shared")).is(200);
+    let orphan = cluster.admin.get(&path("shared")).expect_status(200);
     assert!(orphan["metadata"].get("ownerReferences").is_none());
-    cluster.admin.get(&path("of-node")).is(200);
+    cluster.admin.get(&path("of-node")).expect_status(200);
 }
 
 #[test]
@@ -60,10 +60,10 @@ fn a_finalizer_holds_its_object_and_an_owner_that_is_deleted_in_the_foreground()
     cluster.create(CONFIG_MAPS, &dependent("child", &[&owner]));
     admin
         .patch(&path("child"), &finalizers(&["example.com/hold"]))
-        .is(200);
+        .expect_status(200);
     let marked = admin
         .delete(&path("owner?propagationPolicy=Foreground"))
-        .is(200);
+        .expect_status(200);
     assert_eq!(
         marked["metadata"]["finalizers"],
         json!(["foregroundDeletion"])
@@ -75,12 +75,16 @@ fn a_finalizer_holds_its_object_and_an_owner_that_is_deleted_in_the_foreground()
     );
     admin
         .post(CONFIG_MAPS, &named("child"))
-        .fails(409, "object is being deleted");
+        .expect_error(409, "object is being deleted");
     let more = finalizers(&["example.com/hold", "example.com/more"]);
-    admin.patch(&path("child"), &more).fails(422, "finalizers");
-    admin.get(&path("owner")).is(200);
-    admin.patch(&path("child"), &finalizers(&[])).is(200);
-    admin.get(&path("child")).is(404);
+    admin
+        .patch(&path("child"), &more)
+        .expect_error(422, "finalizers");
+    admin.get(&path("owner")).expect_status(200);
+    admin
+        .patch(&path("child"), &finalizers(&[]))
+        .expect_status(200);
+    admin.get(&path("child")).expect_status(404);
     cluster.wait_until_gone(&path("owner"));
 }
 
@@ -91,7 +95,7 @@ fn a_namespace_is_emptied_and_removed_unless_it_has_swarm_objects() {
     let team = format!("{NAMESPACES}/team");
     admin
         .delete(&format!("{NAMESPACES}/default"))
-        .fails(403, "may not be deleted");
+        .expect_error(403, "may not be deleted");
     cluster.create(NAMESPACES, &named("team"));
     let maps = format!("{team}/configmaps");
     for number in 0..140 {
@@ -100,25 +104,25 @@ fn a_namespace_is_emptied_and_removed_unless_it_has_swarm_objects() {
     let held = format!("{maps}/map-0");
     admin
         .patch(&held, &finalizers(&["example.com/hold"]))
-        .is(200);
+        .expect_status(200);
     cluster.create(
         "/apis/apps/v1/namespaces/team/deployments",
         &deployment("web", 2),
     );
     run(cluster.node(), "network create --driver overlay team_own");
-    admin.delete(&team).fails(403, "network team_own");
+    admin.delete(&team).expect_error(403, "network team_own");
     run(cluster.node(), "network rm team_own");
 
     assert_eq!(
-        admin.delete(&team).is(200)["status"]["phase"],
+        admin.delete(&team).expect_status(200)["status"]["phase"],
         "Terminating"
     );
     admin
         .post(&maps, &named("late"))
-        .fails(403, "being terminated");
+        .expect_error(403, "being terminated");
     cluster.wait_until_gone(&format!("{maps}/map-99"));
-    admin.get(&team).is(200);
-    admin.patch(&held, &finalizers(&[])).is(200);
+    admin.get(&team).expect_status(200);
+    admin.patch(&held, &finalizers(&[])).expect_status(200);
     cluster.wait_until_gone(&team);
     assert!(!run(cluster.node(), "service ls").contains("web"));
     assert!(!run(cluster.node(), "namespace ls").contains("team"));
@@ -141,7 +145,7 @@ fn network_policies_outlive_the_pods_of_a_deleted_namespace() {
     let pod = format!("{pods}/slow");
     cluster.wait_for(&pod, "/status/phase", &json!("Running"));
 
-    cluster.admin.delete(&team).is(200);
+    cluster.admin.delete(&team).expect_status(200);
     cluster.wait_until_gone(&format!("{team}/configmaps/unused"));
     cluster.wait_until_gone(&format!("{policies}/closed"));
     check_engine_containers(&[cluster.node().state_dir()], &[]).unwrap();
@@ -162,7 +166,7 @@ fn a_definition_serves_its_resources_until_it_is_deleted_with_them() {
         "versions": [{"name": "v1", "served": true, "storage": true,
             "schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}, "scale": scale}}],
     }});
-    admin.get(WIDGETS).is(404);
+    admin.get(WIDGETS).expect_status(404);
     cluster.create(DEFINITIONS, &definition);
     let mut watch = admin.watch(WIDGETS, "");
     let object = json!({"metadata": {"name": "a"}, "spec": {"size": 1}, "status": {"size": 9}});
@@ -170,27 +174,29 @@ fn a_definition_serves_its_resources_until_it_is_deleted_with_them() {
     assert!(created.get("status").is_none());
     admin
         .put(&widget, &object)
-        .fails(422, "must be specified for an update");
+        .expect_error(422, "must be specified for an update");
     let both = json!({"spec": {"size": 5}, "status": {"size": 1}});
-    admin.patch(&format!("{widget}/status"), &both).is(200);
-    assert_eq!(admin.get(&widget).is(200)["spec"]["size"], 1);
+    admin
+        .patch(&format!("{widget}/status"), &both)
+        .expect_status(200);
+    assert_eq!(admin.get(&widget).expect_status(200)["spec"]["size"], 1);
     admin
         .patch(
             &format!("{widget}/scale"),
             &json!({"spec": {"replicas": 2}}),
         )
-        .is(200);
-    let stored = admin.get(&widget).is(200);
+        .expect_status(200);
+    let stored = admin.get(&widget).expect_status(200);
     assert_eq!([&stored["spec"]["size"], &stored["status"]["size"]], [2, 1]);
     assert_eq!(stored["metadata"]["generation"], 2);
     assert_eq!(
-        names(&admin.get("/apis/example.com/v1/widgets").is(200)),
+        names(&admin.get("/apis/example.com/v1/widgets").expect_status(200)),
         ["a"]
     );
 
     cluster.create(CONFIG_MAPS, &dependent("of-widget", &[&created]));
     let definition = format!("{DEFINITIONS}/widgets.example.com");
-    admin.delete(&definition).is(200);
+    admin.delete(&definition).expect_status(200);
     cluster.wait_until_gone(&definition);
     cluster.wait_until_gone(&path("of-widget"));
     assert_eq!(
@@ -198,5 +204,5 @@ fn a_definition_serves_its_resources_until_it_is_deleted_with_them() {
         ["ADDED a", "MODIFIED a", "MODIFIED a", "DELETED a"]
     );
     assert_eq!(watch.try_event().unwrap(), None);
-    admin.get(WIDGETS).is(404);
+    admin.get(WIDGETS).expect_status(404);
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{CONFIG_MAPS, Cluster, PODS, config_map, names, port_of};
-use crate::cluster::look::{WAIT_LIMIT, converged, run, text};
+use crate::cluster::helpers::{WAIT_LIMIT, converged, run, text};
 
 #[test]
 fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
@@ -20,9 +20,12 @@ fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
     let account = admin.with_token(&text(&cluster.create(request, &json!({})), "/status/token"));
     let check = || {
         cluster.wait_until_ready(1);
-        assert_eq!(admin.get(&format!("{CONFIG_MAPS}/kept")).is(200), stored);
-        assert_eq!(names(&admin.get(PODS).is(200)), pods);
-        account.get("/api").is(200);
+        assert_eq!(
+            admin.get(&format!("{CONFIG_MAPS}/kept")).expect_status(200),
+            stored
+        );
+        assert_eq!(names(&admin.get(PODS).expect_status(200)), pods);
+        account.get("/api").expect_status(200);
     };
     node.kill().unwrap();
     node.start().unwrap();
@@ -44,7 +47,9 @@ fn objects_pods_and_tokens_survive_a_restart_and_a_restore() {
         &format!("restore --key-file {key} {file} {addresses}"),
     );
     check();
-    admin.get(&format!("{CONFIG_MAPS}/later")).is(404);
+    admin
+        .get(&format!("{CONFIG_MAPS}/later"))
+        .expect_status(404);
 }
 
 #[test]
@@ -55,7 +60,7 @@ fn turning_the_api_off_ends_watches_and_leaves_workloads_running() {
     let pods = cluster.deploy("web", 1);
     let mut watch = admin.watch(CONFIG_MAPS, "labelSelector=none");
     run(node, "swarm update --kubernetes-port 0");
-    watch.is_cut();
+    watch.assert_closed();
     eventually("the port is closed", WAIT_LIMIT, || {
         ensure!(admin.try_get("/livez").is_err(), "it still answers");
         Ok(())
@@ -67,5 +72,5 @@ fn turning_the_api_off_ends_watches_and_leaves_workloads_running() {
         &format!("swarm update --kubernetes-port {}", port_of(node)),
     );
     cluster.wait_until_ready(1);
-    assert_eq!(names(&admin.get(PODS).is(200)), pods);
+    assert_eq!(names(&admin.get(PODS).expect_status(200)), pods);
 }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{Cluster, PODS};
-use crate::cluster::look::text;
+use crate::cluster::helpers::text;
 
 #[test]
 fn a_pod_above_its_ephemeral_storage_limit_is_evicted_with_the_reason() {
@@ -29,7 +29,7 @@ fn a_pod_above_its_ephemeral_storage_limit_is_evicted_with_the_reason() {
 #[test]
 fn a_node_whose_engine_is_down_is_not_ready() {
     let cluster = Cluster::start(1);
-    let node = cluster.admin.get("/api/v1/nodes").is(200)["items"][0].take();
+    let node = cluster.admin.get("/api/v1/nodes").expect_status(200)["items"][0].take();
     let conditions = node["status"]["conditions"].as_array().unwrap();
     let ready = conditions
         .iter()

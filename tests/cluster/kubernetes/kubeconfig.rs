@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use super::Cluster;
-use crate::cluster::look::run;
+use crate::cluster::helpers::run;
 
 #[test]
 fn a_context_is_merged_once_and_other_entries_are_kept() {

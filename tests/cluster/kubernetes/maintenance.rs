@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, PODS, deployment, named, names, port_of};
-use crate::cluster::look::{ClusterBackup, WAIT_LIMIT, run};
+use crate::cluster::helpers::{ClusterBackup, WAIT_LIMIT, run};
 
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
@@ -50,16 +50,21 @@ fn scaling_down_deletes_only_the_claims_that_pods_had_under_that_policy() {
     let set = create_database(&cluster, 2);
     let policy =
         json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}});
-    let uid = admin.patch(&set, &policy).is(200)["metadata"]["uid"].take();
+    let uid = admin.patch(&set, &policy).expect_status(200)["metadata"]["uid"].take();
     let claims = [0, 1].map(|it| format!("{CLAIMS}/data-db-{it}"));
     for path in &claims {
         cluster.wait_for(path, "/metadata/annotations/swarmr.io~1scaled-with", &uid);
     }
-    admin.patch(&set, &json!({"spec": {"replicas": 0}})).is(200);
+    admin
+        .patch(&set, &json!({"spec": {"replicas": 0}}))
+        .expect_status(200);
     for path in &claims {
         cluster.wait_until_gone(path);
     }
-    assert_eq!(names(&admin.get(CLAIMS).is(200)), ["data-db-2024"]);
+    assert_eq!(
+        names(&admin.get(CLAIMS).expect_status(200)),
+        ["data-db-2024"]
+    );
 }
 
 #[test]
@@ -68,10 +73,13 @@ fn a_deleted_claim_outlasts_its_pod_and_is_then_replaced() {
     let admin = &cluster.admin;
     let path = format!("{CLAIMS}/data-db-0");
     let set = create_database(&cluster, 1);
-    let previous = admin.delete(&path).is(200)["metadata"]["uid"].take();
+    let previous = admin.delete(&path).expect_status(200)["metadata"]["uid"].take();
     wait_for_pass(&cluster);
-    assert_eq!(admin.get(&path).is(200)["metadata"]["uid"], previous);
-    admin.delete(&format!("{PODS}/db-0")).is(200);
+    assert_eq!(
+        admin.get(&path).expect_status(200)["metadata"]["uid"],
+        previous
+    );
+    admin.delete(&format!("{PODS}/db-0")).expect_status(200);
     let replaced = eventually("the claim is replaced", WAIT_LIMIT, || {
         let claim = admin.try_get(&path)?;
         ensure!(claim["metadata"]["uid"] != previous, "{claim}");
@@ -99,7 +107,7 @@ fn a_retained_volume_outlives_its_claim_and_its_class() {
     cluster.wait_for(&path, policy, &json!("Retain"));
 
     for object in [&format!("{classes}/keep"), &set, &path] {
-        admin.delete(object).is(200);
+        admin.delete(object).expect_status(200);
     }
     cluster.wait_until_gone(&path);
     let volume = cluster
@@ -125,7 +133,7 @@ fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
         format!("volume backup pvc-data-db-0 --stop -o {archive}"),
         format!("volume restore pvc-data-db-0 --stop --force -i {archive}"),
     ] {
-        let before = cluster.admin.get(&pod).is(200)["metadata"]["uid"].take();
+        let before = cluster.admin.get(&pod).expect_status(200)["metadata"]["uid"].take();
         run(node, &command);
         let running = cluster.wait_for(&pod, "/status/phase", &json!("Running"));
         assert_ne!(running["metadata"]["uid"], before, "{command}");
@@ -144,7 +152,7 @@ fn a_claim_protects_its_volume_and_its_deletion_can_be_undone() {
         .state_dir()
         .join("fake-volumes/pvc-data-db-0/_data/row");
     fs::write(&row, "precious").unwrap();
-    cluster.admin.delete(&set).is(200);
+    cluster.admin.delete(&set).expect_status(200);
     cluster.wait_until_gone(&format!("{PODS}/db-0"));
     let refusal = node.swarmr(&["volume", "rm", "pvc-data-db-0"]).unwrap();
     assert!(
@@ -154,7 +162,7 @@ fn a_claim_protects_its_volume_and_its_deletion_can_be_undone() {
         "{refusal}"
     );
 
-    cluster.admin.delete(&path).is(200);
+    cluster.admin.delete(&path).expect_status(200);
     cluster.wait_until_gone(&path);
     assert!(!row.exists());
     run(node, "volume undelete pvc-data-db-0");
@@ -172,13 +180,13 @@ fn a_restored_cluster_does_not_repeat_the_deletion_of_a_claim() {
         .state_dir()
         .join("fake-volumes/pvc-data-db-0/_data/row");
     // The deletion is pending as long as the pod runs.
-    cluster.admin.delete(&path).is(200);
+    cluster.admin.delete(&path).expect_status(200);
     let backup = ClusterBackup::create(node);
     fs::write(&row, "written after the backup").unwrap();
 
     backup.restore(node);
     cluster.wait_until_ready(1);
-    cluster.admin.delete(&set).is(200);
+    cluster.admin.delete(&set).expect_status(200);
     cluster.wait_until_gone(&path);
     assert!(row.exists());
 }
@@ -191,7 +199,7 @@ fn a_volume_that_its_node_never_listed_does_not_hold_its_namespace() {
     cluster.create(&format!("{team}/persistentvolumeclaims"), &claim("data"));
     run(cluster.node(), "volume bind --force team_pvc-data self");
     run(cluster.node(), "volume release team_pvc-data");
-    cluster.admin.delete(&team).is(200);
+    cluster.admin.delete(&team).expect_status(200);
     cluster.wait_until_gone(&team);
 }
 
@@ -229,8 +237,15 @@ fn a_pending_load_balancer_is_published_once_its_port_is_free() {
     let address = json!("127.0.0.1");
     cluster.wait_for(&first, pointer, &address);
     wait_for_pass(&cluster);
-    assert_eq!(cluster.admin.get(&second).is(200).pointer(pointer), None);
-    cluster.admin.delete(&first).is(200);
+    assert_eq!(
+        cluster
+            .admin
+            .get(&second)
+            .expect_status(200)
+            .pointer(pointer),
+        None
+    );
+    cluster.admin.delete(&first).expect_status(200);
     cluster.wait_for(&second, pointer, &address);
 }
 

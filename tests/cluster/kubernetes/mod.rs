@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use testhosts::{Local, LocalNode, eventually};
 
 use self::client::{Client, JSON};
-use super::look::{WAIT_LIMIT, daemons, run, settled, text};
+use super::helpers::{WAIT_LIMIT, daemons, run, settled, text};
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -83,7 +83,7 @@ impl Cluster {
 
     #[track_caller]
     fn create(&self, collection: &str, object: &Value) -> Value {
-        self.admin.post(collection, object).is(201)
+        self.admin.post(collection, object).expect_status(201)
     }
 
     /// Waits until the object at `path` has this value at `pointer`, and returns the object.
@@ -119,7 +119,7 @@ impl Cluster {
         let pods = self
             .admin
             .get(&format!("{PODS}?labelSelector=app%3D{name}"));
-        names(&pods.is(200))
+        names(&pods.expect_status(200))
     }
 }
 

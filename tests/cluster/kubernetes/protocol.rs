@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::client::{APPLY, JSON};
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, config_map, names, version};
-use crate::cluster::look::text;
+use crate::cluster::helpers::text;
 
 #[test]
 fn the_api_describes_itself_and_has_its_built_in_objects() {
@@ -14,34 +14,43 @@ fn the_api_describes_itself_and_has_its_built_in_objects() {
     let admin = &cluster.admin;
     let anonymous = cluster.admin.anonymous();
     for path in ["/healthz", "/livez", "/readyz", "/readyz/ping"] {
-        assert_eq!(anonymous.get(path).is(200), "ok");
+        assert_eq!(anonymous.get(path).expect_status(200), "ok");
     }
-    assert_eq!(anonymous.get("/version").is(200)["minor"], "34");
-    anonymous.get("/api").fails(401, "Unauthorized");
-    assert_eq!(admin.get("/api").is(200)["versions"], json!(["v1"]));
-    let apps = admin.get("/apis/apps/v1").is(200).to_string();
+    assert_eq!(anonymous.get("/version").expect_status(200)["minor"], "34");
+    anonymous.get("/api").expect_error(401, "Unauthorized");
+    assert_eq!(
+        admin.get("/api").expect_status(200)["versions"],
+        json!(["v1"])
+    );
+    let apps = admin.get("/apis/apps/v1").expect_status(200).to_string();
     assert!(apps.contains("deployments/scale"), "{apps}");
-    let index = admin.get("/openapi/v3").is(200);
+    let index = admin.get("/openapi/v3").expect_status(200);
     let core = admin.get(&text(&index, "/paths/api~1v1/serverRelativeURL"));
     assert!(core.warnings.is_empty());
-    assert!(core.is(200)["components"]["schemas"]["io.k8s.api.core.v1.Pod"].is_object());
+    assert!(core.expect_status(200)["components"]["schemas"]["io.k8s.api.core.v1.Pod"].is_object());
     let protobuf = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
     assert_eq!(
-        admin.with("Accept", protobuf).get("/openapi/v2").is(200),
+        admin
+            .with("Accept", protobuf)
+            .get("/openapi/v2")
+            .expect_status(200),
         ""
     );
 
     let namespaces = ["default", "kube-node-lease", "kube-public", "kube-system"];
-    assert_eq!(names(&admin.get(NAMESPACES).is(200)), namespaces);
+    assert_eq!(names(&admin.get(NAMESPACES).expect_status(200)), namespaces);
     admin
         .get("/apis/rbac.authorization.k8s.io/v1/clusterroles/view")
-        .is(200);
+        .expect_status(200);
     let service = admin.get("/api/v1/namespaces/default/services/kubernetes");
-    let address = text(&service.is(200), "/spec/clusterIP");
+    let address = text(&service.expect_status(200), "/spec/clusterIP");
     for name in [&address, "localhost", "kubernetes.default.svc"] {
-        anonymous.expecting(name).get("/livez").is(200);
+        anonymous
+            .with_server_name(name)
+            .get("/livez")
+            .expect_status(200);
     }
-    let other = anonymous.expecting("192.0.2.1").try_get("/livez");
+    let other = anonymous.with_server_name("192.0.2.1").try_get("/livez");
     assert!(format!("{:#}", other.unwrap_err()).contains("certificate"));
 }
 
@@ -52,22 +61,26 @@ fn an_update_needs_the_latest_version_and_a_write_without_a_change_keeps_it() {
     let path = format!("{CONFIG_MAPS}/a");
     let first = cluster.create(CONFIG_MAPS, &config_map("a", "1"));
     assert_eq!(first["metadata"]["managedFields"][0]["manager"], "test");
-    assert_eq!(admin.get(&path).is(200), first);
+    assert_eq!(admin.get(&path).expect_status(200), first);
     admin
         .post(CONFIG_MAPS, &config_map("a", "2"))
-        .fails(409, "already exists");
-    assert_eq!(admin.put(&path, &first).is(200), first);
+        .expect_error(409, "already exists");
+    assert_eq!(admin.put(&path, &first).expect_status(200), first);
 
     let mut changed = first.clone();
     changed["data"]["key"] = json!("2");
-    let second = admin.put(&path, &changed).is(200);
+    let second = admin.put(&path, &changed).expect_status(200);
     assert_ne!(version(&second), version(&first));
     assert_eq!(second["metadata"]["uid"], first["metadata"]["uid"]);
-    admin.put(&path, &first).fails(409, "has been modified");
+    admin
+        .put(&path, &first)
+        .expect_error(409, "has been modified");
     let stale = json!({"metadata": {"resourceVersion": version(&first)}, "data": {"key": "3"}});
-    admin.patch(&path, &stale).fails(409, "has been modified");
+    admin
+        .patch(&path, &stale)
+        .expect_error(409, "has been modified");
     let same = admin.patch(&path, &json!({"data": {"key": "2"}}));
-    assert_eq!(same.is(200), second);
+    assert_eq!(same.expect_status(200), second);
 
     for precondition in [
         json!({"uid": "other"}),
@@ -76,13 +89,15 @@ fn an_update_needs_the_latest_version_and_a_write_without_a_change_keeps_it() {
         let options = json!({"preconditions": precondition});
         admin
             .send("DELETE", &path, JSON, &options)
-            .fails(409, "precondition");
+            .expect_error(409, "precondition");
     }
-    assert_eq!(admin.delete(&path).is(200)["status"], "Success");
-    admin.get(&path).fails(404, "configmaps \"a\" not found");
+    assert_eq!(admin.delete(&path).expect_status(200)["status"], "Success");
+    admin
+        .get(&path)
+        .expect_error(404, "configmaps \"a\" not found");
     admin
         .put(&path, &config_map("a", "1"))
-        .fails(404, "not found");
+        .expect_error(404, "not found");
 }
 
 #[test]
@@ -92,13 +107,14 @@ fn every_kind_of_patch_is_applied() {
         let path = format!("{CONFIG_MAPS}/a?{query}");
         cluster.admin.send("PATCH", &path, kind, body)
     };
-    patch("fieldManager=one", APPLY, &config_map("a", "1")).is(201);
-    patch("fieldManager=two", APPLY, &config_map("a", "2")).fails(409, "conflict with \"one\"");
-    patch("fieldManager=two&force=true", APPLY, &config_map("a", "2")).is(200);
+    patch("fieldManager=one", APPLY, &config_map("a", "1")).expect_status(201);
+    patch("fieldManager=two", APPLY, &config_map("a", "2"))
+        .expect_error(409, "conflict with \"one\"");
+    patch("fieldManager=two&force=true", APPLY, &config_map("a", "2")).expect_status(200);
     let add = json!([{"op": "add", "path": "/data/json", "value": "x"}]);
-    patch("", "application/json-patch+json", &add).is(200);
+    patch("", "application/json-patch+json", &add).expect_status(200);
     let strategic = "application/strategic-merge-patch+json";
-    let last = patch("", strategic, &json!({"data": {"strategic": "y"}})).is(200);
+    let last = patch("", strategic, &json!({"data": {"strategic": "y"}})).expect_status(200);
     assert_eq!(
         last["data"],
         json!({"key": "2", "json": "x", "strategic": "y"})
@@ -106,7 +122,7 @@ fn every_kind_of_patch_is_applied() {
 }
 
 #[test]
-fn a_dry_run_answers_like_the_write_and_stores_nothing() {
+fn dry_run_returns_the_write_result_and_stores_nothing() {
     let cluster = Cluster::start(1);
     let admin = &cluster.admin;
     let path = format!("{CONFIG_MAPS}/a");
@@ -115,16 +131,18 @@ fn a_dry_run_answers_like_the_write_and_stores_nothing() {
         (&tried["data"]["key"], version(&tried)),
         (&json!("1"), String::new())
     );
-    admin.get(&path).is(404);
+    admin.get(&path).expect_status(404);
     let stored = cluster.create(CONFIG_MAPS, &config_map("a", "1"));
     let dry = format!("{path}?dryRun=All");
-    let tried = admin.patch(&dry, &json!({"data": {"key": "2"}})).is(200);
+    let tried = admin
+        .patch(&dry, &json!({"data": {"key": "2"}}))
+        .expect_status(200);
     assert_eq!(
         (&tried["data"]["key"], version(&tried)),
         (&json!("2"), version(&stored))
     );
-    admin.delete(&dry).is(200);
-    assert_eq!(admin.get(&path).is(200), stored);
+    admin.delete(&dry).expect_status(200);
+    assert_eq!(admin.get(&path).expect_status(200), stored);
 }
 
 #[test]
@@ -141,34 +159,37 @@ fn lists_are_filtered_and_come_as_objects_metadata_or_tables() {
             .all(|it| it.starts_with("job-") && it.len() == 9)
     );
     let selected = format!("{CONFIG_MAPS}?labelSelector=set%3Dx");
-    let list = admin.get(&format!("{selected}&limit=1")).is(200);
+    let list = admin.get(&format!("{selected}&limit=1")).expect_status(200);
     assert_eq!(names(&list), created);
     assert_eq!(list["metadata"], json!({"resourceVersion": version(&list)}));
     let by_name = format!(
         "/api/v1/configmaps?fieldSelector=metadata.name%3D{}",
         created[1]
     );
-    assert_eq!(names(&admin.get(&by_name).is(200)), created[1..2]);
+    assert_eq!(
+        names(&admin.get(&by_name).expect_status(200)),
+        created[1..2]
+    );
 
     let accepting = |kind| admin.with("Accept", &format!("{JSON};as={kind};g=meta.k8s.io;v=v1"));
-    let table = accepting("Table").get(&selected).is(200);
+    let table = accepting("Table").get(&selected).expect_status(200);
     assert_eq!(table["rows"][2]["cells"][0], created[2]);
     assert_eq!(version(&table).parse::<u64>().unwrap() % 2, 1);
     let partial = accepting("PartialObjectMetadataList")
         .get(&selected)
-        .is(200);
+        .expect_status(200);
     assert_eq!(partial["items"][0]["kind"], "PartialObjectMetadata");
     assert_eq!(names(&partial), created);
 
-    assert_eq!(names(&admin.delete(&selected).is(200)), created);
-    assert!(names(&admin.get(&selected).is(200)).is_empty());
+    assert_eq!(names(&admin.delete(&selected).expect_status(200)), created);
+    assert!(names(&admin.get(&selected).expect_status(200)).is_empty());
     let exact = format!("{selected}&resourceVersionMatch=Exact&resourceVersion=");
     let then = admin.get(&format!("{exact}{}", version(&list)));
-    assert_eq!(names(&then.is(200)), created);
-    admin.get(&format!("{exact}1")).fails(410, "too old");
+    assert_eq!(names(&then.expect_status(200)), created);
+    admin.get(&format!("{exact}1")).expect_error(410, "too old");
     admin
         .get(&format!("{exact}99999999"))
-        .fails(504, "Too large resource version");
+        .expect_error(504, "Too large resource version");
 }
 
 #[test]
@@ -180,9 +201,9 @@ fn concurrent_patches_of_one_object_through_all_managers_lose_nothing() {
         for writer in 0..64 {
             let client = cluster.admin.at(1 + writer % 3);
             let patch = json!({"data": {format!("writer-{writer}"): "here"}});
-            scope.spawn(move || client.patch(path, &patch).is(200));
+            scope.spawn(move || client.patch(path, &patch).expect_status(200));
         }
     });
-    let data = &cluster.admin.at(3).get(path).is(200)["data"];
+    let data = &cluster.admin.at(3).get(path).expect_status(200)["data"];
     assert_eq!(data.as_object().unwrap().len(), 65);
 }

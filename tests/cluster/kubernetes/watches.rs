@@ -8,7 +8,7 @@ use testhosts::eventually;
 
 use super::client::JSON;
 use super::{CONFIG_MAPS, Cluster, DEPLOYMENTS, PODS, config_map, deployment, named, version};
-use crate::cluster::look::{WAIT_LIMIT, leader, text};
+use crate::cluster::helpers::{WAIT_LIMIT, leader, text};
 
 #[test]
 fn a_watch_from_a_list_sees_every_change_once_and_in_order() {
@@ -17,15 +17,15 @@ fn a_watch_from_a_list_sees_every_change_once_and_in_order() {
     let path = format!("{CONFIG_MAPS}/a");
     let from = format!(
         "resourceVersion={}",
-        version(&admin.get(CONFIG_MAPS).is(200))
+        version(&admin.get(CONFIG_MAPS).expect_status(200))
     );
     let created = cluster.create(CONFIG_MAPS, &config_map("a", "1"));
     for label in [json!("x"), json!("y"), json!(null)] {
         admin
             .patch(&path, &json!({"metadata": {"labels": {"set": label}}}))
-            .is(200);
+            .expect_status(200);
     }
-    admin.delete(&path).is(200);
+    admin.delete(&path).expect_status(200);
     let all = [
         "ADDED a",
         "MODIFIED a",
@@ -110,7 +110,7 @@ fn no_event_is_lost_across_leader_changes() {
         });
         cluster.local.explain(created).unwrap();
     };
-    let mut position = version(&cluster.admin.get(CONFIG_MAPS).is(200));
+    let mut position = version(&cluster.admin.get(CONFIG_MAPS).expect_status(200));
     for round in 0..2 {
         let old = leader(&cluster.local).unwrap();
         let from = |position: &str| format!("resourceVersion={position}");
@@ -130,7 +130,7 @@ fn no_event_is_lost_across_leader_changes() {
 
         cluster.local[old].start().unwrap();
         cluster.wait_until_ready(u8::try_from(old).unwrap() + 1);
-        position = version(&host(old).get(CONFIG_MAPS).is(200));
+        position = version(&host(old).get(CONFIG_MAPS).expect_status(200));
     }
 }
 
@@ -140,7 +140,7 @@ fn a_client_that_is_too_far_behind_gets_410() {
     let admin = &cluster.admin;
     let from = format!(
         "resourceVersion={}",
-        version(&admin.get(CONFIG_MAPS).is(200))
+        version(&admin.get(CONFIG_MAPS).expect_status(200))
     );
     // The history holds 64 MiB of log entries.
     let filler = "x".repeat(1_000_000);
@@ -149,7 +149,7 @@ fn a_client_that_is_too_far_behind_gets_410() {
     for round in 0..70 {
         admin
             .put(&path, &config_map("large", &format!("{round}{filler}")))
-            .is(200);
+            .expect_status(200);
     }
     let mut watch = admin.watch(CONFIG_MAPS, &from);
     let error = watch.event();
@@ -161,7 +161,7 @@ fn a_client_that_is_too_far_behind_gets_410() {
 }
 
 #[test]
-fn watches_at_their_limit_leave_room_for_other_requests() {
+fn watch_limit_does_not_block_other_requests() {
     let cluster = Cluster::start(1);
     let path = "/api/v1/namespaces/default/serviceaccounts/default/token";
     let token = text(&cluster.create(path, &json!({})), "/status/token");
@@ -178,8 +178,8 @@ fn watches_at_their_limit_leave_room_for_other_requests() {
     let watches: Vec<_> = (0..256).map(|_| client.watch(PODS, "")).collect();
     client
         .get(&format!("{PODS}?watch=true"))
-        .fails(429, "is 256 per client");
-    client.get(PODS).is(200);
+        .expect_error(429, "is 256 per client");
+    client.get(PODS).expect_status(200);
     cluster.admin.watch(PODS, "");
     drop(watches);
     eventually("closed watches are no longer counted", WAIT_LIMIT, || {

@@ -5,7 +5,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{Cluster, DEPLOYMENTS, PODS, deployment, names};
-use crate::cluster::look::{WAIT_LIMIT, converged, run};
+use crate::cluster::helpers::{WAIT_LIMIT, converged, run};
 
 #[test]
 fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
@@ -16,7 +16,7 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
     cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
     created["spec"]["replicas"] = json!(2);
     assert_eq!(
-        admin.put(&path, &created).is(200)["metadata"]["generation"],
+        admin.put(&path, &created).expect_status(200)["metadata"]["generation"],
         2
     );
     converged(cluster.node(), "web", 2).unwrap();
@@ -24,7 +24,7 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
     let scale = format!("{path}/scale");
     let scaled = admin
         .patch(&scale, &json!({"spec": {"replicas": 3}}))
-        .is(200);
+        .expect_status(200);
     assert_eq!(
         (&scaled["kind"], &scaled["spec"]["replicas"]),
         (&json!("Scale"), &json!(3))
@@ -32,20 +32,20 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
     converged(cluster.node(), "web", 3).unwrap();
     admin
         .patch(&scale, &json!({"spec": {"replicas": -1}}))
-        .fails(422, "spec.replicas");
+        .expect_error(422, "spec.replicas");
     let status = json!({"status": {"replicas": 9}});
     admin
         .patch(&format!("{path}/status"), &status)
-        .fails(422, "computes the status");
+        .expect_error(422, "computes the status");
 
     admin
         .delete(&format!("{path}?propagationPolicy=Orphan"))
-        .fails(422, "cannot outlive");
+        .expect_error(422, "cannot outlive");
     admin
         .delete(&format!("{path}?propagationPolicy=Foreground"))
-        .is(200);
+        .expect_status(200);
     cluster.wait_until_gone(&path);
-    assert!(names(&admin.get(PODS).is(200)).is_empty());
+    assert!(names(&admin.get(PODS).expect_status(200)).is_empty());
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_parameter_that_a_log_request_ignores_gets_a_warning() {
     unplaced["spec"]["template"]["spec"]["nodeSelector"] = json!({"disk": "none"});
     cluster.create(DEPLOYMENTS, &unplaced);
     cluster.wait_for(&format!("{DEPLOYMENTS}/web"), "/status/replicas", &json!(1));
-    let pods = names(&cluster.admin.get(PODS).is(200));
+    let pods = names(&cluster.admin.get(PODS).expect_status(200));
     let path = format!("{PODS}/{}/log?tailLines=1&stream=Stderr", pods[0]);
     let reply = cluster.admin.get(&path);
     assert_eq!((reply.code, reply.warnings.len()), (204, 1), "{reply:?}");
@@ -76,8 +76,10 @@ fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
         admin.post(&format!("{PODS}/{pod}/eviction"), &eviction)
     };
-    evict(&pods[0]).fails(429, "disruption budget");
-    admin.delete(&format!("{PODS}/{}", pods[0])).is(200);
+    evict(&pods[0]).expect_error(429, "disruption budget");
+    admin
+        .delete(&format!("{PODS}/{}", pods[0]))
+        .expect_status(200);
     cluster.wait_until_gone(&format!("{PODS}/{}", pods[0]));
     cluster.wait_for(
         &format!("{DEPLOYMENTS}/web"),
@@ -89,13 +91,13 @@ fn an_eviction_respects_a_budget_and_a_deletion_does_not() {
             &format!("{budgets}/web"),
             &json!({"spec": {"minAvailable": 1}}),
         )
-        .is(200);
-    evict(&pods[1]).is(201);
+        .expect_status(200);
+    evict(&pods[1]).expect_status(201);
     cluster.wait_until_gone(&format!("{PODS}/{}", pods[1]));
 }
 
 #[test]
-fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused() {
+fn stateful_set_claim_is_created_and_deleted_with_its_volume_once_unused() {
     let cluster = Cluster::start(1);
     let admin = &cluster.admin;
     let sets = "/apis/apps/v1/namespaces/default/statefulsets";
@@ -115,7 +117,7 @@ fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused(
         .join("fake-volumes/pvc-data-db-0");
     assert!(data.exists());
 
-    admin.delete(claim).is(200);
+    admin.delete(claim).expect_status(200);
     eventually("the claim shows what it waits for", WAIT_LIMIT, || {
         let status = cluster.node().swarmr(&["status"])?;
         ensure!(format!("{status:?}").contains("data-db-0"), "{status:?}");
@@ -123,7 +125,7 @@ fn a_claim_is_created_for_a_stateful_set_and_takes_its_volume_along_once_unused(
     })
     .unwrap();
     assert!(data.exists());
-    admin.delete(&format!("{sets}/db")).is(200);
+    admin.delete(&format!("{sets}/db")).expect_status(200);
     cluster.wait_until_gone(claim);
     assert!(!data.exists());
 }
@@ -151,7 +153,7 @@ fn a_swarm_service_can_be_read_scaled_and_measured_but_not_deleted() {
     cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
     admin
         .patch(&format!("{path}/scale"), &json!({"spec": {"replicas": 2}}))
-        .is(200);
+        .expect_status(200);
     converged(cluster.node(), "legacy", 2).unwrap();
     let refused = admin.delete(&path);
     assert!(
@@ -172,9 +174,14 @@ fn an_update_that_predates_a_native_scaling_conflicts() {
     let admin = &cluster.admin;
     let path = format!("{DEPLOYMENTS}/web");
     cluster.deploy("web", 1);
-    let stale = admin.get(&path).is(200);
+    let stale = admin.get(&path).expect_status(200);
     run(cluster.node(), "service scale --detach web=3");
-    admin.put(&path, &stale).fails(409, "has been modified");
-    let fresh = admin.get(&path).is(200);
-    assert_eq!(admin.put(&path, &fresh).is(200)["spec"]["replicas"], 3);
+    admin
+        .put(&path, &stale)
+        .expect_error(409, "has been modified");
+    let fresh = admin.get(&path).expect_status(200);
+    assert_eq!(
+        admin.put(&path, &fresh).expect_status(200)["spec"]["replicas"],
+        3
+    );
 }

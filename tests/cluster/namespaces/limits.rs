@@ -5,7 +5,7 @@ use serde_json::json;
 use testhosts::eventually;
 
 use super::{Tenants, network, service};
-use crate::cluster::look::{WAIT_LIMIT, config, converged, run, running};
+use crate::cluster::helpers::{WAIT_LIMIT, config, converged, run, running};
 
 const CREATE: &str = "/services/create";
 
@@ -26,11 +26,11 @@ fn count_quotas_refuse_writes_and_only_admins_change_them() -> Result<()> {
             _ => config(name, "x"),
         };
         client.post(&path, &body("team_first"))?;
-        client.refused(&path, &body("team_second"), (409, "quota"))?;
+        client.expect_rejected(&path, &body("team_second"), (409, "quota"))?;
         client.post(&path, &body("lab_first"))?;
     }
     let update = "/swarmr/v1/namespaces/team/update?version=1";
-    client.refused(
+    client.expect_rejected(
         update,
         &json!({"Name": "team"}),
         (403, "needs the role admin"),
@@ -66,7 +66,7 @@ fn a_resource_quota_needs_limits_which_defaults_supply() -> Result<()> {
         tenants.node(),
         "namespace update team --quota limit-memory=1g",
     );
-    client.refused(CREATE, &service("team_web"), (400, "quota"))?;
+    client.expect_rejected(CREATE, &service("team_web"), (400, "quota"))?;
     run(
         tenants.node(),
         "namespace update team --default-limit-memory 64m",
@@ -79,8 +79,8 @@ fn a_resource_quota_needs_limits_which_defaults_supply() -> Result<()> {
     // The revision from before the quota would run without counting against it.
     run(tenants.node(), "service update -d --image web:2 team_old");
     let version = &client.get("/services/team_old")?["Version"]["Index"];
-    let back = format!("/services/team_old/update?rollback=previous&version={version}");
-    client.refused(&back, &service("team_old"), (400, "quota"))?;
+    let rollback_path = format!("/services/team_old/update?rollback=previous&version={version}");
+    client.expect_rejected(&rollback_path, &service("team_old"), (400, "quota"))?;
     Ok(())
 }
 
@@ -90,7 +90,7 @@ fn priorities_are_capped_by_the_namespace() -> Result<()> {
     let client = tenants.client("alice", &json!({"team": "operator"}))?;
     let mut spec = service("team_web");
     spec["Swarmr"]["Priority"] = json!(10);
-    client.refused(CREATE, &spec, (403, "--max-priority"))?;
+    client.expect_rejected(CREATE, &spec, (403, "--max-priority"))?;
     run(tenants.node(), "namespace update team --max-priority 10");
     client.post(CREATE, &spec).map(drop)
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::Tenants;
-use crate::cluster::look::{WAIT_LIMIT, run};
+use crate::cluster::helpers::{WAIT_LIMIT, run};
 
 #[test]
 fn retained_logs_are_read_only_within_their_namespace() -> Result<()> {

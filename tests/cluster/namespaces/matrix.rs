@@ -9,7 +9,7 @@ use testhosts::eventually;
 use testhosts::http::Reply;
 
 use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, service};
-use crate::cluster::look::{WAIT_LIMIT, config, id, list, text};
+use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, text};
 
 /// The paths under which no role in a namespace permits anything.
 const CLUSTER_WIDE: [&str; 15] = [
@@ -32,7 +32,7 @@ const CLUSTER_WIDE: [&str; 15] = [
 /// The objects that namespaced clients can read but not change.
 const READ_ONLY: [&str; 2] = ["/nodes/", "/swarmr/v1/namespaces/"];
 /// The requests that take the operator role in any one namespace.
-const OF_ANY_OPERATOR: [&str; 2] = ["/networks/prune/", "/distribution/"];
+const ANY_OPERATOR_PATHS: [&str; 2] = ["/networks/prune/", "/distribution/"];
 
 /// The objects that replace `a` in the paths of the examples.
 struct Objects {
@@ -109,7 +109,7 @@ fn is_under(paths: &[&str], example: &str) -> bool {
 }
 
 /// Returns whether a request is about one object of a namespace.
-fn names_one(example: &str) -> bool {
+fn targets_single_object(example: &str) -> bool {
     let others = ["/nodes/", "/distribution/", "/swarmr/v1/operations/"];
     let has_name = example.ends_with("/create") || example.split('/').any(|part| part == "a");
     has_name && !is_under(&others, example)
@@ -133,7 +133,7 @@ fn examples() -> Vec<(&'static str, &'static str)> {
 }
 
 /// Returns the IDs and specs of all objects with the marker.
-fn marked(tenants: &Tenants) -> Result<Vec<Value>> {
+fn marked_objects(tenants: &Tenants) -> Result<Vec<Value>> {
     let mut all = Vec::new();
     for path in [
         "/services",
@@ -160,7 +160,7 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
         Objects::create(&tenants, MARKER, "zebra_a")?,
         Objects::create(&tenants, "default", "plain-zebra")?,
     ];
-    let before = marked(&tenants)?;
+    let before = marked_objects(&tenants)?;
     let mut hidden = vec![MARKER.to_owned(), SECRET_VALUE.to_owned()];
     let ids = before.iter().flat_map(|it| [&it[0], &it[1]]);
     hidden.extend(ids.filter_map(Value::as_str).map(str::to_owned));
@@ -184,7 +184,10 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
     })?;
     for objects in &foreign {
         for client in [&viewer, &operator] {
-            for example in examples().into_iter().filter(|it| names_one(it.1)) {
+            for example in examples()
+                .into_iter()
+                .filter(|it| targets_single_object(it.1))
+            {
                 // A response may repeat the name that was sent.
                 let response = |objects: &Objects| {
                     let (sent, reply) = objects.send(client, example)?;
@@ -194,9 +197,9 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
                 let found = response(objects)?;
                 let missing = response(&objects.missing())?;
                 check(&found.1, &request)?;
-                let fits = found.0 >= 400 && found == missing;
+                let is_expected = found.0 >= 400 && found == missing;
                 ensure!(
-                    fits,
+                    is_expected,
                     "{request}: {found:?}, but {missing:?} if it is missing"
                 );
             }
@@ -213,21 +216,21 @@ fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
             let request = format!("{example:?} for {}", objects.name);
             let output = reply.text();
             check(&output, &request)?;
-            let may_write = may_write || (is_operator && is_under(&OF_ANY_OPERATOR, path));
+            let may_write = may_write || (is_operator && is_under(&ANY_OPERATOR_PATHS, path));
             let is_allowed = !is_under(&CLUSTER_WIDE, path)
                 && (!is_write(example) || (may_write && !is_under(&READ_ONLY, path)));
             let needs_engine = path.ends_with("/logs") || path.contains("/containers/");
             // A rebalance fails first because a volume binds the task.
             let fails_first = needs_engine || path.ends_with("/rebalance");
-            let fits = match (is_allowed, method) {
+            let is_expected = match (is_allowed, method) {
                 (true, "GET") if !is_write(example) && !needs_engine => reply.status == 200,
                 (true, _) => !is_denied(&reply),
                 (false, _) => is_denied(&reply) || (fails_first && reply.status >= 400),
             };
-            ensure!(fits, "{request}: {} {output}", reply.status);
+            ensure!(is_expected, "{request}: {} {output}", reply.status);
         }
     }
-    assert_eq!(marked(&tenants)?, before);
+    assert_eq!(marked_objects(&tenants)?, before);
     Ok(())
 }
 
@@ -291,7 +294,7 @@ fn links_and_operations_stay_within_the_clients_namespaces() -> Result<()> {
         json!({"Namespaces": {"lab": "operator"}}),
         json!({"Namespaces": {"default": "viewer"}}),
     ] {
-        client.refused(page, &wider, (403, "cannot grant a higher role"))?;
+        client.expect_rejected(page, &wider, (403, "cannot grant a higher role"))?;
     }
 
     let admin = tenants.api().named("deploy-1");

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use testhosts::http::{Api, Connection, Reply};
 use testhosts::{Local, LocalNode, eventually};
 
-use super::look::{WAIT_LIMIT, cluster, config, converged, run, text};
+use super::helpers::{WAIT_LIMIT, cluster, config, converged, run, text};
 
 /// Every name and value that a client of `team` must not see contains this.
 const MARKER: &str = "zebra";
@@ -52,9 +52,9 @@ impl Tenants {
     }
 
     fn client(&self, name: &str, namespaces: &Value) -> Result<Client> {
-        let asked = json!({"Name": name, "Role": "viewer", "Namespaces": namespaces,
+        let request = json!({"Name": name, "Role": "viewer", "Namespaces": namespaces,
             "Lifetime": 3_600_000_000_000_i64});
-        let created = self.api().post("/swarmr/v1/clients", &asked)?;
+        let created = self.api().post("/swarmr/v1/clients", &request)?;
         let pem = |field: &str| text(&created, field).into_bytes();
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&pem("/Ca"))?)?;
@@ -83,10 +83,11 @@ impl Tenants {
         api.post("/configs/create", &config(name, name))?;
         api.post("/networks/create", &network(name))?;
         let host = name.replace('_', "-");
-        let uses = format!("--secret {name} --config {name} --env-secret WORD={name}");
-        let reached = format!("--network {name} --route {host}.test=80");
+        let file_flags = format!("--secret {name} --config {name} --env-secret WORD={name}");
+        let network_flags = format!("--network {name} --route {host}.test=80");
         let mount = format!("--mount type=volume,source={name},target=/data");
-        let create = format!("service create -d --name {name} {uses} {reached} {mount} web:1");
+        let create =
+            format!("service create -d --name {name} {file_flags} {network_flags} {mount} web:1");
         run(self.node(), &create);
         let all = selector(&format!("{name}-all"), name);
         api.post("/swarmr/v1/selector-services/create", &all)?;
@@ -124,11 +125,16 @@ impl Client {
     }
 
     /// Checks that a write fails with this status and reason, and returns the message.
-    fn refused(&self, path: &str, body: &Value, (status, reason): (u16, &str)) -> Result<String> {
+    fn expect_rejected(
+        &self,
+        path: &str,
+        body: &Value,
+        (status, reason): (u16, &str),
+    ) -> Result<String> {
         let reply = self.send("POST", path, body)?;
         let output = reply.text();
-        let fits = reply.status == status && output.contains(reason);
-        ensure!(fits, "{path} {body}: {} {output}", reply.status);
+        let is_expected = reply.status == status && output.contains(reason);
+        ensure!(is_expected, "{path} {body}: {} {output}", reply.status);
         Ok(output)
     }
 }

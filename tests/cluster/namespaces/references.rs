@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 
 use super::{MARKER, Tenants, network, selector, service};
-use crate::cluster::look::{WAIT_LIMIT, converged, run, text};
+use crate::cluster::helpers::{WAIT_LIMIT, converged, run, text};
 
 const CREATE: &str = "/services/create";
 const OUTSIDE: (u16, &str) = (403, "namespace team");
@@ -69,8 +69,8 @@ fn a_service_refers_only_to_its_own_namespace() -> Result<()> {
         let route = json!([{"Host": "new.test", "Port": 80, "BasicAuth": name}]);
         specs.push(with("Swarmr.Routes", route));
         for spec in specs {
-            client.refused(CREATE, &spec, OUTSIDE)?;
-            client.refused("/swarmr/v1/services/plan", &spec, OUTSIDE)?;
+            client.expect_rejected(CREATE, &spec, OUTSIDE)?;
+            client.expect_rejected("/swarmr/v1/services/plan", &spec, OUTSIDE)?;
         }
     }
 
@@ -82,7 +82,7 @@ fn a_service_refers_only_to_its_own_namespace() -> Result<()> {
         "service update -d --route-add www.zebra-a.test=80 zebra_a",
     );
     for spec in in_containers("Secrets", disguised) {
-        let output = client.refused(CREATE, &spec, OUTSIDE)?;
+        let output = client.expect_rejected(CREATE, &spec, OUTSIDE)?;
         ensure!(!output.contains(MARKER), "{output}");
     }
     for host in hosts {
@@ -90,7 +90,7 @@ fn a_service_refers_only_to_its_own_namespace() -> Result<()> {
             "Swarmr.Routes",
             json!([{"Host": host, "Path": "/a", "Port": 80}]),
         );
-        let output = client.refused(CREATE, &route, (403, "another namespace"))?;
+        let output = client.expect_rejected(CREATE, &route, (403, "another namespace"))?;
         ensure!(!output.replace(host, "").contains(MARKER), "{output}");
     }
     Ok(())
@@ -110,15 +110,15 @@ fn namespaced_services_cannot_access_the_host() -> Result<()> {
         ("CapabilityAdd", json!(["CAP_SYS_ADMIN"]), "CAP_SYS_ADMIN"),
     ] {
         for spec in in_containers(key, value) {
-            client.refused(CREATE, &spec, (403, reason))?;
+            client.expect_rejected(CREATE, &spec, (403, reason))?;
         }
     }
     for name in ["host", "bridge"] {
         let spec = with("TaskTemplate.Networks", json!([{"Target": name}]));
-        client.refused(CREATE, &spec, OUTSIDE)?;
+        client.expect_rejected(CREATE, &spec, OUTSIDE)?;
     }
     let local = json!({"Name": "team_lan", "Driver": "bridge", "Scope": "swarm"});
-    client.refused("/networks/create", &local, (403, "node-local"))?;
+    client.expect_rejected("/networks/create", &local, (403, "node-local"))?;
     Ok(())
 }
 
@@ -137,9 +137,9 @@ fn a_network_is_reachable_only_while_it_is_shared() -> Result<()> {
     converged(tenants.node(), "zebra_a", 1)?;
     let attached = |target: &str| with("TaskTemplate.Networks", json!([{"Target": target}]));
     for target in ["edge", &id] {
-        client.refused(CREATE, &attached(target), (404, "not found"))?;
+        client.expect_rejected(CREATE, &attached(target), (404, "not found"))?;
         let all = selector("team_all", target);
-        client.refused(
+        client.expect_rejected(
             "/swarmr/v1/selector-services/create",
             &all,
             (404, "not found"),
@@ -151,10 +151,10 @@ fn a_network_is_reachable_only_while_it_is_shared() -> Result<()> {
     );
     client.post(CREATE, &attached("edge"))?;
     converged(tenants.node(), "team_new", 1)?;
-    let shown = client.get("/networks/edge?verbose=true")?.to_string();
+    let inspected = client.get("/networks/edge?verbose=true")?.to_string();
     ensure!(
-        shown.contains("team_new") && !shown.contains(MARKER),
-        "{shown}"
+        inspected.contains("team_new") && !inspected.contains(MARKER),
+        "{inspected}"
     );
     run(tenants.node(), "service rm team_new");
     let removed = client.send("DELETE", "/networks/edge", &Value::Null)?;
@@ -189,7 +189,7 @@ fn conflicts_do_not_name_the_other_side() -> Result<()> {
             ("/swarmr/v1/services/plan", &published, "already in use"),
             ("/networks/create", &overlapping, "overlaps"),
         ] {
-            let output = client.refused(path, body, (400, reason))?;
+            let output = client.expect_rejected(path, body, (400, reason))?;
             ensure!(!output.contains(MARKER), "{output}");
         }
     }
@@ -237,7 +237,7 @@ fn a_new_namespace_of_the_same_name_cannot_reach_deleted_volumes() -> Result<()>
     assert_eq!(successor.get(list)?, json!([]));
     for verb in ["undelete", "purge"] {
         let path = format!("/swarmr/v1/volumes/team_rows/{verb}");
-        successor.refused(&path, &json!({}), (404, "no such deleted volume"))?;
+        successor.expect_rejected(&path, &json!({}), (404, "no such deleted volume"))?;
     }
 
     run(node, "-n team volume undelete rows");

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use testhosts::eventually;
 use testhosts::http::{Api, Reply};
 
-use super::site::{MANAGERS, TestCluster};
-use crate::cluster::look::{WAIT_LIMIT, config, list, text};
+use super::test_cluster::{MANAGERS, TestCluster};
+use crate::cluster::helpers::{WAIT_LIMIT, config, list, text};
 
 /// A request without a response after this long has hung. A manager that was paused for ten seconds
 /// may need ten more to find that it cannot serve it.
-const HUNG: Duration = Duration::from_secs(30);
+const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between a client's requests, which leaves CPU time for other work.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Every this many writes, a writer creates its own object instead of changing the shared one.
@@ -31,13 +31,13 @@ pub(super) struct Clients {
     begin: Instant,
     managers: Vec<Api>,
     /// Read-locked during every request, so the write lock guarantees that none is in flight.
-    common: RwLock<SharedObject>,
+    shared: RwLock<SharedObject>,
     own: Mutex<CreatedObjects>,
     last_fault: Mutex<InjectedFault>,
-    forgotten: Mutex<Vec<String>>,
+    hung_requests: Mutex<Vec<String>>,
     /// A counter that makes every written value unique.
     values: AtomicU64,
-    over: AtomicBool,
+    stopped: AtomicBool,
 }
 
 /// A config that all writers change. Its label acts as a register.
@@ -63,56 +63,57 @@ struct InjectedFault {
 }
 
 impl Clients {
-    pub(super) fn new(site: &TestCluster) -> Result<Self> {
-        let managers = (0..MANAGERS).map(|index| site.api(index).map(|api| api.within(HUNG)));
+    pub(super) fn new(cluster: &TestCluster) -> Result<Self> {
+        let managers =
+            (0..MANAGERS).map(|index| cluster.api(index).map(|api| api.within(HANG_TIMEOUT)));
         let managers = managers.collect::<Result<Vec<Api>>>()?;
         let begin = Instant::now();
         let values = AtomicU64::new(0);
-        let common = create_shared(&managers[0], begin, &values)?;
+        let shared = create_shared(&managers[0], begin, &values)?;
         Ok(Self {
             begin,
             managers,
-            common: RwLock::new(common),
+            shared: RwLock::new(shared),
             own: Mutex::default(),
             last_fault: Mutex::new(InjectedFault {
                 at: begin,
                 next_write: None,
             }),
-            forgotten: Mutex::default(),
+            hung_requests: Mutex::default(),
             values,
-            over: AtomicBool::new(false),
+            stopped: AtomicBool::new(false),
         })
     }
 
     /// Writes through one manager until `stop` is called.
     pub(super) fn write(&self, manager: usize) {
         for number in 0.. {
-            if self.over.load(Ordering::Relaxed) {
+            if self.stopped.load(Ordering::Relaxed) {
                 return;
             }
-            let common = self.common.read().unwrap_or_else(PoisonError::into_inner);
+            let shared = self.shared.read().unwrap_or_else(PoisonError::into_inner);
             if number % CREATE_EVERY == 0 {
                 self.create_own(manager, format!("w{manager}-{number}"));
             } else {
-                self.change(manager, &common);
+                self.update_shared(manager, &shared);
             }
-            drop(common);
+            drop(shared);
             thread::sleep(PAUSE);
         }
     }
 
     /// Reads through one manager until `stop` is called.
     pub(super) fn read(&self, manager: usize) {
-        while !self.over.load(Ordering::Relaxed) {
-            let common = self.common.read().unwrap_or_else(PoisonError::into_inner);
-            self.look(manager, &common);
-            drop(common);
+        while !self.stopped.load(Ordering::Relaxed) {
+            let shared = self.shared.read().unwrap_or_else(PoisonError::into_inner);
+            self.read_shared(manager, &shared);
+            drop(shared);
             thread::sleep(PAUSE);
         }
     }
 
     pub(super) fn stop(&self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
     }
 
     /// Records that a fault was just injected.
@@ -131,18 +132,18 @@ impl Clients {
     }
 
     /// Pauses the clients and checks their results. They then continue with a new shared object.
-    pub(super) fn verify(&self, site: &TestCluster) -> Result<()> {
-        let mut common = self.common.write().unwrap_or_else(PoisonError::into_inner);
-        let forgotten = std::mem::take(&mut *lock(&self.forgotten));
-        ensure!(forgotten.is_empty(), "no answer: {forgotten:?}");
-        site.wait_for_same_state()?;
+    pub(super) fn verify(&self, cluster: &TestCluster) -> Result<()> {
+        let mut shared = self.shared.write().unwrap_or_else(PoisonError::into_inner);
+        let hung_requests = std::mem::take(&mut *lock(&self.hung_requests));
+        ensure!(hung_requests.is_empty(), "no answer: {hung_requests:?}");
+        cluster.wait_for_same_state()?;
         for manager in 0..MANAGERS {
-            let seen = self.look(manager, &common);
-            seen.with_context(|| format!("manager {manager} does not show {}", common.name))?;
+            let seen = self.read_shared(manager, &shared);
+            seen.with_context(|| format!("manager {manager} does not show {}", shared.name))?;
             self.verify_own(&list(&self.managers[manager], "/configs")?)?;
         }
-        history::check(&lock(&common.history)).context(common.name.clone())?;
-        *common = create_shared(&self.managers[0], self.begin, &self.values)?;
+        history::check(&lock(&shared.history)).context(shared.name.clone())?;
+        *shared = create_shared(&self.managers[0], self.begin, &self.values)?;
         Ok(())
     }
 
@@ -157,8 +158,8 @@ impl Clients {
                 continue;
             }
             ensure!(own.tried.contains(&name), "no client wrote {name}");
-            let whole = spec["Data"] == config(&name, &name)["Data"];
-            ensure!(whole, "{name} is not as it was written: {spec}");
+            let is_intact = spec["Data"] == config(&name, &name)["Data"];
+            ensure!(is_intact, "{name} is not as it was written: {spec}");
             ensure!(names.insert(name.clone()), "{name} is duplicated");
         }
         let lost: Vec<&String> = own.acknowledged.difference(&names).collect();
@@ -174,25 +175,25 @@ impl Clients {
     /// Creates a config.
     fn create_own(&self, manager: usize, name: String) {
         lock(&self.own).tried.insert(name.clone());
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let body = config(&name, &name);
-        let reply = self.ask(manager, "POST", "/configs/create", &body);
+        let reply = self.send_request(manager, "POST", "/configs/create", &body);
         if reply.is_some_and(|reply| reply.status == 201) {
             lock(&self.own).acknowledged.insert(name);
-            self.accepted(asked);
+            self.record_accepted_write(sent_at);
         }
     }
 
     /// Reads the shared object and updates it with the version that was read.
-    fn change(&self, manager: usize, common: &SharedObject) {
-        let Some((from, version)) = self.look(manager, common) else {
+    fn update_shared(&self, manager: usize, shared: &SharedObject) {
+        let Some((from, version)) = self.read_shared(manager, shared) else {
             return;
         };
         let to = self.values.fetch_add(1, Ordering::Relaxed);
-        let path = format!("/configs/{}/update?version={version}", common.id);
-        let asked = Instant::now();
+        let path = format!("/configs/{}/update?version={version}", shared.id);
+        let sent_at = Instant::now();
         let began = micros(self.begin);
-        let reply = self.ask(manager, "POST", &path, &register(&common.name, to));
+        let reply = self.send_request(manager, "POST", &path, &register(&shared.name, to));
         let ended = micros(self.begin);
         let done = match reply.map(|reply| reply.status) {
             Some(200) => Some(true),
@@ -201,9 +202,9 @@ impl Clients {
             _ => None,
         };
         if done == Some(true) {
-            self.accepted(asked);
+            self.record_accepted_write(sent_at);
         }
-        lock(&common.history).push(Operation {
+        lock(&shared.history).push(Operation {
             client: client(manager),
             began,
             ended: done.map(|_| ended),
@@ -216,17 +217,17 @@ impl Clients {
     }
 
     /// Reads the shared object's value and version. Returns `None` if the read fails.
-    fn look(&self, manager: usize, common: &SharedObject) -> Option<(u64, u64)> {
+    fn read_shared(&self, manager: usize, shared: &SharedObject) -> Option<(u64, u64)> {
         let began = micros(self.begin);
-        let path = format!("/configs/{}", common.id);
-        let reply = self.ask(manager, "GET", &path, &Value::Null)?;
+        let path = format!("/configs/{}", shared.id);
+        let reply = self.send_request(manager, "GET", &path, &Value::Null)?;
         let ended = Some(micros(self.begin));
         let config = match reply.status {
             404 => Value::Null,
             _ => reply.json().ok()?,
         };
         let value = text(&config, "/Spec/Labels/value").parse().ok();
-        lock(&common.history).push(Operation {
+        lock(&shared.history).push(Operation {
             client: client(manager),
             began,
             ended,
@@ -237,24 +238,30 @@ impl Clients {
     }
 
     /// Sends one request. Returns `None` if the manager did not respond.
-    fn ask(&self, manager: usize, method: &str, path: &str, body: &Value) -> Option<Reply> {
-        let asked = Instant::now();
+    fn send_request(
+        &self,
+        manager: usize,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Option<Reply> {
+        let sent_at = Instant::now();
         let body = match body {
             Value::Null => String::new(),
             body => body.to_string(),
         };
         let api = &self.managers[manager];
         let reply = api.send(method, path, "application/json", body.as_bytes());
-        if asked.elapsed() >= HUNG {
+        if sent_at.elapsed() >= HANG_TIMEOUT {
             let output = format!("{method} {path} at manager {manager}: {reply:?}");
-            lock(&self.forgotten).push(output);
+            lock(&self.hung_requests).push(output);
         }
         reply.ok()
     }
 
-    fn accepted(&self, asked: Instant) {
+    fn record_accepted_write(&self, sent_at: Instant) {
         let mut last_fault = lock(&self.last_fault);
-        if asked >= last_fault.at && last_fault.next_write.is_none() {
+        if sent_at >= last_fault.at && last_fault.next_write.is_none() {
             last_fault.next_write = Some(last_fault.at.elapsed());
         }
     }

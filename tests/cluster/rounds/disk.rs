@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
 use super::fault::FaultInjector;
-use super::site::{DISK, DISK_SIZE};
+use super::test_cluster::{DISK, DISK_SIZE};
 use super::tracer::Tracer;
-use crate::cluster::look::WAIT_LIMIT;
+use crate::cluster::helpers::WAIT_LIMIT;
 
 /// The delay of a slow disk's flushes, in microseconds.
 const FLUSH_DELAY_MICROS: u32 = 200_000;
@@ -18,7 +18,7 @@ impl FaultInjector<'_> {
     /// Fills a manager's disk for a while. Writes may fail meanwhile, but nothing on the disk may
     /// be damaged afterwards.
     pub(super) fn fill_disk(&mut self, victim: usize) -> Result<()> {
-        let host = self.site.host(victim);
+        let host = self.cluster.host(victim);
         // Retry, because the file system cannot shrink below its content, which may grow
         // concurrently.
         let fill = format!(
@@ -30,19 +30,19 @@ impl FaultInjector<'_> {
         );
         host.sh(&fill)?.ok()?;
         self.clients.record_fault();
-        self.last();
+        self.hold_fault();
         let free = format!("mount -o remount,size={DISK_SIZE} {DISK} && rm {DISK}/filler");
         host.sh(&free)?.ok()?;
-        self.site.kill(victim)?;
-        self.site.start(victim)
+        self.cluster.kill(victim)?;
+        self.cluster.start(victim)
     }
 
     pub(super) fn slow_disk(&mut self, victim: usize) -> Result<()> {
-        let daemon = self.site.daemon(victim)?;
+        let daemon = self.cluster.daemon(victim)?;
         let tracer =
             Tracer::inject_into_flushes(&daemon, &format!("delay_enter={FLUSH_DELAY_MICROS}"))?;
         self.clients.record_fault();
-        self.last();
+        self.hold_fault();
         drop(tracer);
         Ok(())
     }
@@ -50,7 +50,7 @@ impl FaultInjector<'_> {
     /// Makes flushes fail. The disk's content is then unknown, so the daemon must exit and recover
     /// from it.
     pub(super) fn fail_flushes(&self, victim: usize) -> Result<()> {
-        let daemon = self.site.daemon(victim)?;
+        let daemon = self.cluster.daemon(victim)?;
         let tracer = Tracer::inject_into_flushes(&daemon, "error=EIO")?;
         eventually("the daemon exits", WAIT_LIMIT, || {
             ensure!(!daemon.is_alive(), "it runs");
@@ -59,18 +59,18 @@ impl FaultInjector<'_> {
         drop(tracer);
         self.clients.record_fault();
         self.clients.next_write()?;
-        self.site.start(victim)
+        self.cluster.start(victim)
     }
 
     /// Corrupts a manager's log. A member that may have lost acknowledged entries must not vote.
     pub(super) fn damage_log(&self, victim: usize) -> Result<()> {
-        let previous = self.lose(victim)?;
-        let log = self.site.log(victim)?;
+        let previous = self.kill_and_wait_for_write(victim)?;
+        let log = self.cluster.log(victim)?;
         let mut bytes = fs::read(&log)?;
         let middle = bytes.len() / 2;
         bytes[middle] ^= 0x10;
         fs::write(&log, bytes)?;
-        let started = self.site.start(victim);
+        let started = self.cluster.start(victim);
         ensure!(started.is_err(), "it participates with a damaged log");
         self.follow_advice(victim, &previous, &log)
     }
@@ -80,20 +80,20 @@ impl FaultInjector<'_> {
     /// each member's progress, whereas a leader that knew the old length would not expect a shorter
     /// log.
     pub(super) fn truncate_log(&self, victim: usize) -> Result<()> {
-        let previous = self.lose(victim)?;
-        let log = self.site.log(victim)?;
+        let previous = self.kill_and_wait_for_write(victim)?;
+        let log = self.cluster.log(victim)?;
         let file = OpenOptions::new().write(true).open(&log)?;
         file.set_len(file.metadata()?.len() / 2)?;
-        match self.site.start(victim) {
+        match self.cluster.start(victim) {
             Ok(()) => Ok(()),
             Err(_) => self.follow_advice(victim, &previous, &log),
         }
     }
 
     /// Kills a manager, waits until the others accept a write, and returns its node ID.
-    fn lose(&self, victim: usize) -> Result<String> {
-        let id = self.site.id(victim)?;
-        self.site.kill(victim)?;
+    fn kill_and_wait_for_write(&self, victim: usize) -> Result<String> {
+        let id = self.cluster.id(victim)?;
+        self.cluster.kill(victim)?;
         self.clients.record_fault();
         self.clients.next_write()?;
         Ok(id)
@@ -101,12 +101,12 @@ impl FaultInjector<'_> {
 
     /// Checks that the daemon named the damaged file, and follows the advice in its error.
     fn follow_advice(&self, victim: usize, previous: &str, log: &Path) -> Result<()> {
-        let output = self.site.host(victim).logs(1);
+        let output = self.cluster.host(victim).logs(1);
         let name = log.file_name().context("a log without a name")?;
         let name = name.to_string_lossy();
         for word in [&*name, "damaged", "remove", "join"] {
             ensure!(output.contains(word), "no mention of {word:?}: {output}");
         }
-        self.site.replace(victim, previous)
+        self.cluster.replace(victim, previous)
     }
 }

@@ -1,13 +1,13 @@
 //! Injects faults into managers while clients write and read. Every acknowledged write must be
 //! present on every manager, and the history must be linearizable.
 //!
-//! `site` is the cluster, `fault` and `disk` inject the faults and check their effects, and
+//! `test_cluster` is the cluster, `fault` and `disk` inject the faults and check their effects, and
 //! `clients` checks the history.
 
 mod clients;
 mod disk;
 mod fault;
-mod site;
+mod test_cluster;
 mod tracer;
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result};
 
 use self::clients::Clients;
 use self::fault::{Fault, FaultInjector};
-use self::site::{MANAGERS, TestCluster};
+use self::test_cluster::{MANAGERS, TestCluster};
 use super::random::Random;
 
 /// Number of rounds in a normal run; `SWARMR_TEST_FAULTS` overrides it.
@@ -37,10 +37,10 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
     };
     let (random, seed) = Random::seeded().unwrap();
     println!("{rounds} rounds, SWARMR_TEST_SEED={seed}");
-    let site = TestCluster::new().unwrap();
-    let clients = Clients::new(&site).unwrap();
+    let cluster = TestCluster::new().unwrap();
+    let clients = Clients::new(&cluster).unwrap();
     let mut injector = FaultInjector {
-        site: &site,
+        cluster: &cluster,
         clients: &clients,
         random,
         longest: if rounds > ROUNDS {
@@ -51,13 +51,13 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
     };
     let mut remaining = Vec::new();
     let mut outcomes = Outcomes::new();
-    let played = thread::scope(|scope| {
+    let result = thread::scope(|scope| {
         for manager in 0..MANAGERS {
             let clients = &clients;
             scope.spawn(move || clients.write(manager));
             scope.spawn(move || clients.read(manager));
         }
-        let played = (0..rounds).try_for_each(|round| {
+        let result = (0..rounds).try_for_each(|round| {
             let fault = next_fault(&mut remaining, &mut injector.random);
             let outcome = run_round(&mut injector, fault)
                 .with_context(|| format!("round {round}, {}, seed {seed}", fault.name()))?;
@@ -65,11 +65,11 @@ fn no_acknowledged_write_is_lost_under_manager_faults() {
             anyhow::Ok(())
         });
         clients.stop();
-        played
+        result
     });
     print_recovery_times(&outcomes);
-    played.unwrap();
-    site.check_no_panics().unwrap();
+    result.unwrap();
+    cluster.check_no_panics().unwrap();
     let never: Vec<Fault> = Fault::ALL
         .into_iter()
         .filter(|fault| !outcomes.contains_key(fault))
@@ -93,9 +93,9 @@ fn next_fault(remaining: &mut Vec<Fault>, random: &mut Random) -> Fault {
 fn run_round(injector: &mut FaultInjector<'_>, fault: Fault) -> Result<Duration> {
     injector.inject_and_repair(fault)?;
     let outcome = injector.clients.next_write()?;
-    injector.site.wait_until_stable()?;
-    injector.site.wait_for_tasks()?;
-    injector.clients.verify(injector.site)?;
+    injector.cluster.wait_until_stable()?;
+    injector.cluster.wait_for_tasks()?;
+    injector.clients.verify(injector.cluster)?;
     Ok(outcome)
 }
 

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use tempfile::NamedTempFile;
 use testhosts::{Process, eventually};
 
-use crate::cluster::look::WAIT_LIMIT;
+use crate::cluster::helpers::WAIT_LIMIT;
 
 /// The system call with which a manager flushes its log.
 const FLUSH: &str = "fdatasync";

@@ -95,8 +95,8 @@ fn trail() -> String {
 
 fn audit_trail(bytes: &[u8]) -> Option<()> {
     let written = String::from_utf8_lossy(bytes);
-    let examined = audit::examine(&written, CLUSTER.trail());
-    assert_eq!(examined.head, CLUSTER.trail().head());
+    let verified = audit::examine(&written, CLUSTER.trail());
+    assert_eq!(verified.head, CLUSTER.trail().head());
     let last = audit::last_number(&written)?;
     let records = audit::records(&written, CLUSTER.trail());
     assert!(records.iter().any(|record| record.number == last));

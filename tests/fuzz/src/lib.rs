@@ -2,7 +2,7 @@
 //! input.
 //!
 //! [`targets`] lists them: messages from nodes, clients and engines (`messages`), on-disk formats
-//! (`disk`), user-written text (`words`, `round_trips`) and the Kubernetes API (`kubernetes`).
+//! (`disk`), user-written text (`text_parsers`, `round_trips`) and the Kubernetes API (`kubernetes`).
 //! [`Cases`] derives inputs from a target's samples, deterministically for a seed. `main` runs each
 //! target in its own process with resource limits, and `cover` lets libFuzzer search for inputs that
 //! reach more code.
@@ -12,7 +12,7 @@ mod disk;
 mod kubernetes;
 mod messages;
 mod round_trips;
-mod words;
+mod text_parsers;
 
 pub use cases::{Cases, MAX_INPUT_BYTES};
 pub use kubernetes::workload_sample;
@@ -41,7 +41,7 @@ pub fn targets() -> Vec<Target> {
         messages::TARGETS,
         kubernetes::TARGETS,
         disk::TARGETS,
-        words::TARGETS,
+        text_parsers::TARGETS,
         round_trips::TARGETS,
     ]
     .concat()

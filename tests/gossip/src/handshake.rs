@@ -51,16 +51,16 @@ impl Endpoints {
     }
 
     async fn connect(&mut self, address: SocketAddr) -> Result<[Connection; 2]> {
-        let here = self
+        let client = self
             .client
             .connect(address, SERVER, ALPN, WAIT_LIMIT)
             .await?;
-        let there = self
+        let server = self
             .accepted
             .recv()
             .await
             .context("the other endpoint closed")?;
-        Ok([here, there])
+        Ok([client, server])
     }
 
     /// Returns the bytes that the client and the server send for a new connection, including IPv4

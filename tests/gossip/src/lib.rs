@@ -7,19 +7,19 @@
 //! including QUIC's overhead.
 
 mod cost;
-mod dice;
 mod handshake;
 mod machine;
 mod memberlist;
+mod rng;
 mod scenario;
 mod swarmr;
 mod world;
 
 pub use cost::{HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS, Transport};
-pub use dice::SeededRng;
 pub use handshake::Endpoints;
 pub use machine::{Action, Machine, MemberEvent, Packet};
 pub use memberlist::Memberlist;
+pub use rng::SeededRng;
 pub use scenario::{
     Detection, Pauses, Protocol, crashes, false_alarms, idle_bytes, quantile, spreads,
 };

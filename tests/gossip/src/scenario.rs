@@ -1,9 +1,9 @@
 //! The measured scenarios, for either implementation.
 
 use crate::cost::Transport;
-use crate::dice::SeededRng;
 use crate::machine::{Machine, MemberEvent};
 use crate::memberlist::Memberlist;
+use crate::rng::SeededRng;
 use crate::swarmr::Swarmr;
 use crate::world::{Network, Path, World};
 
@@ -180,12 +180,12 @@ pub fn false_alarms<M: Protocol>(
         world.run_for(SECOND / 50);
         let now = world.now;
         resume_at.retain(|(at, node)| {
-            let over = *at <= now;
-            if over {
+            let is_due = *at <= now;
+            if is_due {
                 world.resume(*node);
                 free_at[*node] = now + SECOND;
             }
-            !over
+            !is_due
         });
         alarms.count(&mut world);
     }

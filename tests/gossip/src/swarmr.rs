@@ -6,8 +6,8 @@ use swarmr_net::gossip::{
     Event, Fact, Gossip, MemberRings, NodeId, Output, Phase, TaskId, Time, Timing,
 };
 
-use crate::dice::mix;
 use crate::machine::{Action, Machine, MemberEvent, Packet};
+use crate::rng::mix;
 use crate::world::{Network, World};
 
 #[derive(Debug)]

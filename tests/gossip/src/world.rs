@@ -5,8 +5,8 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use crate::cost::{self, Transport, Wire};
-use crate::dice::SeededRng;
 use crate::machine::{Action, Machine, MemberEvent, Packet};
+use crate::rng::SeededRng;
 
 /// The transport protocol and the path's properties.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ pub struct World<M: Machine> {
     nodes: Vec<Node<M>>,
     queue: BinaryHeap<ScheduledEvent<M::Packet>>,
     last_sequence: u64,
-    dice: SeededRng,
+    rng: SeededRng,
     /// The side of the partition that each node is on.
     sides: Vec<u8>,
     actions: Vec<Action<M::Packet>>,
@@ -105,7 +105,7 @@ impl<M: Machine> World<M> {
             nodes: nodes.collect(),
             queue: BinaryHeap::new(),
             last_sequence: 0,
-            dice: SeededRng::new(seed),
+            rng: SeededRng::new(seed),
             sides: vec![0; count],
             actions: Vec::new(),
         };
@@ -181,11 +181,11 @@ impl<M: Machine> World<M> {
 
     /// Restarts a crashed node with a new state machine.
     pub fn restart(&mut self, node: usize, machine: M) {
-        let place = &mut self.nodes[node];
-        place.machine = machine;
-        place.state = State::Up;
-        place.wake = u64::MAX;
-        place.wire.drop_connections();
+        let entry = &mut self.nodes[node];
+        entry.machine = machine;
+        entry.state = State::Up;
+        entry.wake = u64::MAX;
+        entry.wire.drop_connections();
         self.input(node, |machine, now, actions| machine.wake(now, actions));
     }
 
@@ -277,8 +277,8 @@ impl<M: Machine> World<M> {
             Action::Send { to, packet } => self.send(node, to, packet),
             Action::AskKernel(about) => {
                 self.nodes[node].wire.sent += cost::KERNEL_PACKET;
-                let answers = self.is_reachable(node, about) && !self.is_crashed(about);
-                if answers && !self.lost() {
+                let responds = self.is_reachable(node, about) && !self.is_crashed(about);
+                if responds && !self.lost() {
                     self.nodes[about].wire.sent += cost::KERNEL_PACKET;
                     if !self.lost() {
                         let at = self.now + self.latency() + self.latency();
@@ -328,10 +328,10 @@ impl<M: Machine> World<M> {
     fn handshake(&mut self) -> Option<u64> {
         let mut time = 0;
         for _ in 0..2 * cost::HANDSHAKE_ROUND_TRIPS {
-            let mut again = cost::FIRST_RETRANSMIT;
+            let mut backoff = cost::FIRST_RETRANSMIT;
             while self.lost() {
-                time += again;
-                again *= 2;
+                time += backoff;
+                backoff *= 2;
             }
             time += self.latency();
         }
@@ -343,7 +343,7 @@ impl<M: Machine> World<M> {
     }
 
     fn lost(&mut self) -> bool {
-        self.dice.gen_bool(self.network.path.loss)
+        self.rng.gen_bool(self.network.path.loss)
     }
 
     /// Returns a one-way delay. By default it is 0.25 ms, plus an average of 0.25 ms for queueing
@@ -351,11 +351,11 @@ impl<M: Machine> World<M> {
     fn latency(&mut self) -> u64 {
         let measured = &self.network.path.delays;
         if !measured.is_empty() {
-            return measured[self.dice.below(measured.len() as u64) as usize];
+            return measured[self.rng.below(measured.len() as u64) as usize];
         }
-        let queued = -250.0 * (1.0 - self.dice.share()).ln();
-        let slow = if self.dice.gen_bool(0.01) {
-            self.dice.below(10_000)
+        let queued = -250.0 * (1.0 - self.rng.share()).ln();
+        let slow = if self.rng.gen_bool(0.01) {
+            self.rng.below(10_000)
         } else {
             0
         };

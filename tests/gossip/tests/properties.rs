@@ -258,10 +258,10 @@ fn nodes_outside_the_cluster_are_ignored() {
     node.set_members(now, Arc::new(MemberRings::new(members)));
     drain(&mut node);
     let view = node.view();
-    let mut text = 0;
+    let mut datagrams = 0;
     for output in drain(&mut outsider) {
         if let Output::Send { datagram, .. } = output {
-            text += 1;
+            datagrams += 1;
             node.receive(now, NodeId(66), &datagram);
             assert_eq!(drain(&mut node), []);
             // Relayed by a member, the message concerns an unknown node and is ignored.
@@ -270,7 +270,7 @@ fn nodes_outside_the_cluster_are_ignored() {
             assert!(!drain(&mut node).iter().any(events));
         }
     }
-    assert!(text > 0);
+    assert!(datagrams > 0);
     assert_eq!(node.view(), view);
     assert_eq!(node.standing(NodeId(66)), None);
 }

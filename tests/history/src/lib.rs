@@ -7,16 +7,16 @@
 //! it cannot be needed. If each value is written once, the check is fast even when it fails. With a
 //! few values that repeat, it may take long.
 
+mod error;
+mod outcomes;
 mod search;
-mod settle;
 mod step;
 mod timeline;
-mod unexplained;
 mod value;
 
 use search::Search;
 
-pub use unexplained::NotLinearizable;
+pub use error::NotLinearizable;
 
 /// A client's request and its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct Operation {
 /// # Errors
 /// Returns the operations that cannot be linearized, taken from the order that gets furthest.
 pub fn check(register: &[Operation]) -> Result<(), NotLinearizable> {
-    let (steps, values) = step::steps(&settle::settled(register));
+    let (steps, values) = step::steps(&outcomes::infer_outcomes(register));
     let search = Search::new(steps, values.len());
     search.run().map_err(|end| NotLinearizable {
         held: values[end.held],

@@ -59,7 +59,7 @@ impl Search {
     pub(crate) fn new(steps: Vec<Step>, values: usize) -> Self {
         let mut known = vec![false; values];
         for step in &steps {
-            if let Precondition::This(value) | Precondition::Another(value) = step.needs {
+            if let Precondition::Equals(value) | Precondition::NotEquals(value) = step.needs {
                 known[value] = true;
             }
         }
@@ -205,13 +205,13 @@ impl Search {
         }
         match step.needs {
             Precondition::Anything => {}
-            Precondition::Another(value) => self.values[value].refused += by,
-            Precondition::This(value) if step.is_open() => {
+            Precondition::NotEquals(value) => self.values[value].refused += by,
+            Precondition::Equals(value) if step.is_open() => {
                 if step.writes.is_some_and(|new| self.known[new]) {
                     self.values[value].perhaps_replaced += by;
                 }
             }
-            Precondition::This(value) => {
+            Precondition::Equals(value) => {
                 self.values[value].needed += by;
                 if step.writes.is_some() {
                     self.values[value].replaced += by;
@@ -282,7 +282,7 @@ impl Search {
         if is_kept {
             let keepers = self.timeline.begun_before(usize::MAX).filter(|one| {
                 let step = &self.steps[*one];
-                *one != blocked && !step.is_open() && step.needs == Precondition::This(self.held)
+                *one != blocked && !step.is_open() && step.needs == Precondition::Equals(self.held)
             });
             operations.extend(keepers);
         }

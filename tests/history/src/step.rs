@@ -22,8 +22,8 @@ pub(crate) struct Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Precondition {
     Anything,
-    This(usize),
-    Another(usize),
+    Equals(usize),
+    NotEquals(usize),
 }
 
 impl Step {
@@ -35,8 +35,8 @@ impl Step {
     pub(crate) fn fits(&self, held: usize) -> bool {
         match self.needs {
             Precondition::Anything => true,
-            Precondition::This(value) => value == held,
-            Precondition::Another(value) => value != held,
+            Precondition::Equals(value) => value == held,
+            Precondition::NotEquals(value) => value != held,
         }
     }
 }
@@ -55,12 +55,12 @@ pub(crate) fn steps(register: &[Operation]) -> (Vec<Step>, Vec<Option<u64>>) {
     for operation in register {
         let (needs, writes) = match operation.act {
             Action::Write(value) => (Precondition::Anything, Some(number(value))),
-            Action::Read(None) => (Precondition::This(NOTHING), None),
-            Action::Read(Some(value)) => (Precondition::This(number(value)), None),
+            Action::Read(None) => (Precondition::Equals(NOTHING), None),
+            Action::Read(Some(value)) => (Precondition::Equals(number(value)), None),
             Action::Replace { from, to, done } if done || operation.ended.is_none() => {
-                (Precondition::This(number(from)), Some(number(to)))
+                (Precondition::Equals(number(from)), Some(number(to)))
             }
-            Action::Replace { from, .. } => (Precondition::Another(number(from)), None),
+            Action::Replace { from, .. } => (Precondition::NotEquals(number(from)), None),
         };
         steps.push(Step {
             began: operation.began,

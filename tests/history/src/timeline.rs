@@ -19,12 +19,12 @@ pub(crate) struct Timeline {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
     /// The sentinel before the first and after the last event.
-    Edge,
+    Sentinel,
     Began(usize),
     Ended(usize),
 }
 
-const EDGE: usize = 0;
+const SENTINEL: usize = 0;
 
 impl Timeline {
     pub(crate) fn new(steps: &[Step]) -> Self {
@@ -41,13 +41,13 @@ impl Timeline {
         }
         // At equal times invocations sort first, so that either order is possible.
         timed.sort_by_key(|(time, is_end, _)| (*time, *is_end));
-        let mut events = vec![Event::Edge];
+        let mut events = vec![Event::Sentinel];
         events.extend(timed.into_iter().map(|(_, _, event)| event));
-        let mut began = vec![EDGE; steps.len()];
+        let mut began = vec![SENTINEL; steps.len()];
         let mut ended = vec![None; steps.len()];
         for (position, event) in events.iter().enumerate() {
             match *event {
-                Event::Edge => {}
+                Event::Sentinel => {}
                 Event::Began(operation) => began[operation] = position,
                 Event::Ended(operation) => ended[operation] = Some(position),
             }
@@ -79,7 +79,7 @@ impl Timeline {
         self.positions()
             .map_while(move |position| match self.events[position] {
                 Event::Began(operation) => Some(operation),
-                Event::Edge | Event::Ended(_) => None,
+                Event::Sentinel | Event::Ended(_) => None,
             })
     }
 
@@ -89,7 +89,7 @@ impl Timeline {
             .take_while(move |position| *position < end)
             .filter_map(move |position| match self.events[position] {
                 Event::Began(operation) => Some(operation),
-                Event::Edge | Event::Ended(_) => None,
+                Event::Sentinel | Event::Ended(_) => None,
             })
     }
 
@@ -98,15 +98,15 @@ impl Timeline {
         self.positions()
             .find_map(|position| match self.events[position] {
                 Event::Ended(operation) => Some(operation),
-                Event::Edge | Event::Began(_) => None,
+                Event::Sentinel | Event::Began(_) => None,
             })
     }
 
     fn positions(&self) -> impl Iterator<Item = usize> {
-        successors(Some(self.next[EDGE]), move |position| {
+        successors(Some(self.next[SENTINEL]), move |position| {
             Some(self.next[*position])
         })
-        .take_while(|position| *position != EDGE)
+        .take_while(|position| *position != SENTINEL)
     }
 
     pub(crate) fn take(&mut self, operation: usize) {

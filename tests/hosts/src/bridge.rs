@@ -168,7 +168,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Creates a client on an existing bridge in the network namespace `space`.
+    /// Creates a client on an existing bridge in the network namespace `netns`.
     pub(crate) fn on(netns: &str, bridge: &str, address: Ipv4Addr) -> Result<Self> {
         let namespace = Namespace::network()?;
         let mut plug = Command::new("bash");

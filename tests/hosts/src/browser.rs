@@ -158,16 +158,16 @@ impl Browser {
     /// Returns the URLs that pages have requested since the last call.
     pub fn requested_urls(&self) -> Result<Vec<String>> {
         let log = self.log("performance")?;
-        let mut asked = Vec::new();
+        let mut request = Vec::new();
         for entry in log {
             let message = entry["message"].as_str().unwrap_or_default();
             let event: Value = serde_json::from_str(message)?;
             if event["message"]["method"] == "Network.requestWillBeSent" {
                 let url = &event["message"]["params"]["request"]["url"];
-                asked.push(url.as_str().unwrap_or_default().to_owned());
+                request.push(url.as_str().unwrap_or_default().to_owned());
             }
         }
-        Ok(asked)
+        Ok(request)
     }
 
     fn log(&self, kind: &str) -> Result<Vec<Value>> {
@@ -176,8 +176,8 @@ impl Browser {
     }
 
     fn execute_cdp(&self, command: &str, parameters: &Value) -> Result<()> {
-        let asked = json!({"cmd": command, "params": parameters});
-        self.post("/goog/cdp/execute", &asked).map(drop)
+        let request = json!({"cmd": command, "params": parameters});
+        self.post("/goog/cdp/execute", &request).map(drop)
     }
 
     fn path(&self, command: &str) -> String {

@@ -23,7 +23,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(60);
 pub const WEB_PORT: u16 = 8080;
 
 impl Host {
-    /// Starts `swarmr daemon` with the additional arguments `words` and waits until it responds.
+    /// Starts `swarmr daemon` with the additional arguments `args` and waits until it responds.
     pub fn start_daemon(&self, args: &[&str]) -> Result<()> {
         self.start_daemon_with(&[], "unix:///run/docker.sock", args)
     }

@@ -238,7 +238,7 @@ impl Host {
             .unwrap_or_default()
     }
 
-    /// Returns the processes whose command line begins with `words`. The program is compared
+    /// Returns the processes whose command line begins with `args`. The program is compared
     /// without its directory.
     #[must_use]
     pub fn processes_named(&self, args: &[&str]) -> Vec<Process> {
@@ -306,7 +306,7 @@ impl Host {
         self.folder.join("log").join(format!("{of}.log"))
     }
 
-    /// Starts `words` on the host as a child of its first process, in its own session, with its
+    /// Starts `args` on the host as a child of its first process, in its own session, with its
     /// output in the log `log`. Returns its directory in `/proc`, which exists as long as it runs.
     pub fn launch(&self, log: &str, args: &[String]) -> Result<PathBuf> {
         let mut command = self.command()?;

@@ -66,9 +66,9 @@ pub struct Connection<S> {
 
 /// Formats the request line and headers.
 #[must_use]
-pub fn head(method: &str, path: &str, host: &str, kind: &str, length: usize) -> Vec<u8> {
+pub fn head(method: &str, path: &str, host: &str, content_type: &str, length: usize) -> Vec<u8> {
     format!(
-        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\r\n"
     )
     .into_bytes()
 }
@@ -83,12 +83,18 @@ impl<S: Read> Connection<S> {
     }
 
     /// Sends one request and reads its response.
-    pub fn send(&mut self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Reply>
+    pub fn send(
+        &mut self,
+        method: &str,
+        path: &str,
+        content_type: &str,
+        body: &[u8],
+    ) -> Result<Reply>
     where
         S: Write,
     {
         // Use one write, so that a typical request is one packet.
-        let mut request = head(method, path, &self.host, kind, body.len());
+        let mut request = head(method, path, &self.host, content_type, body.len());
         if let Some(key) = &self.key {
             // Insert the header before the empty line.
             request.truncate(request.len() - 2);
@@ -275,8 +281,10 @@ impl Api {
         format!("{API}{path}")
     }
 
-    pub fn send(&self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Reply> {
-        let response = self.connect()?.send(method, &Self::path(path), kind, body);
+    pub fn send(&self, method: &str, path: &str, content_type: &str, body: &[u8]) -> Result<Reply> {
+        let response = self
+            .connect()?
+            .send(method, &Self::path(path), content_type, body);
         response.with_context(|| format!("{method} {path}"))
     }
 

@@ -78,16 +78,16 @@ impl Probe {
         });
         // One thread waits for all responses, and another only keeps the pace. Thousands of threads
         // would load a small machine more than the system under test.
-        let (sender, told) = sync_channel(1);
-        let (paces, ended) = oneshot::channel::<()>();
+        let (sender, handoff) = sync_channel(1);
+        let (shutdown_sender, ended) = oneshot::channel::<()>();
         let pid = client.network_pid();
         let request_thread = thread::spawn(move || run_requests_until(ended, pid, &sender));
-        let runtime_handle = told.recv().context("the request thread exited")??;
+        let runtime_handle = handoff.recv().context("the request thread exited")??;
         let pace = Arc::clone(&shared);
         let pacing = thread::spawn(move || {
             raise_priority();
             pace.pace(&runtime_handle);
-            drop(paces);
+            drop(shutdown_sender);
         });
         let threads = vec![pacing, request_thread];
         Ok(Self { shared, threads })
@@ -151,9 +151,9 @@ fn run_requests_until(ended: oneshot::Receiver<()>, pid: i32, sender: &SyncSende
         join_network(pid).and_then(|()| Ok(Builder::new_current_thread().enable_all().build()?));
     let _ = match runtime {
         Ok(runtime) => {
-            let told = sender.send(Ok(runtime.handle().clone()));
+            let handoff = sender.send(Ok(runtime.handle().clone()));
             let _ = runtime.block_on(ended);
-            told
+            handoff
         }
         Err(error) => sender.send(Err(error)),
     };

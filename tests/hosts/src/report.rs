@@ -80,12 +80,12 @@ impl Row {
         let range = least.zip(most).map_or(String::new(), |(least, most)| {
             format!(" ({least:.2} to {most:.2})")
         });
-        let compare_with = peer.map_or(String::new(), |(peer, of_peer)| match value / of_peer {
+        let comparison = peer.map_or(String::new(), |(peer, of_peer)| match value / of_peer {
             ratio if ratio.is_finite() => format!("; {peer} {of_peer:.2}, {ratio:.2} of it"),
             _ => format!("; {peer} {of_peer:.2}"),
         });
         format!(
-            "{:20} {value:10.2} {}{range}{compare_with}",
+            "{:20} {value:10.2} {}{range}{comparison}",
             self.name, self.unit
         )
     }

@@ -38,8 +38,8 @@ impl Sleepers {
             processes: Namespace::machine(SCRIPT, &[("COUNT", count.to_string())])?,
             groups,
         };
-        let there = sleepers.pids().len();
-        ensure!(there == count, "{there} of {count} processes exist");
+        let found = sleepers.pids().len();
+        ensure!(found == count, "{found} of {count} processes exist");
         Ok(sleepers)
     }
 
@@ -101,13 +101,14 @@ impl Drop for Cgroups {
 
 /// Enables the available controllers for the children of this cgroup.
 fn enable_subtree_controllers(folder: &Path) -> Result<()> {
-    let there = fs::read_to_string(folder.join("cgroup.controllers"))?;
-    let wanted = there
+    let found = fs::read_to_string(folder.join("cgroup.controllers"))?;
+    let controllers = found
         .split_whitespace()
         .filter(|it| V2_CONTROLLERS.contains(it));
-    let wanted: Vec<String> = wanted.map(|it| format!("+{it}")).collect();
+    let controllers: Vec<String> = controllers.map(|it| format!("+{it}")).collect();
     let control = folder.join("cgroup.subtree_control");
-    fs::write(&control, wanted.join(" ")).with_context(|| format!("write {}", control.display()))
+    fs::write(&control, controllers.join(" "))
+        .with_context(|| format!("write {}", control.display()))
 }
 
 #[cfg(test)]

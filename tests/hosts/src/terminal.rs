@@ -19,7 +19,7 @@ use crate::wait::eventually;
 #[derive(Debug)]
 pub struct Terminal {
     keys: File,
-    said: Arc<Mutex<String>>,
+    transcript: Arc<Mutex<String>>,
     command: Child,
 }
 
@@ -45,9 +45,9 @@ impl Terminal {
         let child = command.spawn().context("start a command at a terminal")?;
         // The `Command` holds the child's side of the terminal open.
         drop(command);
-        let said = Arc::new(Mutex::new(String::new()));
+        let transcript = Arc::new(Mutex::new(String::new()));
         let mut screen = keys.try_clone()?;
-        let received = said.clone();
+        let received = transcript.clone();
         thread::spawn(move || {
             let mut piece = [0; 4096];
             // Reading fails once no process has the terminal open.
@@ -59,7 +59,7 @@ impl Terminal {
         });
         Ok(Self {
             keys,
-            said,
+            transcript,
             command: child,
         })
     }
@@ -75,15 +75,18 @@ impl Terminal {
 
     /// Returns all output so far.
     #[must_use]
-    pub fn said(&self) -> String {
-        let output = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn transcript(&self) -> String {
+        let output = self
+            .transcript
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         output.clone()
     }
 
     /// Waits until the output contains `text`.
     pub fn wait_for(&self, text: &str, limit: Duration) -> Result<()> {
         eventually(&format!("{text:?} at the terminal"), limit, || {
-            let output = self.said();
+            let output = self.transcript();
             ensure!(output.contains(text), "the output is {output:?}");
             Ok(())
         })
@@ -93,7 +96,7 @@ impl Terminal {
     pub fn code(&mut self, limit: Duration) -> Result<Option<i32>> {
         let status = eventually("the end of a command at a terminal", limit, || {
             let status = self.command.try_wait()?;
-            status.with_context(|| format!("the output is {:?}", self.said()))
+            status.with_context(|| format!("the output is {:?}", self.transcript()))
         })?;
         Ok(status.code())
     }

@@ -18,7 +18,7 @@ fn python_clients_and_prometheus_work() {
     form(&hosts).unwrap();
     python(&hosts[0]).unwrap();
     serve(&hosts, 2).unwrap();
-    judged(&hosts[0]).unwrap();
+    check_metrics_with_promtool(&hosts[0]).unwrap();
     prometheus(&hosts[0]).unwrap();
     check_reinit(&hosts[0]).unwrap();
 }
@@ -37,7 +37,7 @@ fn python(host: &Host) -> Result<()> {
 }
 
 /// Checks a node's metrics with `promtool`.
-fn judged(host: &Host) -> Result<()> {
+fn check_metrics_with_promtool(host: &Host) -> Result<()> {
     let body = eventually("both tasks are reported", WAIT_LIMIT, || {
         let body = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
         let line = "swarmr_service_tasks_running{service=\"web\"} 2\n";
@@ -70,11 +70,13 @@ fn prometheus(host: &Host) -> Result<()> {
         "--web.listen-address=127.0.0.1:9090",
     ];
     let running = Terminal::run(host, &words, (24, 500))?;
-    let found = eventually("everything is found", WAIT_LIMIT, || found(host));
-    found.with_context(|| running.said())
+    let targets_discovered = eventually("everything is found", WAIT_LIMIT, || {
+        targets_discovered(host)
+    });
+    targets_discovered.with_context(|| running.transcript())
 }
 
-fn found(host: &Host) -> Result<()> {
+fn targets_discovered(host: &Host) -> Result<()> {
     let reply = host.get(([127, 0, 0, 1], 9090), "/api/v1/targets")?;
     let body: Value = serde_json::from_str(&reply.text())?;
     let targets = body["data"]["activeTargets"].as_array();
@@ -88,9 +90,9 @@ fn found(host: &Host) -> Result<()> {
     ] {
         let label = format!("__meta_dockerswarm_{label}");
         let of_role = targets.iter().filter(|it| it["scrapePool"] == role);
-        let fitting = of_role.filter(|it| it["discoveredLabels"][&label] == value);
-        let fitting = fitting.count();
-        ensure!(fitting == count, "{fitting} {role} with {label}={value}");
+        let matching = of_role.filter(|it| it["discoveredLabels"][&label] == value);
+        let matching = matching.count();
+        ensure!(matching == count, "{matching} {role} with {label}={value}");
     }
     let nodes = targets.iter().filter(|it| it["scrapePool"] == "swarmr");
     let health: Vec<_> = nodes.map(|it| (&it["health"], &it["lastError"])).collect();

@@ -90,11 +90,11 @@ fn behind_nat(cluster: &Cluster, service: &str) -> Result<()> {
     let overlays = Overlays::create(cluster, service)?;
     let mesh = Container::task(cluster.manager(), "mesh")?;
     let _server = mesh.listen(PORT)?;
-    overlays.carry_traffic()?;
+    overlays.check_connectivity()?;
     let client = cluster.hosts.client();
-    let source = client.reaches(public(cluster.worker()), 8080)?;
+    let source = client.wait_for_reachable(public(cluster.worker()), 8080)?;
     ensure!(source == client.address(), "the task saw {source}");
-    cluster.reports_health()
+    cluster.wait_until_healthy()
 }
 
 fn changed_hostname(cluster: &Cluster) -> Result<()> {
@@ -123,7 +123,7 @@ fn changed_address(cluster: &Cluster) -> Result<()> {
     let worker = cluster.worker();
     tolerate_daemon_restarts(cluster.manager())?;
     let overlays = Overlays::create(cluster, "roaming")?;
-    overlays.carry_traffic()?;
+    overlays.check_connectivity()?;
     overlays.tasks[1].exec("echo from-the-worker >/proc/1/fd/1")?;
     for (last, restart) in [(21, false), (22, true)] {
         let address = Ipv4Addr::new(10, 0, 1, last);
@@ -142,7 +142,7 @@ fn changed_address(cluster: &Cluster) -> Result<()> {
         wait_for_new_address(&overlays, address)
             .with_context(|| format!("daemon restarted: {restart}"))?;
     }
-    cluster.reports_health()
+    cluster.wait_until_healthy()
 }
 
 fn wait_for_new_address(overlays: &Overlays, address: Ipv4Addr) -> Result<()> {
@@ -157,7 +157,7 @@ fn wait_for_new_address(overlays: &Overlays, address: Ipv4Addr) -> Result<()> {
             Ok(())
         },
     )?;
-    overlays.carry_traffic()?;
+    overlays.check_connectivity()?;
     // For logs, the manager must reach the worker.
     until("the worker's logs are available", || {
         let logs = cluster.docker(&format!("service logs {}", overlays.service))?;
@@ -197,13 +197,13 @@ impl<'a> Overlays<'a> {
     }
 
     /// Waits until the tasks reach each other on both networks, in both directions.
-    pub(super) fn carry_traffic(&self) -> Result<()> {
+    pub(super) fn check_connectivity(&self) -> Result<()> {
         let [near, far] = &self.tasks;
         let _servers = [near.listen(PORT)?, far.listen(PORT)?];
         for network in &self.networks {
             let subnet = self.cluster.subnet(network)?;
             for (from, to) in [(near, far), (far, near)] {
-                from.reaches(to.address_in(subnet)?, PORT)
+                from.wait_for_reachable(to.address_in(subnet)?, PORT)
                     .with_context(|| format!("from {} on {network}", from.host.name()))?;
             }
         }

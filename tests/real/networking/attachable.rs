@@ -46,15 +46,15 @@ impl<'a> Overlay<'a> {
 
     /// The container uses the service, and the service's task finds it under its name and
     /// `aliases`. Returns the container's address.
-    fn has_member(&self, container: &Container, aliases: &[&str]) -> Result<IpAddr> {
+    fn check_member(&self, container: &Container, aliases: &[&str]) -> Result<IpAddr> {
         let address = container.address_in(self.subnet)?;
-        container.resolves("db", &self.vips)?;
-        container.reaches(container.lookup("db")?, PORT)?;
+        container.wait_for_resolution("db", &self.vips)?;
+        container.wait_for_reachable(container.lookup("db")?, PORT)?;
         for name in [&container.name, &container.id[..12]].iter().chain(aliases) {
-            self.db.resolves(name, &[address])?;
+            self.db.wait_for_resolution(name, &[address])?;
         }
         let _server = container.listen(PORT)?;
-        self.db.reaches(address, PORT)?;
+        self.db.wait_for_reachable(address, PORT)?;
         Ok(address)
     }
 }
@@ -65,31 +65,31 @@ fn run(cluster: &Cluster) -> Result<()> {
     for (host, last) in cluster.hosts.iter().zip([200, 201]) {
         let node = host.name();
         let automatic = Container::run(host, &format!("auto-{node}"), "--network shared")?;
-        members.push((overlay.has_member(&automatic, &[])?, automatic));
+        members.push((overlay.check_member(&automatic, &[])?, automatic));
 
         let alias = format!("alias-{node}");
         let ip = IpAddr::from([192, 168, 60, last]);
         let options = format!("--network shared --network-alias {alias} --ip {ip}");
         let fixed = Container::run(host, &format!("fixed-{node}"), &options)?;
-        let address = overlay.has_member(&fixed, &[&alias])?;
+        let address = overlay.check_member(&fixed, &[&alias])?;
         ensure!(address == ip, "--ip {ip} gave {address}");
         members.push((address, fixed));
     }
     for (_, from) in &members {
         for (address, to) in &members {
-            from.resolves(&to.name, &[*address])?;
+            from.wait_for_resolution(&to.name, &[*address])?;
         }
     }
     let worker = cluster.worker();
     let inspect = "inspect -f '{{.NetworkSettings.Networks.shared.IPAddress}}' fixed-h2";
-    let shown = docker(worker, inspect)?.ok()?;
-    ensure!(shown == "192.168.60.201", "inspect shows {shown:?}");
+    let inspected = docker(worker, inspect)?.ok()?;
+    ensure!(inspected == "192.168.60.201", "inspect shows {inspected:?}");
 
     // The address of a container on another node becomes free when that container is removed.
     let claim = format!("run --rm --network shared --ip 192.168.60.200 {IMAGE_TOOLS} sh -c :");
     refused(&docker(worker, &claim)?, &[])?;
     cluster.docker("rm -f fixed-h1")?;
-    overlay.db.resolves("alias-h1", &[])?;
+    overlay.db.wait_for_resolution("alias-h1", &[])?;
     until("the address is free", || docker(worker, &claim)?.ok()).map(drop)
 }
 
@@ -101,14 +101,14 @@ fn connect(cluster: &Cluster) -> Result<()> {
         let container = Container::run(host, &name, "")?;
         let connect = format!("network connect --alias guest --ip {ip} joined {name}");
         docker(host, &connect)?.ok()?;
-        let address = overlay.has_member(&container, &["guest"])?;
+        let address = overlay.check_member(&container, &["guest"])?;
         ensure!(address == ip, "--ip {ip} gave {address}");
 
         docker(host, &format!("network disconnect joined {name}"))?.ok()?;
         let addresses = container.addresses()?;
         ensure!(!addresses.contains(&ip), "{name} still has {ip}");
-        overlay.db.resolves("guest", &[])?;
-        overlay.db.resolves(&name, &[])?;
+        overlay.db.wait_for_resolution("guest", &[])?;
+        overlay.db.wait_for_resolution(&name, &[])?;
     }
     Ok(())
 }
@@ -122,7 +122,7 @@ fn compose(cluster: &Cluster) -> Result<()> {
         docker(host, "network create project_default")?.ok()?;
         compose_up(host, &name, &json!({"Aliases": [name, alias]}))?;
         let container = Container::running(host, &name)?;
-        overlay.has_member(&container, &[&alias])?;
+        overlay.check_member(&container, &[&alias])?;
         let own = host.swarmr_api()?.get("/networks/project_default")?;
         container.address_in(Subnet::of_network(&own)?)?;
     }
@@ -193,7 +193,7 @@ fn engine_restart(cluster: &Cluster) -> Result<()> {
     let options = "--network lasting --restart always";
     Container::run(worker, "automatic", options)?;
     let fixed = format!("{options} --ip 192.168.62.200 --network-alias survivor");
-    overlay.has_member(&Container::run(worker, "fixed", &fixed)?, &["survivor"])?;
+    overlay.check_member(&Container::run(worker, "fixed", &fixed)?, &["survivor"])?;
 
     worker.stop_engine()?;
     worker.start_engine()?;
@@ -202,8 +202,8 @@ fn engine_restart(cluster: &Cluster) -> Result<()> {
             Container::running(worker, name)
         })
     };
-    overlay.has_member(&restarted("automatic")?, &[])?;
-    let address = overlay.has_member(&restarted("fixed")?, &["survivor"])?;
+    overlay.check_member(&restarted("automatic")?, &[])?;
+    let address = overlay.check_member(&restarted("fixed")?, &["survivor"])?;
     ensure!(
         address == IpAddr::from([192, 168, 62, 200]),
         "the fixed address became {address}"

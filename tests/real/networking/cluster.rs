@@ -206,7 +206,7 @@ impl Cluster {
     }
 
     /// Waits until `swarmr status` reports a problem that mentions all of `words`.
-    pub(super) fn reports_problem(&self, words: &[&str]) -> Result<()> {
+    pub(super) fn wait_for_problem(&self, words: &[&str]) -> Result<()> {
         eventually(&format!("status mentions {words:?}"), WAIT_LIMIT, || {
             let problems = self.problems()?;
             let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
@@ -216,7 +216,7 @@ impl Cluster {
     }
 
     /// Waits until neither `swarmr status` nor `swarmr network doctor` finds a fault.
-    pub(super) fn reports_health(&self) -> Result<()> {
+    pub(super) fn wait_until_healthy(&self) -> Result<()> {
         eventually("the cluster is reported healthy", WAIT_LIMIT, || {
             let problems = self.problems()?;
             ensure!(problems.is_empty(), "problems: {problems:?}");

@@ -21,7 +21,7 @@ pub(super) trait Netns: Sync {
 
     /// Waits until an echo server answers over TCP and over UDP. Returns the source
     /// address that the server saw for TCP.
-    fn reaches(&self, address: impl Into<IpAddr>, port: u16) -> Result<IpAddr> {
+    fn wait_for_reachable(&self, address: impl Into<IpAddr>, port: u16) -> Result<IpAddr> {
         let to = (address.into(), port).into();
         let exchange = |protocol: Protocol| {
             until(&format!("{to} answers over {protocol:?}"), || {
@@ -152,7 +152,7 @@ impl<'a> Container<'a> {
     }
 
     /// Waits until `name` resolves to exactly `expected`, which is sorted.
-    pub(super) fn resolves(&self, name: &str, expected: &[IpAddr]) -> Result<()> {
+    pub(super) fn wait_for_resolution(&self, name: &str, expected: &[IpAddr]) -> Result<()> {
         let container = &self.name;
         let host = self.host.name();
         until(

@@ -36,12 +36,14 @@ fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
     let is_connected = || {
         for task in [&on_overlay, &on_bridge] {
             let name = &task.name;
-            let source = task.reaches(client.address(), PORT).context(name.clone())?;
+            let source = task
+                .wait_for_reachable(client.address(), PORT)
+                .context(name.clone())?;
             ensure!(source == host.address(), "{name} left as {source}");
         }
-        on_overlay.reaches(on_overlay.lookup("on-overlay")?, PORT)?;
+        on_overlay.wait_for_reachable(on_overlay.lookup("on-overlay")?, PORT)?;
         for node in cluster.hosts.iter() {
-            client.reaches(node.address(), 8070)?;
+            client.wait_for_reachable(node.address(), 8070)?;
         }
         Ok(())
     };
@@ -49,5 +51,5 @@ fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
     host.sh(flush)?.ok()?;
     // The sockets belong to the original containers, so an engine restart cannot pass this.
     is_connected().context("after the flush")?;
-    cluster.reports_health()
+    cluster.wait_until_healthy()
 }

@@ -55,7 +55,7 @@ fn precedence(cluster: &Cluster) -> Result<()> {
         forwards_to(&on_worker, of_engine)?;
         for task in &explicit {
             forwards_to(task, of_service)?;
-            task.resolves("default", &cluster.vips("default")?)?;
+            task.wait_for_resolution("default", &cluster.vips("default")?)?;
         }
         Ok(())
     })();
@@ -70,16 +70,16 @@ fn order(cluster: &Cluster) -> Result<()> {
     let manager = cluster.manager();
     let slow = SECOND;
     let fast = THIRD;
-    let silent = FOURTH;
+    let unresponsive = FOURTH;
     let _slow = Upstream::with(client, slow, Behaviour::Answer(Duration::from_millis(100)))?;
-    let _silent = Upstream::with(client, silent, Behaviour::Ignore)?;
+    let _unresponsive = Upstream::with(client, unresponsive, Behaviour::Ignore)?;
     let second = Upstream::start(client, fast)?;
     let _resolvers = override_resolvers(manager, &[slow, fast])?;
     cluster.overlay("order", "")?;
     let services = [
         ("by-node", String::new()),
         ("by-option", format!("--dns {slow} --dns {fast}")),
-        ("failover", format!("--dns {silent} --dns {fast}")),
+        ("failover", format!("--dns {unresponsive} --dns {fast}")),
     ];
     for (name, options) in &services {
         cluster.service_on(manager, name, &format!("--network order {options}"))?;

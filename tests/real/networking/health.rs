@@ -30,18 +30,21 @@ fn held_port(cluster: &Cluster) -> Result<()> {
     until("the doctor finds the port", || {
         doctor_finds(cluster, &["h2", "8099"])
     })?;
-    cluster.reports_problem(&["h2", "8099"])?;
+    cluster.wait_for_problem(&["h2", "8099"])?;
 
     drop(program);
-    cluster.hosts.client().reaches(worker.address(), 8099)?;
-    cluster.reports_health()
+    cluster
+        .hosts
+        .client()
+        .wait_for_reachable(worker.address(), 8099)?;
+    cluster.wait_until_healthy()
 }
 
 /// The router drops one UDP port between the nodes. The control plane is not affected.
 fn blocked(cluster: &Cluster, service: &str, port: u16) -> Result<()> {
     let overlays = Overlays::create(cluster, service)?;
-    overlays.carry_traffic()?;
-    cluster.reports_health()?;
+    overlays.check_connectivity()?;
+    cluster.wait_until_healthy()?;
 
     let router = |script: &str| cluster.hosts.on_router(script)?.ok();
     let unblock = Revert(|| router("nft flush ruleset"));
@@ -51,12 +54,12 @@ fn blocked(cluster: &Cluster, service: &str, port: u16) -> Result<()> {
          nft add rule ip firewall transit udp dport {port} drop"
     ))?;
     doctor_finds(cluster, &["h1", "h2"])?;
-    cluster.reports_problem(&["h1", "h2"])?;
+    cluster.wait_for_problem(&["h1", "h2"])?;
     cluster.nodes_ready()?;
 
     drop(unblock);
-    overlays.carry_traffic()?;
-    cluster.reports_health()
+    overlays.check_connectivity()?;
+    cluster.wait_until_healthy()
 }
 
 /// Fails unless the doctor fails, with all of `words` in one finding.

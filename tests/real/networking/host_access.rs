@@ -120,13 +120,13 @@ fn data_path_ports(cluster: &Cluster) -> Result<()> {
         }
         // The same datagram to another port must arrive, after the ones above.
         for host in cluster.hosts.iter() {
-            let before = counted(host, "control")?;
+            let before = counter_value(host, "control")?;
             until(&format!("a control probe reaches {}", host.name()), || {
                 sender.enter(|| echo::send((host.address(), NODE_PORT).into(), PROBE))?;
-                ensure!(counted(host, "control")? > before, "none was counted");
+                ensure!(counter_value(host, "control")? > before, "none was counted");
                 Ok(())
             })?;
-            let leaked = counted(host, "leaked")?;
+            let leaked = counter_value(host, "leaked")?;
             let from = sender.host.name();
             ensure!(
                 leaked == 0,
@@ -161,7 +161,7 @@ fn count_probes(host: &Host) -> Result<impl Drop> {
     Ok(Revert(|| host.sh("nft delete table inet probes")?.ok()))
 }
 
-fn counted(host: &Host, counter: &str) -> Result<u64> {
+fn counter_value(host: &Host, counter: &str) -> Result<u64> {
     let listed = host.sh(&format!("nft -j list counter inet probes {counter}"))?;
     let listed: Value = serde_json::from_str(&listed.ok()?)?;
     let packets = elements(&listed["nftables"]).find_map(|it| it["counter"]["packets"].as_u64());
@@ -183,7 +183,7 @@ fn setting(cluster: &Cluster) -> Result<()> {
     let is_open = || {
         addresses
             .iter()
-            .try_for_each(|it| guest.reaches(*it, NODE_PORT).map(drop))
+            .try_for_each(|it| guest.wait_for_reachable(*it, NODE_PORT).map(drop))
     };
     is_open()?;
 
@@ -192,8 +192,8 @@ fn setting(cluster: &Cluster) -> Result<()> {
     let reopen = Revert(|| set(true));
     until("the node is closed", || {
         let to = (worker.address(), NODE_PORT).into();
-        let answer = guest.enter(|| Ok(echo::exchange(Protocol::Tcp, to, "ping")))?;
-        ensure!(answer.is_err(), "it still answers");
+        let response = guest.enter(|| Ok(echo::exchange(Protocol::Tcp, to, "ping")))?;
+        ensure!(response.is_err(), "it still answers");
         Ok(())
     })?;
     let node = addresses.map(|it| Destination::echo("its node", it, NODE_PORT, &program));
@@ -202,7 +202,7 @@ fn setting(cluster: &Cluster) -> Result<()> {
     matrix.verify()?;
     // Names and the overlay keep working.
     guest.lookup("guest")?;
-    guest.reaches(peer.address_in(cluster.subnet("guests")?)?, PORT)?;
+    guest.wait_for_reachable(peer.address_in(cluster.subnet("guests")?)?, PORT)?;
 
     drop(reopen);
     is_open()

@@ -144,12 +144,15 @@ fn carries_traffic_across(cluster: &Cluster, reload: &str) -> Result<()> {
     let _server = task.listen(PORT)?;
     let caller = Container::task(cluster.manager(), "filtered")?;
     let works = || {
-        overlays.carry_traffic()?;
-        caller.reaches(caller.lookup("published")?, PORT)?;
+        overlays.check_connectivity()?;
+        caller.wait_for_reachable(caller.lookup("published")?, PORT)?;
         for host in cluster.hosts.iter() {
-            cluster.hosts.client().reaches(host.address(), 8060)?;
+            cluster
+                .hosts
+                .client()
+                .wait_for_reachable(host.address(), 8060)?;
         }
-        cluster.reports_health()
+        cluster.wait_until_healthy()
     };
     works().context("before the reload")?;
     cluster.hosts.each(|host| host.sh(reload)?.ok())?;
@@ -163,7 +166,7 @@ fn reports_closed_ports(cluster: &Cluster, command: &str) -> Result<()> {
     cluster.service_on(cluster.worker(), "site", &route)?;
     let _server = Container::task(cluster.worker(), "site")?.listen(PORT)?;
     for host in cluster.hosts.iter() {
-        cluster.reports_problem(&[host.name(), "80/tcp", "8443/tcp", command])?;
+        cluster.wait_for_problem(&[host.name(), "80/tcp", "8443/tcp", command])?;
     }
     for host in cluster.hosts.iter() {
         let check = swarmr(host, "check")?;
@@ -173,5 +176,5 @@ fn reports_closed_ports(cluster: &Cluster, command: &str) -> Result<()> {
         ensure!(!advice.contains("2377"), "it is open already: {check}");
         host.sh(advice)?.ok()?;
     }
-    cluster.reports_health()
+    cluster.wait_until_healthy()
 }

@@ -8,9 +8,9 @@ use super::cluster::{Cluster, docker, elements};
 use super::container::Container;
 use super::subnet::Subnet;
 
-pub(super) const CHECKS: &[Check] = &[("containers show their overlay", shown)];
+pub(super) const CHECKS: &[Check] = &[("containers show their overlay", overlay_is_listed)];
 
-fn shown(cluster: &Cluster) -> Result<()> {
+fn overlay_is_listed(cluster: &Cluster) -> Result<()> {
     let id = cluster.overlay("shown", "")?;
     cluster.overlay("unrelated", "")?;
     cluster.service("member", "--mode global --network shown")?;

@@ -21,7 +21,7 @@ mod host_firewalls;
 mod inspect;
 mod isolation;
 mod matrix;
-mod names;
+mod name_resolution;
 mod node_local;
 mod policies;
 mod ports;
@@ -39,7 +39,7 @@ use cluster::Cluster;
 use testhosts::{Hosts, eventually};
 
 /// The time that a change may take to reach the data path once the containers run.
-const CONVERGENCE: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The name of a check, and the check.
 type Check = (&'static str, fn(&Cluster) -> Result<()>);
@@ -48,7 +48,7 @@ type Check = (&'static str, fn(&Cluster) -> Result<()>);
 fn networks_isolate_resolve_publish_and_enforce_policies() {
     let checks = [
         isolation::CHECKS,
-        names::CHECKS,
+        name_resolution::CHECKS,
         ports::CHECKS,
         selectors::CHECKS,
         policies::CHECKS,
@@ -172,9 +172,9 @@ fn run(create: fn() -> Result<Cluster>, groups: &[&[Check]]) {
     resume_unwind(Box::new(summary));
 }
 
-/// Retries until `attempt` succeeds, for at most [`CONVERGENCE`].
+/// Retries until `attempt` succeeds, for at most [`CONVERGENCE_TIMEOUT`].
 fn until<T>(what: &str, attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    eventually(what, CONVERGENCE, attempt)
+    eventually(what, CONVERGENCE_TIMEOUT, attempt)
 }
 
 /// Reverts a change to a host when dropped, so that a failed check does not affect the next one.

@@ -15,7 +15,7 @@ pub(super) const CHECKS: &[Check] = &[("swarm-scoped bridges work by either clie
 pub(super) const EXTENDED_CHECKS: &[Check] = &[
     ("services run on host and bridge", predefined),
     ("macvlan networks work", |cluster| {
-        on_the_lan(cluster, docker, "macvlan", 64)
+        check_lan_network(cluster, docker, "macvlan", 64)
     }),
     ("ipvlan networks work, or tasks report why not", ipvlan),
 ];
@@ -52,8 +52,8 @@ fn predefined(cluster: &Cluster) -> Result<()> {
         let bridged = task("bridge")?;
         let both = task("both")?;
         let _server = both.listen(PORT)?;
-        bridged.reaches(both.address_in(bridge)?, PORT)?;
-        both.resolves(
+        bridged.wait_for_reachable(both.address_in(bridge)?, PORT)?;
+        both.wait_for_resolution(
             &format!("tasks.{client}-both"),
             &[both.address_in(overlay)?],
         )?;
@@ -93,10 +93,10 @@ fn bridges(cluster: &Cluster) -> Result<()> {
         let name = format!("{client}-automatic");
         let task = Container::task(host, &name)?;
         let network = host.swarmr_api()?.get(&format!("/networks/{name}"))?;
-        let is_right = network["Driver"] == "bridge" && network["Scope"] == "swarm";
-        ensure!(is_right, "on {}: {network}", host.name());
+        let is_expected = network["Driver"] == "bridge" && network["Scope"] == "swarm";
+        ensure!(is_expected, "on {}: {network}", host.name());
         let _server = task.listen(PORT)?;
-        host.reaches(task.address_in(Subnet::of_network(&network)?)?, PORT)?;
+        host.wait_for_reachable(task.address_in(Subnet::of_network(&network)?)?, PORT)?;
     }
     Ok(())
 }
@@ -106,7 +106,7 @@ fn ipvlan(cluster: &Cluster) -> Result<()> {
     let probe = cluster.manager().sh(probe)?;
     if !probe.stderr.contains("Unknown device type") {
         probe.ok()?;
-        return on_the_lan(cluster, swarmr, "ipvlan", 96);
+        return check_lan_network(cluster, swarmr, "ipvlan", 96);
     }
     println!("this kernel has no ipvlan");
     create_lan(cluster, swarmr, "ipvlan", 96)?;
@@ -121,13 +121,13 @@ fn ipvlan(cluster: &Cluster) -> Result<()> {
 }
 
 /// Tasks get addresses in their node's own subnet, which an overlay would be refused.
-fn on_the_lan(cluster: &Cluster, cli: Cli, driver: &str, first: u8) -> Result<()> {
+fn check_lan_network(cluster: &Cluster, cli: Cli, driver: &str, first: u8) -> Result<()> {
     let ranges = create_lan(cluster, cli, driver, first)?;
     for (task, range) in cluster.tasks(driver)?.iter().zip(ranges) {
         let address: IpAddr = task.address_in(range)?;
         let _server = task.listen(PORT)?;
         let client = cluster.hosts.client();
-        let source = client.reaches(address, PORT)?;
+        let source = client.wait_for_reachable(address, PORT)?;
         ensure!(source == client.address(), "the task saw {source}");
     }
     // A configuration can be removed only after the node has removed the network that uses it.

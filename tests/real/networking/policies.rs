@@ -39,7 +39,7 @@ fn ingress(cluster: &Cluster) -> Result<()> {
     run(cluster, "namespace create shop")?;
     run(cluster, "namespace create ops --label role=monitoring")?;
     run(cluster, "namespace create lab")?;
-    let everywhere = "--network mesh --mode global";
+    let global_flags = "--network mesh --mode global";
     // The stranger has the right label in the wrong namespace.
     for (name, tier) in [
         ("shop_web", "web"),
@@ -47,7 +47,7 @@ fn ingress(cluster: &Cluster) -> Result<()> {
         ("lab_web", "web"),
         ("ops_agent", "agent"),
     ] {
-        cluster.service(name, &format!("{everywhere} --label tier={tier}"))?;
+        cluster.service(name, &format!("{global_flags} --label tier={tier}"))?;
     }
     let ports = format!("-p 9100:{PORT} -p 9100:{PORT}/udp");
     cluster.service_on(
@@ -64,7 +64,7 @@ fn ingress(cluster: &Cluster) -> Result<()> {
     )?;
     let web = cluster.tasks("shop_web")?;
     let batch = cluster.tasks("shop_batch")?;
-    let stranger = cluster.tasks("lab_web")?;
+    let other_namespace = cluster.tasks("lab_web")?;
     let agent = cluster.tasks("ops_agent")?;
 
     let address = web[0].lookup("tasks.shop_db")?;
@@ -91,8 +91,8 @@ fn ingress(cluster: &Cluster) -> Result<()> {
 
     let mut matrix = Matrix::default();
     for (name, task) in [
-        ("a stranger", &stranger[0]),
-        ("a local stranger", &stranger[1]),
+        ("a stranger", &other_namespace[0]),
+        ("a local stranger", &other_namespace[1]),
     ] {
         matrix.open(&format!("at first, {name}"), task, &paths);
     }
@@ -106,7 +106,7 @@ fn ingress(cluster: &Cluster) -> Result<()> {
              --ingress 'tasks=tier=web;port={PORT};port={PORT}/udp' --ingress namespaces=role=monitoring"
         ),
     )?;
-    wait_until_blocked(&stranger[0], (address, PORT))?;
+    wait_until_blocked(&other_namespace[0], (address, PORT))?;
     let restricted = |round: &str| {
         let mut matrix = Matrix::default();
         for node in 0..2 {
@@ -115,7 +115,10 @@ fn ingress(cluster: &Cluster) -> Result<()> {
             matrix.closed(&name("web"), &web[node], &other_port);
             matrix.open(&name("monitoring"), &agent[node], &paths);
             matrix.open(&name("monitoring"), &agent[node], &other_port);
-            for (source, task) in [("batch", &batch[node]), ("a stranger", &stranger[node])] {
+            for (source, task) in [
+                ("batch", &batch[node]),
+                ("a stranger", &other_namespace[node]),
+            ] {
                 matrix.closed(&name(source), task, &paths);
                 matrix.closed(&name(source), task, &published);
             }
@@ -129,13 +132,13 @@ fn ingress(cluster: &Cluster) -> Result<()> {
 
     // A second policy adds the outside machine's address, which published ports preserve.
     let echo = Server::start(manager, Ipv6Addr::UNSPECIFIED, 9199)?;
-    let client = outside.reaches(manager.address(), 9199)?;
+    let client = outside.wait_for_reachable(manager.address(), 9199)?;
     drop(echo);
     run(
         cluster,
         &format!("network policy create shop_office --selector tier=db --ingress cidr={client}/32"),
     )?;
-    outside.reaches(manager.address(), 9100)?;
+    outside.wait_for_reachable(manager.address(), 9100)?;
     worker.kill_daemon()?;
     let mut matrix = restricted("without a daemon");
     matrix.open("the office", outside, &published);
@@ -146,9 +149,9 @@ fn ingress(cluster: &Cluster) -> Result<()> {
 
     // A change of labels changes who is admitted.
     cluster.docker("service update -d --label-add tier=web shop_batch")?;
-    batch[0].reaches(address, PORT)?;
+    batch[0].wait_for_reachable(address, PORT)?;
     run(cluster, "network policy rm shop_db shop_office")?;
-    stranger[0].reaches(address, OTHER_PORT)?;
+    other_namespace[0].wait_for_reachable(address, OTHER_PORT)?;
     run(cluster, "selector rm shop_store")
 }
 
@@ -158,7 +161,7 @@ fn egress(cluster: &Cluster) -> Result<()> {
     cluster.overlay("jail", "--ipv6")?;
     run(cluster, "namespace create cell")?;
     let _probe = Server::start(manager, Ipv6Addr::UNSPECIFIED, 9199)?;
-    let internet = outside.reaches(manager.address(), 9199)?;
+    let internet = outside.wait_for_reachable(manager.address(), 9199)?;
     // The policy comes first, so the tasks are never unrestricted.
     run(
         cluster,
@@ -178,7 +181,7 @@ fn egress(cluster: &Cluster) -> Result<()> {
             &format!("--network jail --mode global --label role={role}"),
         )?;
     }
-    let inmates = cluster.tasks("cell_inmate")?;
+    let restricted = cluster.tasks("cell_inmate")?;
     let allowed = cluster.tasks("cell_allowed")?;
     let forbidden = cluster.tasks("cell_forbidden")?;
     let subnet = cluster.subnet("jail")?;
@@ -197,7 +200,7 @@ fn egress(cluster: &Cluster) -> Result<()> {
     let mut open = vec![
         Destination::echo(
             "the allowed VIP",
-            inmates[0].lookup("allowed")?,
+            restricted[0].lookup("allowed")?,
             PORT,
             &allowed_servers[0],
         ),
@@ -206,13 +209,13 @@ fn egress(cluster: &Cluster) -> Result<()> {
     let mut closed = vec![
         Destination::echo(
             "the forbidden VIP",
-            inmates[1].lookup("forbidden")?,
+            restricted[1].lookup("forbidden")?,
             PORT,
             &forbidden_servers[0],
         ),
         Destination::echo(
             "the forbidden VIP",
-            inmates[1].lookup6("forbidden")?,
+            restricted[1].lookup6("forbidden")?,
             PORT,
             &forbidden_servers[0],
         ),
@@ -238,23 +241,23 @@ fn egress(cluster: &Cluster) -> Result<()> {
             &forbidden_servers[node],
         ));
     }
-    let inmate_server = inmates[0].listen(PORT)?;
-    let inmate = [Destination::echo(
+    let restricted_server = restricted[0].listen(PORT)?;
+    let restricted_task = [Destination::echo(
         "a restricted task",
-        inmates[0].address_in(subnet)?,
+        restricted[0].address_in(subnet)?,
         PORT,
-        &inmate_server,
+        &restricted_server,
     )];
     let mut matrix = Matrix::default();
     for node in 0..2 {
         matrix.open(
             &format!("a restricted task on node {node}"),
-            &inmates[node],
+            &restricted[node],
             &open,
         );
         matrix.closed(
             &format!("a restricted task on node {node}"),
-            &inmates[node],
+            &restricted[node],
             &closed,
         );
         matrix.open(
@@ -266,7 +269,7 @@ fn egress(cluster: &Cluster) -> Result<()> {
         matrix.open(
             &format!("a forbidden task on node {node}"),
             &forbidden[node],
-            &inmate,
+            &restricted_task,
         );
     }
     matrix.verify()?;
@@ -283,7 +286,7 @@ fn routes(cluster: &Cluster) -> Result<()> {
             "service create --name site --network site {worker} --label app=site --route site.test=80 web:1"
         ),
     )?;
-    let answers = |node: &Host| -> Result<bool> {
+    let responds = |node: &Host| -> Result<bool> {
         let script = format!("curl -sfm 3 -H 'Host: site.test' {}", node.address());
         Ok(cluster.hosts.client().sh(&script)?.succeeded())
     };
@@ -292,7 +295,7 @@ fn routes(cluster: &Cluster) -> Result<()> {
             until(
                 &format!("the route on {} answers: {expected}", node.name()),
                 || {
-                    ensure!(answers(node)? == expected, "it is the other way round");
+                    ensure!(responds(node)? == expected, "it is the other way round");
                     Ok(())
                 },
             )

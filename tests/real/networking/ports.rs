@@ -18,7 +18,7 @@ pub(super) const EXTENDED_CHECKS: &[Check] = &[
 ];
 
 /// Well below the 10 s that a task may take to open all of its ports.
-const PROMPTLY: Duration = Duration::from_secs(5);
+const PORT_OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options that publish `target` as `published` over TCP and UDP.
 pub(super) fn publish(mode: &str, published: u16, target: u16) -> String {
@@ -53,7 +53,9 @@ fn internal(cluster: &Cluster) -> Result<()> {
     for (name, port, _) in services {
         let _server = Container::task(worker, name)?.listen(PORT)?;
         for host in cluster.hosts.iter() {
-            let source = client.reaches(host.address(), port).context(name)?;
+            let source = client
+                .wait_for_reachable(host.address(), port)
+                .context(name)?;
             ensure!(source == client.address(), "{name} saw {source}");
         }
     }
@@ -62,7 +64,7 @@ fn internal(cluster: &Cluster) -> Result<()> {
     }
     let _server = Container::task(worker, "host-mode")?.listen(PORT)?;
     client
-        .reaches(worker.address(), 8083)
+        .wait_for_reachable(worker.address(), 8083)
         .context("mode=host")?;
     Ok(())
 }
@@ -87,8 +89,8 @@ fn port_53(cluster: &Cluster) -> Result<()> {
     let vip = cluster.vips("resident")?;
     for resident in &residents {
         let client = cluster.hosts.client();
-        client.reaches(resident.host.address(), dns::PORT)?;
-        resident.resolves("resident", &vip)?;
+        client.wait_for_reachable(resident.host.address(), dns::PORT)?;
+        resident.wait_for_resolution("resident", &vip)?;
     }
     Ok(())
 }
@@ -103,7 +105,7 @@ fn independent(cluster: &Cluster) -> Result<()> {
         servers.push(task.listen(target)?);
         for host in cluster.hosts.iter() {
             let to = (host.address(), published).into();
-            eventually(&format!("{to} is served"), PROMPTLY, || {
+            eventually(&format!("{to} is served"), PORT_OPEN_TIMEOUT, || {
                 let client = cluster.hosts.client();
                 client.enter(|| echo::exchange(Protocol::Tcp, to, "ping"))
             })?;

@@ -73,12 +73,12 @@ fn mapping(cluster: &Cluster) -> Result<()> {
 
     let subnet = cluster.subnet("shop")?;
     let mut addresses = [old.address_in(subnet)?, new.address_in(subnet)?];
-    clients[0].resolves("new-host.members", &addresses[1..])?;
+    clients[0].wait_for_resolution("new-host.members", &addresses[1..])?;
     addresses.sort();
-    clients[1].resolves("members", &addresses)?;
+    clients[1].wait_for_resolution("members", &addresses)?;
     run(cluster, "network doctor --dry-run")?;
     run(cluster, "selector rm front members")?;
-    clients[0].resolves("front", &[])
+    clients[0].wait_for_resolution("front", &[])
 }
 
 fn names(cluster: &Cluster) -> Result<()> {
@@ -98,16 +98,16 @@ fn names(cluster: &Cluster) -> Result<()> {
     let west = cluster.tasks("west_db")?;
     east[0].lookup("tasks.west_squatter")?;
     for (east, west) in east.iter().zip(&west) {
-        east.resolves("db", &vips("east_db")?)?;
-        west.resolves("db", &vips("west_db")?)?;
-        east.resolves("db.west", &vips("west_db")?)?;
-        east.resolves("cache", &vips("cache")?)?;
+        east.wait_for_resolution("db", &vips("east_db")?)?;
+        west.wait_for_resolution("db", &vips("west_db")?)?;
+        east.wait_for_resolution("db.west", &vips("west_db")?)?;
+        east.wait_for_resolution("cache", &vips("cache")?)?;
     }
     for outsider in &cluster.tasks("cache")? {
-        outsider.resolves("east_db", &vips("east_db")?)?;
-        outsider.resolves("db.east", &vips("east_db")?)?;
-        outsider.resolves("cache", &vips("cache")?)?;
-        outsider.resolves("db", &[])?;
+        outsider.wait_for_resolution("east_db", &vips("east_db")?)?;
+        outsider.wait_for_resolution("db.east", &vips("east_db")?)?;
+        outsider.wait_for_resolution("cache", &vips("cache")?)?;
+        outsider.wait_for_resolution("db", &[])?;
     }
     Ok(())
 }

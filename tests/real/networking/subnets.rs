@@ -53,9 +53,12 @@ fn defaults(cluster: &Cluster) -> Result<()> {
     let _servers = [near.listen(PORT)?, far.listen(PORT)?];
     cluster.tasks("app")?;
     for (host, peer) in [(near.host, far.host), (far.host, near.host)] {
-        cluster.hosts.client().reaches(host.address(), 8080)?;
+        cluster
+            .hosts
+            .client()
+            .wait_for_reachable(host.address(), 8080)?;
         for address in [peer.address(), host.gateway(), RESOLVER, SECOND_RESOLVER] {
-            leaves_by_uplink(host, address)?;
+            check_routed_via_uplink(host, address)?;
         }
     }
     cluster.nodes_ready()
@@ -65,7 +68,7 @@ fn new_route(cluster: &Cluster) -> Result<()> {
     cluster.overlay("before", "")?;
     let next = cluster.subnet("before")?.next();
     let _route = add_route(cluster.worker(), next)?;
-    becomes_refused(cluster, &format!("--subnet {next}"), &["h2"])?;
+    wait_until_rejected(cluster, &format!("--subnet {next}"), &["h2"])?;
     cluster.overlay("after", "")?;
     let subnet = cluster.subnet("after")?;
     ensure!(!subnet.overlaps(next), "{subnet} overlaps the route {next}");
@@ -84,7 +87,7 @@ fn explicit(cluster: &Cluster) -> Result<()> {
         ("169.254.8.0/24", &["169.254."]),
     ];
     for (subnet, words) in cases {
-        becomes_refused(cluster, &format!("--subnet {subnet}"), words)?;
+        wait_until_rejected(cluster, &format!("--subnet {subnet}"), words)?;
     }
     // Only the default routes cover this one.
     cluster
@@ -94,7 +97,7 @@ fn explicit(cluster: &Cluster) -> Result<()> {
 
 fn exhausted(cluster: &Cluster) -> Result<()> {
     let route = add_route(cluster.worker(), "10.0.0.0/8".parse()?)?;
-    becomes_refused(cluster, "", &["--default-addr-pool"])?;
+    wait_until_rejected(cluster, "", &["--default-addr-pool"])?;
     drop(route);
     until("the pool is usable again", || cluster.overlay("again", "")).map(drop)
 }
@@ -106,7 +109,7 @@ fn conflict(cluster: &Cluster) -> Result<()> {
     let inside = Ipv4Addr::new(192, 168, 88, 2);
     // The refusal for the second server shows that the manager has received the report.
     let resolvers = override_resolvers(worker, &[inside, Ipv4Addr::new(192, 168, 89, 2)])?;
-    becomes_refused(cluster, "--subnet 192.168.89.0/24", &["h2"])?;
+    wait_until_rejected(cluster, "--subnet 192.168.89.0/24", &["h2"])?;
 
     cluster.service_on(worker, "pinned", "--network office")?;
     cluster.service("anywhere", "--replicas 2 --network office")?;
@@ -121,12 +124,12 @@ fn conflict(cluster: &Cluster) -> Result<()> {
         ensure!(running == 2, "{running} run there");
         Ok(())
     })?;
-    cluster.reports_problem(&["h2", "office"])?;
-    leaves_by_uplink(worker, inside)?;
+    cluster.wait_for_problem(&["h2", "office"])?;
+    check_routed_via_uplink(worker, inside)?;
 
     drop(resolvers);
     Container::task(worker, "pinned")?;
-    cluster.reports_health()
+    cluster.wait_until_healthy()
 }
 
 /// Adds a route through the host's gateway until the result is dropped.
@@ -139,7 +142,7 @@ fn add_route(host: &Host, subnet: Subnet) -> Result<impl Drop> {
 }
 
 /// Waits until `network create` is refused, because nodes report changes with a delay.
-fn becomes_refused(cluster: &Cluster, options: &str, words: &[&str]) -> Result<()> {
+fn wait_until_rejected(cluster: &Cluster, options: &str, words: &[&str]) -> Result<()> {
     let create = format!("network create -d overlay {options} attempt");
     until("the network is refused", || {
         let output = docker(cluster.manager(), &create)?;
@@ -150,7 +153,7 @@ fn becomes_refused(cluster: &Cluster, options: &str, words: &[&str]) -> Result<(
     })
 }
 
-fn leaves_by_uplink(host: &Host, address: Ipv4Addr) -> Result<()> {
+fn check_routed_via_uplink(host: &Host, address: Ipv4Addr) -> Result<()> {
     let route = host.sh(&format!("ip route get {address}"))?.ok()?;
     ensure!(route.contains(" dev eth0 "), "on {}: {route}", host.name());
     Ok(())

@@ -50,9 +50,9 @@ fn user_chain(cluster: &Cluster) -> Result<()> {
     iptables(&format!("-I DOCKER-USER {rule}"))?;
     let remove_rule = Revert(|| iptables(&format!("-D DOCKER-USER {rule}")));
     expect_closed().context("after the rule was added")?;
-    overlays.carry_traffic()?;
+    overlays.check_connectivity()?;
 
-    Overlays::create(cluster, "later")?.carry_traffic()?;
+    Overlays::create(cluster, "later")?.check_connectivity()?;
     expect_closed().context("after new overlays were created")?;
 
     // Engine 20.10 moves its jumps in FORWARD whenever it creates a network.
@@ -112,9 +112,9 @@ fn no_routing(cluster: &Cluster) -> Result<()> {
     let client = cluster.hosts.client();
     let server = Server::start(client, Ipv6Addr::UNSPECIFIED, PORT)?;
     let addresses: [IpAddr; 2] = [client.address().into(), client.address6().into()];
-    let beyond = addresses.map(|it| Destination::echo("the client", it, PORT, &server));
+    let destinations = addresses.map(|it| Destination::echo("the client", it, PORT, &server));
     let mut matrix = Matrix::default();
-    matrix.open("the manager", manager, &beyond);
-    matrix.closed("its neighbour", &machine, &beyond);
+    matrix.open("the manager", manager, &destinations);
+    matrix.closed("its neighbour", &machine, &destinations);
     matrix.verify()
 }

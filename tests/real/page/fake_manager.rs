@@ -9,14 +9,14 @@ use crate::api::pods::Pod;
 use crate::page::browser::Browser;
 use crate::page::objects::team_link;
 use crate::page::routes::with_traffic;
-use crate::page::visitor::link;
+use crate::page::ui_client::link;
 
 /// The fake engine has no proxy, so the figures come from a fake manager.
 #[tokio::test]
 async fn usage_and_traffic_are_shown() {
     let server = with_traffic().await;
     let link = link(&server, "operator", 3_600_000_000_000).await;
-    let looks = move || {
+    let check_views = move || {
         let views = [
             ("traffic-cluster", "", "Requests per second"),
             ("traffic-routes", "/routes", "2.5%"),
@@ -25,7 +25,10 @@ async fn usage_and_traffic_are_shown() {
         ];
         inspect_views(&link, &views).map(drop)
     };
-    tokio::task::spawn_blocking(looks).await.unwrap().unwrap();
+    tokio::task::spawn_blocking(check_views)
+        .await
+        .unwrap()
+        .unwrap();
     server.stop().await;
 }
 
@@ -33,7 +36,7 @@ async fn usage_and_traffic_are_shown() {
 async fn a_team_switches_its_selector_service() {
     let server = with_team().await;
     let link = team_link(&server, "operator").await;
-    let switches = move || {
+    let switch_selector = move || {
         let browser = inspect_views(
             &link,
             &[
@@ -61,7 +64,7 @@ async fn a_team_switches_its_selector_service() {
         browser.run("document.querySelector('button[value=apply]').click()")?;
         browser.wait_for_text("team_green.1")
     };
-    tokio::task::spawn_blocking(switches)
+    tokio::task::spawn_blocking(switch_selector)
         .await
         .unwrap()
         .unwrap();
@@ -74,7 +77,7 @@ async fn the_containers_of_a_task_are_shown() {
     pod.report(2, 1, ContainerPhase::Running, false);
     let link = link(&pod.server, "operator", 3_600_000_000_000).await;
     let task = format!("/tasks/{}", pod.task);
-    let looks = move || {
+    let check_views = move || {
         let views = [
             ("pod-service", "/services/web", "Readiness probe"),
             ("pod-task", task.as_str(), "Previous logs"),
@@ -86,7 +89,10 @@ async fn the_containers_of_a_task_are_shown() {
         ];
         inspect_views(&link, &views).map(drop)
     };
-    tokio::task::spawn_blocking(looks).await.unwrap().unwrap();
+    tokio::task::spawn_blocking(check_views)
+        .await
+        .unwrap()
+        .unwrap();
     pod.server.stop().await;
 }
 

@@ -10,7 +10,7 @@ use testhosts::{Local, LocalNode, eventually};
 use super::WAIT_LIMIT;
 use crate::page::browser::Browser;
 use crate::page::shell::with_container;
-use crate::page::visitor::link;
+use crate::page::ui_client::link;
 
 /// WebDriver's key codes.
 const TAB: &str = "\u{e004}";
@@ -36,13 +36,13 @@ fn web_ui_views_and_actions_work_in_a_browser() {
     let browser = Browser::open().unwrap();
     let base = browser.sign_in(first, "http://").unwrap();
     check_all_views(&browser, first, &base).unwrap();
-    reaches_everything_by_keyboard(&browser, &base).unwrap();
-    finds_while_typing(&browser, &base).unwrap();
-    deploys_what_is_pasted(&browser, &base).unwrap();
+    check_keyboard_navigation(&browser, &base).unwrap();
+    check_search_suggestions(&browser, &base).unwrap();
+    check_compose_form(&browser, &base).unwrap();
     check_live_events(&browser, first, &base).unwrap();
     check_update_progress(&browser, first, &base).unwrap();
     check_node_loss(&browser, &local, &base).unwrap();
-    scales(&browser, &base).unwrap();
+    check_scale_form(&browser, &base).unwrap();
     check_remote_sign_in(&browser, first).unwrap();
 }
 
@@ -63,16 +63,16 @@ fn an_application_is_created_edited_moved_and_backed_up() {
 async fn web_shell_works_in_a_browser() {
     let (_engine, server, task) = with_container().await;
     let link = link(&server, "admin", 3_600_000_000_000).await;
-    let types = move || {
+    let use_shell = move || {
         let browser = Browser::open()?;
         browser.goto(&link)?;
         browser.press(ENTER)?;
         browser.wait_for_text("Signed in as admin")?;
         let (base, _) = link.split_once("/login").context("an odd link")?;
         browser.goto(&format!("{base}/tasks/{task}/shell"))?;
-        let is_there = "return document.activeElement.closest('#terminal') !== null";
+        let has_focus_script = "return document.activeElement.closest('#terminal') !== null";
         eventually("the terminal has the focus", WAIT_LIMIT, || {
-            ensure!(browser.run(is_there)? == true, "it has not");
+            ensure!(browser.run(has_focus_script)? == true, "it has not");
             Ok(())
         })?;
         browser.press("hello")?;
@@ -82,7 +82,10 @@ async fn web_shell_works_in_a_browser() {
         ensure!(console_errors.is_empty(), "{console_errors:#?}");
         anyhow::Ok(())
     };
-    tokio::task::spawn_blocking(types).await.unwrap().unwrap();
+    tokio::task::spawn_blocking(use_shell)
+        .await
+        .unwrap()
+        .unwrap();
     server.stop().await;
 }
 
@@ -130,9 +133,12 @@ fn check_all_views(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
         let console_errors = browser.console_errors()?;
         ensure!(console_errors.is_empty(), "{name}: {console_errors:#?}");
     }
-    let asked = browser.requested_urls()?;
-    let outside: Vec<&String> = asked.iter().filter(|url| !url.starts_with(base)).collect();
-    ensure!(!asked.is_empty() && outside.is_empty(), "{outside:?}");
+    let requested = browser.requested_urls()?;
+    let outside: Vec<&String> = requested
+        .iter()
+        .filter(|url| !url.starts_with(base))
+        .collect();
+    ensure!(!requested.is_empty() && outside.is_empty(), "{outside:?}");
     Ok(())
 }
 
@@ -158,7 +164,7 @@ fn inspect(browser: &Browser, name: &str) -> Result<()> {
 }
 
 /// Every element that works with a mouse can be focused with the Tab key.
-fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
+fn check_keyboard_navigation(browser: &Browser, base: &str) -> Result<()> {
     browser.goto(&format!("{base}/services"))?;
     let used = "a[href], button, select, input:not([type=hidden])";
     let count = format!("return document.querySelectorAll('{used}').length");
@@ -186,7 +192,7 @@ fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
 }
 
 /// The search suggests matches while typing, and the arrow keys select one.
-fn finds_while_typing(browser: &Browser, base: &str) -> Result<()> {
+fn check_search_suggestions(browser: &Browser, base: &str) -> Result<()> {
     browser.goto(&format!("{base}/nodes"))?;
     browser.press("/")?;
     browser.press("db")?;
@@ -198,7 +204,7 @@ fn finds_while_typing(browser: &Browser, base: &str) -> Result<()> {
 }
 
 /// The Compose form shows errors while typing, and then what deploying would do.
-fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
+fn check_compose_form(browser: &Browser, base: &str) -> Result<()> {
     browser.goto(&format!("{base}/stacks/deploy?stack=shop"))?;
     let write = |more: &str| {
         let file = format!("services:\\n  till:\\n    image: till:1\\n{more}");
@@ -223,8 +229,8 @@ fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
     browser.save_screenshot("plan")?;
     browser.run("document.querySelector('button[value=deploy]').click()")?;
     eventually("the services are shown", WAIT_LIMIT, || {
-        let place = browser.run("return location.pathname")?;
-        ensure!(place == "/page/services", "{place}");
+        let pathname = browser.run("return location.pathname")?;
+        ensure!(pathname == "/page/services", "{pathname}");
         Ok(())
     })?;
     browser.wait_for_text("shop_till")
@@ -238,17 +244,17 @@ fn check_live_events(browser: &Browser, node: &LocalNode, base: &str) -> Result<
     browser.save_screenshot("events").map(drop)
 }
 
-/// Runs `happens` and waits until the page shows `text` without reloading.
+/// Runs `trigger` and waits until the page shows `text` without reloading.
 fn wait_for_live_text(
     browser: &Browser,
     text: &str,
-    happens: impl FnOnce() -> Result<()>,
+    trigger: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     browser.run("window.stays = true")?;
-    happens()?;
+    trigger()?;
     browser.wait_for_text(text)?;
-    let stays = browser.run("return window.stays")?;
-    ensure!(stays == true, "the page was reloaded");
+    let was_not_reloaded = browser.run("return window.stays")?;
+    ensure!(was_not_reloaded == true, "the page was reloaded");
     let console_errors = browser.console_errors()?;
     ensure!(console_errors.is_empty(), "{console_errors:#?}");
     Ok(())
@@ -291,7 +297,7 @@ fn check_node_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
 }
 
 /// Scales a service through the confirmation page, after its dry run.
-fn scales(browser: &Browser, base: &str) -> Result<()> {
+fn check_scale_form(browser: &Browser, base: &str) -> Result<()> {
     browser.goto(&format!("{base}/services/web/scale?replicas=8"))?;
     browser.wait_for_text("web.8")?;
     browser.run("document.querySelector('button.main').click()")?;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use testhosts::{Host, Hosts, eventually, unpack_package};
 
-use super::{all_answer, create_web, curl, swarmr};
+use super::{create_web, curl, swarmr, wait_until_all_nodes_serve};
 use crate::real::{WAIT_LIMIT, cluster, leader};
 
 const NAME: &str = "shop.acme.test";
@@ -19,10 +19,10 @@ const LIFETIME: Duration = Duration::from_secs(75);
 #[test]
 fn a_certificate_is_issued_served_by_every_node_and_renewed_by_the_next_leader() {
     let hosts = cluster(3).unwrap();
-    issued_and_renewed(&hosts).unwrap();
+    check_issuance_and_renewal(&hosts).unwrap();
 }
 
-fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
+fn check_issuance_and_renewal(hosts: &Hosts) -> Result<()> {
     let leader = leader(hosts)?;
     let other = hosts.iter().find(|host| host.name() != leader.name());
     let other = other.context("one host")?;
@@ -37,15 +37,15 @@ fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
     create_web(leader, &format!("--replicas 2 --route {NAME}=80,tls=acme"))?;
 
     let request = format!("--cacert {} https://{NAME}/", issuing_root.display());
-    all_answer(hosts, &request)?;
+    wait_until_all_nodes_serve(hosts, &request)?;
     let first = common_serial(hosts)?;
     for version in ["--tls-max 1.2 --http1.1", "--tlsv1.3 --http2"] {
-        all_answer(hosts, &format!("{version} {request}"))?;
+        wait_until_all_nodes_serve(hosts, &format!("{version} {request}"))?;
     }
     let redirect = format!("-o /dev/null -w '%{{http_code}} %{{redirect_url}}' http://{NAME}/a?b");
     let redirect = curl(hosts, other, &redirect)?.ok()?;
     ensure!(redirect == format!("308 https://{NAME}/a?b"), "{redirect}");
-    ensure!(issued(other)? == 1, "one order serves the cluster");
+    ensure!(issued_count(other)? == 1, "one order serves the cluster");
 
     leader.kill_daemon()?;
     eventually("another manager leads", WAIT_LIMIT, || {
@@ -53,13 +53,16 @@ fn issued_and_renewed(hosts: &Hosts) -> Result<()> {
         Ok(())
     })?;
     leader.start_daemon(&[])?;
-    ensure!(issued(other)? == 1, "it was renewed by the first leader");
+    ensure!(
+        issued_count(other)? == 1,
+        "it was renewed by the first leader"
+    );
     eventually("all nodes serve the renewal", 2 * LIFETIME, || {
         ensure!(common_serial(hosts)? != first, "the first is served");
         Ok(())
     })?;
-    all_answer(hosts, &request)?;
-    ensure!(issued(other)? == 2, "one order renews it");
+    wait_until_all_nodes_serve(hosts, &request)?;
+    ensure!(issued_count(other)? == 2, "one order renews it");
     let listed = swarmr(other, "route ls")?.to_lowercase();
     ensure!(
         listed.contains(NAME) && listed.contains("valid"),
@@ -109,7 +112,7 @@ fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
 }
 
 /// Returns how many certificates Pebble has issued.
-fn issued(host: &Host) -> Result<usize> {
+fn issued_count(host: &Host) -> Result<usize> {
     let log = fs::read_to_string(host.folder().join("log/pebble.log"))?;
     Ok(log.matches("Issued certificate serial").count())
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, IMAGE_TOOLS};
 
-use super::{all_answer, curl, status};
+use super::{curl, status, wait_until_all_nodes_serve};
 use crate::real::cluster;
 
 #[test]
@@ -35,7 +35,7 @@ fn examples(hosts: &Hosts) -> Result<()> {
         ("http://app.localhost/api/status.json", r#""status": "ok""#),
         ("-u admin:change-me private.localhost", "Members only"),
     ] {
-        all_answer(hosts, request)?;
+        wait_until_all_nodes_serve(hosts, request)?;
         let body = curl(hosts, host, request)?.ok()?;
         ensure!(body.contains(text), "{request}: {body}");
     }

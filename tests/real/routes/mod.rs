@@ -63,7 +63,7 @@ fn extended_a_route_that_only_fails_is_a_problem() -> Result<()> {
 }
 
 /// Waits until every node answers a request successfully.
-pub(super) fn all_answer(hosts: &Hosts, arguments: &str) -> Result<()> {
+pub(super) fn wait_until_all_nodes_serve(hosts: &Hosts, arguments: &str) -> Result<()> {
     hosts.iter().try_for_each(|node| {
         eventually(&format!("{} answers", node.name()), WAIT_LIMIT, || {
             let status = status(hosts, node, arguments)?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
-use super::{all_answer, create_web, curl, swarmr};
+use super::{create_web, curl, swarmr, wait_until_all_nodes_serve};
 use crate::real::{WAIT_LIMIT, cluster_with_one_manager, running, shorten_conntrack_timeout};
 
 const URL: &str = "http://web.test";
@@ -16,14 +16,14 @@ fn requests_drive_a_canary_a_rollback_and_scaling_from_zero() {
     // The proxy must reach tasks that have no route out of their network.
     swarmr(&hosts[0], "network create --driver overlay --internal back").unwrap();
     create_web(&hosts[0], "--network back --replicas 2 --route web.test=80").unwrap();
-    all_answer(&hosts, URL).unwrap();
+    wait_until_all_nodes_serve(&hosts, URL).unwrap();
     canary(&hosts).unwrap();
-    rolls_back(&hosts).unwrap();
-    wakes(&hosts).unwrap();
+    check_rollback(&hosts).unwrap();
+    check_scale_from_zero(&hosts).unwrap();
 }
 
 /// Sends `count` requests, and returns how many the second version answered.
-fn answered_by_second(hosts: &Hosts, count: usize) -> Result<usize> {
+fn count_v2_responses(hosts: &Hosts, count: usize) -> Result<usize> {
     let bodies = curl(hosts, &hosts[0], &format!("'{URL}/[1-{count}]'"))?.ok()?;
     ensure!(bodies.matches("version=").count() == count, "{bodies}");
     Ok(bodies.matches("version=2").count())
@@ -37,22 +37,22 @@ fn canary(hosts: &Hosts) -> Result<()> {
         &format!("{UPDATE} {steps} --image {IMAGE_WEB_2} web"),
     )?;
     eventually("the new task serves", WAIT_LIMIT, || {
-        ensure!(answered_by_second(hosts, 100)? > 0);
+        ensure!(count_v2_responses(hosts, 100)? > 0);
         Ok(())
     })?;
     // Five standard deviations, if backends are chosen at random.
-    let share = answered_by_second(hosts, 1000)?;
+    let share = count_v2_responses(hosts, 1000)?;
     ensure!((53..=147).contains(&share), "{share} of 1000");
     eventually("the step is promoted", WAIT_LIMIT, || {
         swarmr(&hosts[0], "service promote --detach web")
     })?;
-    reaches(&hosts[0], "completed")?;
-    ensure!(answered_by_second(hosts, 20)? == 20);
+    wait_for_update_state(&hosts[0], "completed")?;
+    ensure!(count_v2_responses(hosts, 20)? == 20);
     Ok(())
 }
 
 /// The new tasks run and listen, but close each connection without a response.
-fn rolls_back(hosts: &Hosts) -> Result<()> {
+fn check_rollback(hosts: &Hosts) -> Result<()> {
     let update =
         format!("{UPDATE} --update-max-error-rate 5% --update-steps 50% --image {IMAGE_TOOLS}");
     let mut words: Vec<&str> = update.split(' ').collect();
@@ -64,18 +64,18 @@ fn rolls_back(hosts: &Hosts) -> Result<()> {
         ensure!(state.starts_with("rollback"), "{state}");
         Ok(())
     })?;
-    reaches(&hosts[0], "rollback_completed")?;
-    ensure!(answered_by_second(hosts, 20)? == 20);
+    wait_for_update_state(&hosts[0], "rollback_completed")?;
+    ensure!(count_v2_responses(hosts, 20)? == 20);
     Ok(())
 }
 
-fn wakes(hosts: &Hosts) -> Result<()> {
+fn check_scale_from_zero(hosts: &Hosts) -> Result<()> {
     let autoscale = "--autoscale min=0,max=2,requests=100/s,scale-down-after=10s";
     swarmr(&hosts[0], &format!("{UPDATE} {autoscale} web"))?;
     eventually("the service sleeps", 4 * WAIT_LIMIT, || {
         running(hosts, "web", 0)
     })?;
-    ensure!(answered_by_second(hosts, 1)? == 1);
+    ensure!(count_v2_responses(hosts, 1)? == 1);
     Ok(())
 }
 
@@ -85,7 +85,7 @@ fn update_status(host: &Host, field: &str) -> Result<String> {
     Ok(value.unwrap_or_default().to_owned())
 }
 
-fn reaches(host: &Host, expected: &str) -> Result<()> {
+fn wait_for_update_state(host: &Host, expected: &str) -> Result<()> {
     eventually(expected, WAIT_LIMIT, || {
         let state = update_status(host, "State")?;
         ensure!(state == expected, "{}", update_status(host, "Message")?);

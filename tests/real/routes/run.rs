@@ -5,16 +5,16 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{all_answer, curl, status, swarmr};
+use super::{curl, status, swarmr, wait_until_all_nodes_serve};
 use crate::real::{WAIT_LIMIT, cluster};
 
 #[test]
 fn run_prints_a_url_that_answers_and_updates_the_service_when_repeated() {
     let hosts = cluster(2).unwrap();
-    runs(&hosts).unwrap();
+    check_run(&hosts).unwrap();
 }
 
-fn runs(hosts: &Hosts) -> Result<()> {
+fn check_run(hosts: &Hosts) -> Result<()> {
     let host = &hosts[0];
     ensure!(proxies(host).is_empty(), "a proxy runs without routes");
     let page = host.folder().join("index.html");
@@ -42,7 +42,7 @@ fn runs(hosts: &Hosts) -> Result<()> {
     let root = host.folder().join("ca.pem");
     fs::write(&root, swarmr(host, "route ca")?)?;
     let secure = format!("--cacert {} https://site.localhost/", root.display());
-    all_answer(hosts, &secure)?;
+    wait_until_all_nodes_serve(hosts, &secure)?;
     ensure!(status(hosts, host, "http://unknown.localhost/")? == 404);
 
     let over_ipv6 = host.sh("curl -sSf -H 'Host: site.localhost' 'http://[::1]/'")?;
@@ -56,17 +56,17 @@ fn runs(hosts: &Hosts) -> Result<()> {
     for process in host.processes_named(&["swarmr", "proxy"]) {
         process.kill();
     }
-    all_answer(hosts, &secure)?;
+    wait_until_all_nodes_serve(hosts, &secure)?;
 
     // One of two managers has no quorum, and serves the routes that it saved.
     hosts[1].kill_daemon()?;
     host.kill_daemon()?;
-    all_answer(hosts, &secure)?;
+    wait_until_all_nodes_serve(hosts, &secure)?;
     for process in host.processes_named(&["swarmr", "proxy"]) {
         process.kill();
     }
     host.start_daemon(&[])?;
-    all_answer(hosts, &secure)?;
+    wait_until_all_nodes_serve(hosts, &secure)?;
     hosts[1].start_daemon(&[])?;
 
     eventually("a quorum", WAIT_LIMIT, || swarmr(host, "service rm site"))?;

@@ -6,13 +6,13 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_WEB_1, IMAGE_WEB_2};
 
 use super::Rule;
-use super::stage::TestCluster;
+use super::test_cluster::TestCluster;
 use super::web::serve;
 use crate::real::{check_no_failed_requests, published};
 
 pub(super) const RULES: &[Rule] = &[("steps: promote, pause, resume", steps)];
 pub(super) const EXTENDED_RULES: &[Rule] = &[
-    ("steps: promoted to the end at once", to_the_end),
+    ("steps: promoted to the end at once", full_promotion),
     ("steps advance automatically after their delay", timed_steps),
     ("steps outlive the leader", leader_lost),
 ];
@@ -61,12 +61,12 @@ fn steps(cluster: &TestCluster) -> Result<String> {
         Ok(())
     })?;
     cluster.swarmr("service pause web")?;
-    cluster.update_is("web", "paused")?;
+    cluster.wait_for_update_state("web", "paused")?;
     cluster.swarmr("service update --detach --quiet --update-delay 0s web")?;
     wait_for_stable_versions(cluster, (2, 4))?;
     cluster.swarmr("service resume --quiet web")?;
-    cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
-    cluster.update_is("web", "completed")?;
+    cluster.wait_for_image("web", IMAGE_WEB_2, 6)?;
+    cluster.wait_for_update_state("web", "completed")?;
     let after = check_no_failed_requests(&probe)?;
     Ok(format!(
         "5+1, promoted: 3+3, paused at 2+4, resumed: 0+6; {} requests, 0 failed",
@@ -74,13 +74,13 @@ fn steps(cluster: &TestCluster) -> Result<String> {
     ))
 }
 
-fn to_the_end(cluster: &TestCluster) -> Result<String> {
+fn full_promotion(cluster: &TestCluster) -> Result<String> {
     let probe = serve(cluster, 6, "--update-order start-first")?;
     cluster.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
     wait_for_stable_versions(cluster, (5, 1))?;
     cluster.swarmr("service promote --full --quiet web")?;
-    cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
-    cluster.update_is("web", "completed")?;
+    cluster.wait_for_image("web", IMAGE_WEB_2, 6)?;
+    cluster.wait_for_update_state("web", "completed")?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "5+1, promoted once: 0+6; {} requests, 0 failed",
@@ -96,7 +96,7 @@ fn timed_steps(cluster: &TestCluster) -> Result<String> {
         ensure!(now == (3, 1), "{now:?} run");
         Ok(())
     })?;
-    let all = cluster.all_of_image("web", IMAGE_WEB_2, 4)?;
+    let all = cluster.wait_for_image("web", IMAGE_WEB_2, 4)?;
     Ok(format!("3+1, then automatically {all:?} of web:2"))
 }
 
@@ -107,8 +107,8 @@ fn leader_lost(cluster: &TestCluster) -> Result<String> {
     wait_for_stable_versions(cluster, (3, 1))?;
     let leader = cluster.leader()?;
     // Exclude the dead daemon's host, whose load-balancing tables become stale.
-    let living = |host: &Host| host.name() != leader.name();
-    probe.set_targets(published(&cluster.hosts, living));
+    let is_survivor = |host: &Host| host.name() != leader.name();
+    probe.set_targets(published(&cluster.hosts, is_survivor));
     leader.kill_daemon()?;
     cluster.wait_for_new_leader(leader)?;
     wait_for_stable_versions(cluster, (3, 1))?;
@@ -118,8 +118,8 @@ fn leader_lost(cluster: &TestCluster) -> Result<String> {
     })?;
     wait_for_stable_versions(cluster, (2, 2))?;
     cluster.swarmr("service promote --quiet web")?;
-    cluster.all_of_image("web", IMAGE_WEB_2, 4)?;
-    cluster.update_is("web", "completed")?;
+    cluster.wait_for_image("web", IMAGE_WEB_2, 4)?;
+    cluster.wait_for_update_state("web", "completed")?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "3+1 with {} and after it was killed, promoted: 2+2, 0+4; {} requests, 0 failed",

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use testhosts::unpack_package;
 
 use super::journal::Journal;
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::web::cluster_with_app_network;
 
 const MEMBER: &str = r#"name=$(hostname)
@@ -56,7 +56,7 @@ fn run(cluster: &TestCluster) -> Result<()> {
          --slot-volume data:/data --min-available 2 --readiness-probe {HEALTH} --update-monitor 1s \
          --startup-probe grpc=2379,period=1s,failures=120 --restart-delay 1s tools:latest /shared/member"
     ))?;
-    cluster.spread("etcd", [1, 1, 1])?;
+    cluster.wait_for_spread("etcd", [1, 1, 1])?;
     cluster.create(
         "writer",
         &format!("{common} --constraint node.hostname==h1 tools:latest /shared/writer"),
@@ -74,7 +74,7 @@ fn run(cluster: &TestCluster) -> Result<()> {
     // The timeout stops the member of h2, which cannot move without its volume. The budget then
     // keeps the member of h3 running beyond its own timeout.
     with_quorum(cluster, "node drain --wait --timeout 1s h2")?;
-    cluster.spread("etcd", [1, 0, 1])?;
+    cluster.wait_for_spread("etcd", [1, 0, 1])?;
     cluster.swarmr("node drain --timeout 1s h3")?;
     cluster.wait_for_task_reason("etcd", "budget")?;
     cluster.consistently(Duration::from_secs(5), || {

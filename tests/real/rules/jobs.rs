@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
 use super::Rule;
-use super::stage::{Container, TestCluster};
+use super::test_cluster::{Container, TestCluster};
 
 pub(super) const RULES: &[Rule] = &[(
     "a job reaches its completions within its concurrency limit",
@@ -17,7 +17,10 @@ pub(super) const EXTENDED_RULES: &[Rule] = &[
     ("a job that fails", failing),
     ("a job on each node, also on those that come later", global),
     ("another run of a job", another_run),
-    ("a scheduled job by hand: forbid, allow, replace", by_hand),
+    (
+        "a scheduled job by hand: forbid, allow, replace",
+        manual_run,
+    ),
 ];
 /// Takes a minute, so other rules run between `BEGIN` and `END`.
 pub(super) const BEGIN: Rule = ("a schedule of each minute", begin_schedule);
@@ -26,7 +29,7 @@ pub(super) const END: Rule = ("the schedule has run it", scheduled);
 const DUE_WITHIN: Duration = Duration::from_secs(120);
 
 /// Counts a service's containers by host. All must have exited with this code.
-fn ended(cluster: &TestCluster, service: &str, code: i64) -> Result<[usize; 3]> {
+fn count_exited(cluster: &TestCluster, service: &str, code: i64) -> Result<[usize; 3]> {
     let mut counts = [0; 3];
     for container in cluster.containers(service)? {
         ensure!(
@@ -85,7 +88,7 @@ fn replicated(cluster: &TestCluster) -> Result<String> {
         ensure!(runs == ["0 completed created 6"], "{runs:?}");
         Ok(runs)
     })?;
-    let counts = ended(cluster, "import", 0)?;
+    let counts = count_exited(cluster, "import", 0)?;
     let sum: usize = counts.iter().sum();
     ensure!(sum == 6, "{counts:?} containers have exited");
     let containers = cluster.containers("import")?;
@@ -120,7 +123,7 @@ fn failing(cluster: &TestCluster) -> Result<String> {
          --restart-delay 100ms tools:latest sh -c 'exit 7'",
     )?;
     ensure!(failed.code == Some(10), "{failed}");
-    let counts = ended(cluster, "wrong", 7)?;
+    let counts = count_exited(cluster, "wrong", 7)?;
     let sum: usize = counts.iter().sum();
     ensure!(sum == 2, "{counts:?} containers have exited");
     let runs = runs(cluster, "wrong")?;
@@ -138,11 +141,11 @@ fn global(cluster: &TestCluster) -> Result<String> {
     cluster.swarmr(
         "service create --quiet --name scrub --mode global-job tools:latest sh -c 'exit 0'",
     )?;
-    let two = ended(cluster, "scrub", 0)?;
+    let two = count_exited(cluster, "scrub", 0)?;
     ensure!(two == [1, 0, 1], "{two:?} have exited");
     cluster.swarmr("node activate h2")?;
     let three = cluster.until("one has exited on each node", || {
-        let counts = ended(cluster, "scrub", 0)?;
+        let counts = count_exited(cluster, "scrub", 0)?;
         ensure!(counts == [1, 1, 1], "{counts:?}");
         Ok(counts)
     })?;
@@ -156,11 +159,11 @@ fn another_run(cluster: &TestCluster) -> Result<String> {
         "service create --quiet --name again --mode replicated-job --replicas 2 tools:latest \
          sh -c 'exit 0'",
     )?;
-    let first: usize = ended(cluster, "again", 0)?.iter().sum();
+    let first: usize = count_exited(cluster, "again", 0)?.iter().sum();
     cluster.swarmr("service run-now --quiet again")?;
-    let second: usize = ended(cluster, "again", 0)?.iter().sum();
+    let second: usize = count_exited(cluster, "again", 0)?.iter().sum();
     cluster.swarmr("service update --quiet --force again")?;
-    let third: usize = ended(cluster, "again", 0)?.iter().sum();
+    let third: usize = count_exited(cluster, "again", 0)?.iter().sum();
     ensure!(
         (first, second, third) == (2, 4, 6),
         "{first}, {second}, {third} have exited"
@@ -179,7 +182,7 @@ fn another_run(cluster: &TestCluster) -> Result<String> {
     ))
 }
 
-fn by_hand(cluster: &TestCluster) -> Result<String> {
+fn manual_run(cluster: &TestCluster) -> Result<String> {
     cluster.create(
         "backup",
         "--mode cron-job --schedule @yearly --concurrency forbid tools:latest",
@@ -236,7 +239,7 @@ fn scheduled(cluster: &TestCluster) -> Result<String> {
             "{runs:?}"
         );
         // The next minute's run may be half finished.
-        let counts = ended(cluster, "tick", 0)?;
+        let counts = count_exited(cluster, "tick", 0)?;
         let sum: usize = counts.iter().sum();
         ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have exited");
         Ok((counts, runs))

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
-use super::stage::TestCluster;
+use super::test_cluster::TestCluster;
 
 pub(super) struct Journal(TempDir);
 
@@ -48,7 +48,7 @@ impl Journal {
     }
 
     /// Waits for as many lines as `expected` has, checks them, and empties the journal.
-    pub(super) fn shows(&self, cluster: &TestCluster, expected: &[&str]) -> Result<()> {
+    pub(super) fn expect_lines(&self, cluster: &TestCluster, expected: &[&str]) -> Result<()> {
         let lines = self.take(cluster, expected.len())?;
         ensure!(lines == expected, "{lines:?} instead of {expected:?}");
         Ok(())

@@ -18,9 +18,9 @@ mod rollouts;
 mod schedules;
 mod scheduling;
 mod sharing;
-mod stage;
 mod starting;
 mod task_files;
+mod test_cluster;
 mod web;
 
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ use std::panic::resume_unwind;
 use std::time::Instant;
 
 use anyhow::Result;
-use stage::TestCluster;
+use test_cluster::TestCluster;
 
 /// A rule's name and the function that verifies it. The function returns what it observed.
 type Rule = (&'static str, fn(&TestCluster) -> Result<String>);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::eventually;
 
-use super::stage::{Container, Managers, TestCluster};
+use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::{cluster_with_app_network, fewest, serve};
 use super::{Rule, jobs, run_rules};
-use crate::real::{check_no_failed_requests, recorded_as_running};
+use crate::real::{check_no_failed_requests, wait_for_running_status};
 
 const EXTENDED_RULES: &[Rule] = &[
     ("a drain is a rolling move, stop-first", stop_first),
@@ -49,14 +49,14 @@ fn extended_job_and_drain_rules() {
 /// Drains h2, which has some of the six tasks of `web`, and returns the observations.
 fn drained(cluster: &TestCluster, flags: &str, at_least: usize) -> Result<String> {
     let probe = serve(cluster, 6, &format!("--update-parallelism 2 {flags}"))?;
-    let before = cluster.spread("web", [2, 2, 2])?;
+    let before = cluster.wait_for_spread("web", [2, 2, 2])?;
     let drain = "node drain --wait --timeout 60s --quiet h2";
     let (fewest, after) = fewest(cluster, 6, || {
         cluster.swarmr(drain)?;
         // h2 is empty, but the last replacements may still be starting on other nodes.
         let left = cluster.counts("web")?[1];
         ensure!(left == 0, "{left} run on h2 once it is drained");
-        cluster.spread("web", [3, 0, 3])
+        cluster.wait_for_spread("web", [3, 0, 3])
     })?;
     ensure!(
         fewest >= at_least,
@@ -80,9 +80,9 @@ fn start_first(cluster: &TestCluster) -> Result<String> {
 /// Global tasks leave last, because other tasks may depend on them, for example on a log agent.
 fn global_last(cluster: &TestCluster) -> Result<String> {
     cluster.create("agent", "--mode global tools:latest")?;
-    cluster.spread("agent", [1, 1, 1])?;
+    cluster.wait_for_spread("agent", [1, 1, 1])?;
     let probe = serve(cluster, 6, "--update-order start-first --update-delay 1s")?;
-    let before = cluster.spread("web", [2, 2, 2])?;
+    let before = cluster.wait_for_spread("web", [2, 2, 2])?;
     let on_h2 = |service: &str| -> Result<Vec<Container>> {
         let mut running = cluster.running(service)?;
         running.retain(|container| container.host == 1);
@@ -91,8 +91,8 @@ fn global_last(cluster: &TestCluster) -> Result<String> {
     let agent = on_h2("agent")?;
     let web = on_h2("web")?;
     cluster.swarmr("node drain --wait --timeout 60s --quiet h2")?;
-    let agents = cluster.spread("agent", [1, 0, 1])?;
-    let after = cluster.spread("web", [3, 0, 3])?;
+    let agents = cluster.wait_for_spread("agent", [1, 0, 1])?;
+    let after = cluster.wait_for_spread("web", [3, 0, 3])?;
     let (_, agent_end) = cluster.lifetime(&agent[0])?;
     let mut ends = Vec::new();
     for container in &web {
@@ -117,7 +117,7 @@ fn global_last(cluster: &TestCluster) -> Result<String> {
 fn rebalance(cluster: &TestCluster) -> Result<String> {
     cluster.swarmr("node pause h2")?;
     let probe = serve(cluster, 4, "--update-order start-first")?;
-    let paused = cluster.spread("web", [2, 0, 2])?;
+    let paused = cluster.wait_for_spread("web", [2, 0, 2])?;
     cluster.swarmr("node activate h2")?;
     let ids = cluster.ids("web")?;
     cluster.consistently(Duration::from_secs(1), || {
@@ -127,13 +127,13 @@ fn rebalance(cluster: &TestCluster) -> Result<String> {
     // Tasks on a paused node stay there.
     cluster.swarmr("node pause h1")?;
     cluster.swarmr("service scale --detach web=6")?;
-    let scaled = cluster.spread("web", [2, 2, 2])?;
+    let scaled = cluster.wait_for_spread("web", [2, 2, 2])?;
     cluster.swarmr("service scale --detach web=9")?;
     let uneven = cluster.counted("web", "9, 2 on h1", |[h1, h2, h3]| h1 == 2 && h2 + h3 == 7)?;
     cluster.swarmr("node activate h1")?;
     let (fewest, even) = fewest(cluster, 9, || {
         cluster.swarmr("service rebalance web")?;
-        cluster.spread("web", [3, 3, 3])
+        cluster.wait_for_spread("web", [3, 3, 3])
     })?;
     ensure!(fewest >= 9, "{fewest} containers served at a time, not 9");
     let window = check_no_failed_requests(&probe)?;
@@ -146,8 +146,8 @@ fn rebalance(cluster: &TestCluster) -> Result<String> {
 
 fn blocked(cluster: &TestCluster) -> Result<String> {
     cluster.create("only", "--constraint node.hostname==h2 tools:latest")?;
-    let before = cluster.spread("only", [0, 1, 0])?;
-    recorded_as_running(&cluster.hosts[0], "only", 1)?;
+    let before = cluster.wait_for_spread("only", [0, 1, 0])?;
+    wait_for_running_status(&cluster.hosts[0], "only", 1)?;
     let ids = cluster.ids("only")?;
     cluster.swarmr("node drain h2")?;
     let reason = cluster.wait_for_task_reason("only", "cannot leave its node")?;
@@ -168,11 +168,11 @@ fn begin_auto(cluster: &TestCluster) -> Result<String> {
         "auto",
         "--replicas 4 --rebalance auto --constraint node.hostname!=h2 tools:latest",
     )?;
-    let before = cluster.spread("auto", [4, 0, 0])?;
+    let before = cluster.wait_for_spread("auto", [4, 0, 0])?;
     cluster.create("each", "--mode global tools:latest")?;
-    let two = cluster.spread("each", [1, 1, 0])?;
+    let two = cluster.wait_for_spread("each", [1, 1, 0])?;
     cluster.join(2)?;
-    let three = cluster.spread("each", [1, 1, 1])?;
+    let three = cluster.wait_for_spread("each", [1, 1, 1])?;
     cluster.consistently(Duration::from_secs(1), || {
         let now = cluster.counts("auto")?;
         ensure!(now == before, "{now:?} at once");

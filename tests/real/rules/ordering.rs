@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::journal::Journal;
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::web::cluster_with_app_network;
 use super::{Rule, run_rules, sharing};
 
@@ -62,7 +62,7 @@ fn ordered(cluster: &TestCluster) -> Result<String> {
                 .collect::<Vec<_>>()
         };
         let lines: Vec<String> = slots.iter().flat_map(of_slot).collect();
-        journal.shows(
+        journal.expect_lines(
             cluster,
             &lines.iter().map(String::as_str).collect::<Vec<_>>(),
         )
@@ -132,12 +132,12 @@ fn taints(cluster: &TestCluster) -> Result<String> {
             "tolerant",
             "--mode global --toleration gpu --constraint 'node.labels.zone in (b,c)' tools:latest",
         )?;
-        cluster.spread("plain", [1, 1, 0])?;
-        cluster.spread("tolerant", [0, 1, 1])?;
+        cluster.wait_for_spread("plain", [1, 1, 0])?;
+        cluster.wait_for_spread("tolerant", [0, 1, 1])?;
         cluster.create("stuck", "--constraint node.labels.zone==c tools:latest")?;
         let reason = cluster.wait_for_task_reason("stuck", "taint")?;
         cluster.swarmr("node update --taint-add gpu:NoExecute h2")?;
-        cluster.spread("plain", [1, 0, 0])?;
+        cluster.wait_for_spread("plain", [1, 0, 0])?;
         cluster.consistently(Duration::from_secs(1), || {
             ensure!(cluster.counts("tolerant")? == [0, 1, 1], "it was evicted");
             Ok(())

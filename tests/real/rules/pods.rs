@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use super::journal::Journal;
-use super::stage::{Container, Managers, TestCluster};
+use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
 use super::{Rule, run_rules};
 use crate::real::tolerate_daemon_restarts;
@@ -143,10 +143,10 @@ fn order(cluster: &TestCluster) -> Result<String> {
         "second starts",
         "main starts",
     ];
-    journal.shows(cluster, &started)?;
+    journal.expect_lines(cluster, &started)?;
     cluster.swarmr("service rm pod")?;
     let stopped = ["main preStop", "main stops", "second stops", "first stops"];
-    journal.shows(cluster, &stopped)?;
+    journal.expect_lines(cluster, &stopped)?;
     Ok(format!("{started:?}, then {stopped:?}"))
 }
 
@@ -203,7 +203,7 @@ fn job(cluster: &TestCluster) -> Result<String> {
          --container-opt server:startup-probe=tcp=80,period=1s,failures=30 \
          tools:latest wget -qO- 127.0.0.1",
     )?;
-    cluster.spread("batch", [0; 3])?;
+    cluster.wait_for_spread("batch", [0; 3])?;
     let logs = cluster.swarmr("service logs --raw batch")?;
     ensure!(logs.starts_with("version=1"), "the job printed {logs:?}");
     let tasks = cluster.tasks("batch")?;
@@ -312,7 +312,7 @@ fn without_quorum(cluster: &TestCluster) -> Result<String> {
 
     let others = [&cluster.hosts[1], &cluster.hosts[2]];
     others.iter().try_for_each(|host| host.kill_daemon())?;
-    let alone = || -> Result<()> {
+    let check_without_quorum = || -> Result<()> {
         kill(cluster, &main)?;
         let main = successor(cluster, "pod", &main)?;
         cluster.wait_for_output(&main, secrets, "hush hush")?;
@@ -327,7 +327,7 @@ fn without_quorum(cluster: &TestCluster) -> Result<String> {
         );
         Ok(())
     };
-    let result = alone();
+    let result = check_without_quorum();
     others.iter().try_for_each(|host| host.start_daemon(&[]))?;
     cluster.until("all nodes are back", || {
         cluster.hosts[0].swarmr_api()?.ensure_stable(3, 3)

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::Host;
 
 use super::journal::Journal;
-use super::stage::{Container, Managers, TestCluster};
+use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
 use super::{Rule, run_rules, task_files};
 
@@ -47,27 +47,30 @@ http {
 }"#;
 
 /// Returns the host names that 30 requests get, or `failed`.
-fn answers(run: impl Fn(&str) -> Result<String>, request: &str) -> Result<BTreeSet<String>> {
+fn responding_servers(
+    run: impl Fn(&str) -> Result<String>,
+    request: &str,
+) -> Result<BTreeSet<String>> {
     let script = format!("for i in $(busybox seq 30); do {request} || echo failed; done");
     Ok(run(&script)?.lines().map(str::to_owned).collect())
 }
 
 /// Waits until the VIP, the published port, the route and DNS lead to exactly these slots.
-fn served_by(cluster: &TestCluster, client: &Container, slots: &[&str]) -> Result<()> {
+fn wait_until_served_by(cluster: &TestCluster, client: &Container, slots: &[&str]) -> Result<()> {
     let outside: &Host = &cluster.hosts[1];
     let node = cluster.hosts[2].address();
     let in_task = |script: &str| cluster.exec(client, script);
     let on_host = |script: &str| outside.sh(script)?.ok();
     cluster.until(&format!("{slots:?} serve"), || {
         for (path, servers) in [
-            ("the VIP", answers(in_task, "wget -qO- web")?),
+            ("the VIP", responding_servers(in_task, "wget -qO- web")?),
             (
                 "the port",
-                answers(on_host, &format!("curl -sfm 2 {node}:8080"))?,
+                responding_servers(on_host, &format!("curl -sfm 2 {node}:8080"))?,
             ),
             (
                 "the route",
-                answers(on_host, &format!("curl -sfm 2 -H 'Host: web.test' {node}"))?,
+                responding_servers(on_host, &format!("curl -sfm 2 -H 'Host: web.test' {node}"))?,
             ),
         ] {
             ensure!(servers.iter().eq(slots), "{path} leads to {servers:?}");
@@ -95,16 +98,16 @@ fn readiness(cluster: &TestCluster) -> Result<String> {
             journal.mount()
         ),
     )?;
-    let client = cluster.only("client")?;
+    let client = cluster.wait_for_only_container("client")?;
     let first = cluster.slot("web", 1)?;
-    served_by(cluster, &client, &["slot1", "slot2"])?;
+    wait_until_served_by(cluster, &client, &["slot1", "slot2"])?;
     let before = cluster.ids("web")?;
     cluster.exec(&first, ": >/tmp/unready")?;
-    served_by(cluster, &client, &["slot2"])?;
+    wait_until_served_by(cluster, &client, &["slot2"])?;
     let tasks = cluster.swarmr("service ps --no-trunc web")?;
     ensure!(tasks.contains("503"), "the reason is not shown:\n{tasks}");
     cluster.exec(&first, "busybox rm /tmp/unready")?;
-    served_by(cluster, &client, &["slot1", "slot2"])?;
+    wait_until_served_by(cluster, &client, &["slot1", "slot2"])?;
     ensure!(cluster.ids("web")? == before, "a container was replaced");
     Ok("it left the VIP, the published port, the route and DNS, and returned".to_owned())
 }
@@ -125,11 +128,11 @@ fn liveness(cluster: &TestCluster) -> Result<String> {
         ),
     )?;
     cluster.wait_for_task_reason("slow", "Running Running")?;
-    journal.shows(cluster, &["starts"])?;
-    let first = cluster.only("slow")?;
+    journal.expect_lines(cluster, &["starts"])?;
+    let first = cluster.wait_for_only_container("slow")?;
     cluster.exec(&first, "kill $(cat /run/nginx.pid)")?;
     let reason = cluster.wait_for_task_reason("slow", "liveness probe")?;
-    journal.shows(cluster, &["starts"])?;
+    journal.expect_lines(cluster, &["starts"])?;
     Ok(format!("it survived its slow start; then {reason}"))
 }
 
@@ -140,7 +143,7 @@ fn update(cluster: &TestCluster) -> Result<String> {
         "service create --name web {flags} --readiness-probe tcp=80,period=1s --update-monitor 500ms \
          --stop-grace-period 1s web:1"
     ))?;
-    cluster.all_of_image("web", "web:1", 2)?;
+    cluster.wait_for_image("web", "web:1", 2)?;
     let before = cluster.ids("web")?;
     cluster.swarmr("service update -d --image tools:latest web")?;
     cluster.counted("web", "3", |counts| counts.iter().sum::<usize>() == 3)?;
@@ -151,6 +154,8 @@ fn update(cluster: &TestCluster) -> Result<String> {
         Ok(())
     })?;
     cluster.swarmr("service update --image web:2 web")?;
-    cluster.all_of_image("web", "web:2", 2).context("the fix")?;
+    cluster
+        .wait_for_image("web", "web:2", 2)
+        .context("the fix")?;
     Ok(format!("both old tasks stayed: {reason}"))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testhosts::IMAGE_WEB_2;
 
 use super::Rule;
-use super::stage::{Container, TestCluster};
+use super::test_cluster::{Container, TestCluster};
 
 pub(super) const RULES: &[Rule] = &[
     ("CPUs that are reserved", cpus),
@@ -46,12 +46,12 @@ fn cpus(cluster: &TestCluster) -> Result<String> {
         "big",
         &format!("--replicas 4 --reserve-cpu {large} tools:latest"),
     )?;
-    let three = cluster.spread("big", [1, 1, 1])?;
+    let three = cluster.wait_for_spread("big", [1, 1, 1])?;
     let reason = "insufficient resources on 3 nodes";
     cluster.wait_for_task_reason("big", reason)?;
-    let remedy = "suggestion: reserve";
+    let suggestion = "suggestion: reserve";
     let explained = cluster.swarmr("service explain big")?;
-    ensure!(explained.contains(remedy), "{explained}");
+    ensure!(explained.contains(suggestion), "{explained}");
     cluster.swarmr(&format!(
         "service update --detach --quiet --reserve-cpu {small} --update-parallelism 0 big"
     ))?;
@@ -79,7 +79,7 @@ fn counted(cluster: &TestCluster) -> Result<String> {
         "store",
         "--replicas 3 --restart-delay 100ms --generic-resource ssd=1 tools:latest",
     )?;
-    let two = cluster.spread("store", [0, 0, 2])?;
+    let two = cluster.wait_for_spread("store", [0, 0, 2])?;
     let reason = "insufficient resources on 3 nodes";
     cluster.wait_for_task_reason("store", reason)?;
     for container in cluster.running("store")? {
@@ -98,9 +98,9 @@ fn counted(cluster: &TestCluster) -> Result<String> {
         cluster.hosts[2].start_daemon(flags)
     };
     restart(&fewer)?;
-    let one = cluster.spread("store", [0, 0, 1])?;
+    let one = cluster.wait_for_spread("store", [0, 0, 1])?;
     restart(&FLAGS)?;
-    let again = cluster.spread("store", [0, 0, 2])?;
+    let again = cluster.wait_for_spread("store", [0, 0, 2])?;
     Ok(format!(
         "three, h3 has two: {two:?}, {reason:?}; it has one: {one:?}; two: {again:?}"
     ))
@@ -111,7 +111,7 @@ fn named(cluster: &TestCluster) -> Result<String> {
         "player",
         "--replicas 2 --generic-resource card=1 tools:latest",
     )?;
-    let two = cluster.spread("player", [0, 0, 2])?;
+    let two = cluster.wait_for_spread("player", [0, 0, 2])?;
     let cards = cluster
         .running("player")?
         .iter()
@@ -139,7 +139,7 @@ fn gpus(cluster: &TestCluster) -> Result<String> {
         "train",
         "--replicas 3 --gpus 1 --update-order start-first --update-monitor 500ms tools:latest",
     )?;
-    let two = cluster.spread("train", [0, 0, 2])?;
+    let two = cluster.wait_for_spread("train", [0, 0, 2])?;
     let reason = "device missing or in use on 3 nodes";
     cluster.wait_for_task_reason("train", reason)?;
     let mut given = BTreeSet::new();
@@ -163,9 +163,9 @@ fn gpus(cluster: &TestCluster) -> Result<String> {
         Ok(())
     })?;
     cluster.swarmr("service scale --detach train=1")?;
-    let one = cluster.spread("train", [0, 0, 1])?;
+    let one = cluster.wait_for_spread("train", [0, 0, 1])?;
     cluster.create("next", "--gpus 1 tools:latest")?;
-    let next = cluster.spread("next", [0, 0, 1])?;
+    let next = cluster.wait_for_spread("next", [0, 0, 1])?;
     Ok(format!(
         "three, h3 has two: {two:?} with {given:?}, {reason:?}; two updated \
          start-first in their places; scaled to {one:?}, another service has {next:?}"
@@ -177,7 +177,7 @@ fn device(cluster: &TestCluster) -> Result<String> {
         "modem",
         "--device /run/made/modem:/dev/modem:rw tools:latest",
     )?;
-    cluster.spread("modem", [0, 0, 1])?;
+    cluster.wait_for_spread("modem", [0, 0, 1])?;
     let first = &cluster.running("modem")?[0];
     cluster.exec(first, "[ -c /dev/modem ] && echo ATZ >/dev/modem")?;
     cluster.create("other", "--device /run/made/modem tools:latest")?;
@@ -188,7 +188,7 @@ fn device(cluster: &TestCluster) -> Result<String> {
         "{explained}"
     );
     cluster.swarmr("service rm modem")?;
-    let then = cluster.spread("other", [0, 0, 1])?;
+    let then = cluster.wait_for_spread("other", [0, 0, 1])?;
     Ok(format!(
         "written to in its container on h3; the second task waits with a reason, then {then:?}"
     ))
@@ -200,14 +200,14 @@ fn host_ports(cluster: &TestCluster) -> Result<String> {
         "--replicas 4 --publish published=8090,target=80,mode=host --update-order start-first \
          --update-monitor 500ms web:1",
     )?;
-    let three = cluster.spread("near", [1, 1, 1])?;
+    let three = cluster.wait_for_spread("near", [1, 1, 1])?;
     let reason = "host-mode port already in use on 3 nodes";
     cluster.wait_for_task_reason("near", reason)?;
-    let first = answers(cluster, "1")?;
+    let first = wait_for_servers(cluster, "1")?;
     cluster.swarmr("service scale --quiet near=3")?;
     cluster.swarmr("service update --quiet --image web:2 --wait-timeout 60s near")?;
-    let updated = cluster.all_of_image("near", IMAGE_WEB_2, 3)?;
-    let then = answers(cluster, "2")?;
+    let updated = cluster.wait_for_image("near", IMAGE_WEB_2, 3)?;
+    let then = wait_for_servers(cluster, "2")?;
     ensure!(updated == [1, 1, 1], "they are {updated:?}");
     Ok(format!(
         "four: {three:?}, the fourth reports {reason:?}; {first} of version 1 answered, after the update {then} of version 2"
@@ -215,7 +215,7 @@ fn host_ports(cluster: &TestCluster) -> Result<String> {
 }
 
 /// Waits until a different container responds on port 8090 of each host, and returns their number.
-fn answers(cluster: &TestCluster, version: &str) -> Result<usize> {
+fn wait_for_servers(cluster: &TestCluster, version: &str) -> Result<usize> {
     let mut servers = BTreeSet::new();
     for host in cluster.hosts.iter() {
         let address = SocketAddr::from((host.address(), 8090));
@@ -272,12 +272,12 @@ fn platforms(cluster: &TestCluster) -> Result<String> {
         api.send("POST", "/services/create", "application/json", &body)?
             .json()?;
     }
-    let native = cluster.spread("native", [1, 1, 1])?;
+    let native = cluster.wait_for_spread("native", [1, 1, 1])?;
     let reason = "unsupported platform on 3 nodes";
     cluster.wait_for_task_reason("alien", reason)?;
-    let alien = cluster.counts("alien")?;
-    ensure!(alien == [0, 0, 0], "{alien:?} run");
+    let unsupported = cluster.counts("alien")?;
+    ensure!(unsupported == [0, 0, 0], "{unsupported:?} run");
     Ok(format!(
-        "for {own}: {native:?}; for s390x: {alien:?}, {reason:?}"
+        "for {own}: {native:?}; for s390x: {unsupported:?}, {reason:?}"
     ))
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2};
 
 use super::canary::wait_for_stable_versions;
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::web::{cluster_with_app_network, fewest, serve};
 use super::{Rule, canary, run_rules};
 use crate::real::{check_no_failed_requests, published, tolerate_daemon_restarts};
@@ -34,7 +34,7 @@ const EXTENDED_RULES: &[Rule] = &[
 #[test]
 fn updates_roll_out_in_steps_and_roll_back() {
     run_rules(
-        stage(Managers::One).unwrap(),
+        update_cluster(Managers::One).unwrap(),
         &[canary::RULES, RULES].concat(),
     );
 }
@@ -42,12 +42,12 @@ fn updates_roll_out_in_steps_and_roll_back() {
 #[test]
 fn extended_update_rules() {
     run_rules(
-        stage(Managers::Three).unwrap(),
+        update_cluster(Managers::Three).unwrap(),
         &[canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
     );
 }
 
-fn stage(managers: Managers) -> Result<TestCluster> {
+fn update_cluster(managers: Managers) -> Result<TestCluster> {
     let cluster = cluster_with_app_network(managers)?;
     tolerate_daemon_restarts(&cluster.hosts[0])?;
     Ok(cluster)
@@ -58,7 +58,7 @@ fn parallelism(cluster: &TestCluster) -> Result<String> {
     let update = "service update --quiet --image web:2 web";
     let (fewest, _) = fewest(cluster, 6, || cluster.swarmr(update))?;
     ensure!((4..6).contains(&fewest), "{fewest} of 6 served at a time");
-    let all = cluster.all_of_image("web", IMAGE_WEB_2, 6)?;
+    let all = cluster.wait_for_image("web", IMAGE_WEB_2, 6)?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "stop-first, two at a time: {fewest} of 6 or more served, {all:?} of web:2; {} requests, 0 failed",
@@ -82,8 +82,8 @@ fn health(cluster: &TestCluster) -> Result<String> {
             }
         }
     }
-    cluster.all_of_image("web", IMAGE_WEB_2, 2)?;
-    cluster.update_is("web", "completed")?;
+    cluster.wait_for_image("web", IMAGE_WEB_2, 2)?;
+    cluster.wait_for_update_state("web", "completed")?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "2+1 and 1+2 until the newest was healthy, then 0+2; {} requests, 0 failed",
@@ -98,13 +98,13 @@ fn deadline(cluster: &TestCluster) -> Result<String> {
         --update-progress-deadline 2s --update-failure-action";
     let paused = cluster.try_swarmr(&format!("{update} pause web"))?;
     ensure!(paused.code == Some(8), "{paused}");
-    let message = cluster.update_is("web", "paused")?;
+    let message = cluster.wait_for_update_state("web", "paused")?;
     ensure!(message.contains("did not run within 2s"), "{message}");
     ensure!(cluster.ids("web")? == before, "containers have changed");
     cluster.swarmr("service rollback --quiet web")?;
-    let back = cluster.try_swarmr(&format!("{update} rollback web"))?;
-    ensure!(back.code == Some(8), "{back}");
-    cluster.update_is("web", "rollback_completed")?;
+    let rolled_back = cluster.try_swarmr(&format!("{update} rollback web"))?;
+    ensure!(rolled_back.code == Some(8), "{rolled_back}");
+    cluster.wait_for_update_state("web", "rollback_completed")?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "exit 8, the 3 old containers stay; {message:?}; {} requests, 0 failed",
@@ -120,13 +120,13 @@ fn never_ready(cluster: &TestCluster) -> Result<String> {
          --health-retries 1000 --health-start-period 60s --update-progress-deadline 10s web",
     )?;
     ensure!(failed.code == Some(8), "{failed}");
-    let message = cluster.update_is("web", "paused")?;
+    let message = cluster.wait_for_update_state("web", "paused")?;
     // Even a slow host has started the container by then.
     let reason = "did not run within 10s: waiting for its health check to pass";
     ensure!(message.contains(reason), "{message}");
     wait_for_stable_versions(cluster, (2, 1))?;
     cluster.swarmr("service rollback --quiet web")?;
-    cluster.all_of_image("web", IMAGE_WEB_1, 2)?;
+    cluster.wait_for_image("web", IMAGE_WEB_1, 2)?;
     ensure!(cluster.ids("web")? == before, "the old ones were stopped");
     let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
@@ -141,18 +141,18 @@ fn pauses(cluster: &TestCluster) -> Result<String> {
     let update = "service update --quiet --image web:broken --update-failure-action";
     let paused = cluster.try_swarmr(&format!("{update} pause web"))?;
     ensure!(paused.code == Some(8), "{paused}");
-    cluster.update_is("web", "paused")?;
-    let running = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    cluster.wait_for_update_state("web", "paused")?;
+    let running = cluster.wait_for_image("web", IMAGE_WEB_1, 3)?;
     let window = check_no_failed_requests(&probe)?;
     cluster.swarmr("service rollback --quiet web")?;
-    let back = cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    let rolled_back = cluster.wait_for_image("web", IMAGE_WEB_1, 4)?;
     let failed = cluster.try_swarmr(&format!("{update} rollback web"))?;
     ensure!(failed.code == Some(8), "{failed}");
-    cluster.update_is("web", "rollback_completed")?;
-    let again = cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    cluster.wait_for_update_state("web", "rollback_completed")?;
+    let again = cluster.wait_for_image("web", IMAGE_WEB_1, 4)?;
     let rolled = check_no_failed_requests(&probe)?;
     Ok(format!(
-        "paused with {running:?} of web:1, rolled back by hand to {back:?}, by itself to {again:?}; \
+        "paused with {running:?} of web:1, rolled back by hand to {rolled_back:?}, by itself to {again:?}; \
          {} requests, 0 failed",
         window.sent + rolled.sent
     ))
@@ -180,8 +180,8 @@ fn counts_outlive_leader(cluster: &TestCluster) -> Result<String> {
     let first = failed()?;
     let leader = cluster.leader()?;
     // Exclude the dead daemon's host, whose load-balancing tables become stale.
-    let living = |host: &Host| host.name() != leader.name();
-    probe.set_targets(published(&cluster.hosts, living));
+    let is_survivor = |host: &Host| host.name() != leader.name();
+    probe.set_targets(published(&cluster.hosts, is_survivor));
     leader.kill_daemon()?;
     let next = cluster.wait_for_new_leader(leader)?;
     let then = failed();
@@ -196,10 +196,10 @@ fn counts_outlive_leader(cluster: &TestCluster) -> Result<String> {
         ensure!(now >= 2, "{now} have failed");
         Ok(())
     })?;
-    let message = cluster.update_is("web", "rollback_completed")?;
+    let message = cluster.wait_for_update_state("web", "rollback_completed")?;
     let all = failed()?;
     ensure!(all == 2, "{all} failed before it returned");
-    cluster.all_of_image("web", IMAGE_WEB_1, 4)?;
+    cluster.wait_for_image("web", IMAGE_WEB_1, 4)?;
     ensure!(cluster.ids("web")? == before, "the old ones were stopped");
     let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 1, "{:?}", window.versions);
@@ -220,16 +220,16 @@ fn history(cluster: &TestCluster) -> Result<String> {
     )?;
     let update = |words: &str| cluster.swarmr(&format!("service update --quiet {words} web"));
     update("--image web:2")?;
-    cluster.all_of_image("web", IMAGE_WEB_2, 3)?;
+    cluster.wait_for_image("web", IMAGE_WEB_2, 3)?;
     update("--env-add A=1")?;
     let revisions = "service history --format '{{.Revision}} {{.Cause}}' web";
     let listed = cluster.swarmr(revisions)?;
     ensure!(listed.lines().count() == 3, "{listed}");
     cluster.swarmr("service rollback --quiet --to-revision 1 web")?;
-    let first = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    let first = cluster.wait_for_image("web", IMAGE_WEB_1, 3)?;
     let then = cluster.swarmr(revisions)?;
     cluster.swarmr("service rollback --quiet --to-revision 2 web")?;
-    let second = cluster.all_of_image("web", IMAGE_WEB_2, 3)?;
+    let second = cluster.wait_for_image("web", IMAGE_WEB_2, 3)?;
     let window = check_no_failed_requests(&probe)?;
     Ok(format!(
         "revisions {:?}, to 1: {first:?} of web:1, to 2: {second:?} of web:2; then {:?}; {} requests, 0 failed",
@@ -256,9 +256,9 @@ fn dry_runs(cluster: &TestCluster) -> Result<String> {
         never.contains("insufficient resources on 3 nodes"),
         "{never}"
     );
-    let made = "service create --dry-run --name never --replicas 2 tools:latest";
-    let made = cluster.swarmr(made)?;
-    ensure!(made.contains("never.2"), "{made}");
+    let created = "service create --dry-run --name never --replicas 2 tools:latest";
+    let created = cluster.swarmr(created)?;
+    ensure!(created.contains("never.2"), "{created}");
     let explained = cluster.swarmr("service explain web")?;
     ensure!(explained == "web has no pending tasks", "{explained}");
     cluster.consistently(Duration::from_secs(1), || {

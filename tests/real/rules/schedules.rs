@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::eventually;
 
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::{Rule, run_rules};
 
 const RULES: [Rule; 3] = [
@@ -138,10 +138,10 @@ fn missed(cluster: &TestCluster) -> Result<String> {
     let minute = next_minute(cluster)?;
     cluster.hosts.each(|host| host.kill_daemon())?;
     let past = format!("{minute} {WINDOW_SECONDS} seconds");
-    let over = clock(cluster, &past.replace('T', " "))?;
+    let window_end = clock(cluster, &past.replace('T', " "))?;
     eventually("the minute and the window are over", DUE_WITHIN, || {
         let now = clock(cluster, "now")?;
-        ensure!(now > over, "it is {now}");
+        ensure!(now > window_end, "it is {now}");
         Ok(())
     })?;
     for service in ["off", "late", "strict"] {
@@ -151,11 +151,14 @@ fn missed(cluster: &TestCluster) -> Result<String> {
             "{service} began with no leader: {start_times:?}"
         );
     }
-    let back = clock(cluster, "now")?;
+    let restarted_at = clock(cluster, "now")?;
     cluster.hosts.each(|host| host.start_daemon(&[]))?;
     for service in ["late", "off"] {
         let began = wait_for_start(cluster, service, &minute)?;
-        ensure!(began > back, "{service} began at {began}, before {back}");
+        ensure!(
+            began > restarted_at,
+            "{service} began at {began}, before {restarted_at}"
+        );
     }
     let late = wait_for_start(cluster, "late", &minute)?;
     let strict = cluster.until("strict reports its missed runs", || {
@@ -164,9 +167,9 @@ fn missed(cluster: &TestCluster) -> Result<String> {
         missed.cloned().with_context(|| format!("{runs:?}"))
     })?;
     ensure!(strict.contains(&due(&minute)), "not {minute}: {strict}");
-    let made_up = runs(cluster, "late")?;
-    let first = made_up.iter().find(|run| run.contains(&due(&minute)));
-    let first = first.with_context(|| format!("{made_up:?}"))?;
+    let catch_up_runs = runs(cluster, "late")?;
+    let first = catch_up_runs.iter().find(|run| run.contains(&due(&minute)));
+    let first = first.with_context(|| format!("{catch_up_runs:?}"))?;
     // Later minutes have their own runs.
     let next = clock(cluster, &format!("{} 1 minute", minute.replace('T', " ")))?;
     let start_times = start_times(cluster, "strict", &minute)?;
@@ -176,7 +179,7 @@ fn missed(cluster: &TestCluster) -> Result<String> {
         "no leader at {}; back at {}, 10m late are allowed: {first:?} began at {}, and what was \
          resumed too; {WINDOW_SECONDS}s late are: {strict:?}, no container",
         &minute[11..19],
-        &back[11..19],
+        &restarted_at[11..19],
         &late[11..19],
     ))
 }

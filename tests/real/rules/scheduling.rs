@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_WEB_2};
 
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::{Rule, resources, run_rules};
 
 const RULES: &[Rule] = &[
@@ -57,16 +57,16 @@ fn constraint(cluster: &TestCluster) -> Result<String> {
         "ssd",
         "--replicas 2 --restart-delay 100ms --constraint node.labels.disk==ssd tools:latest",
     )?;
-    let first = cluster.spread("ssd", [0, 2, 0])?;
+    let first = cluster.wait_for_spread("ssd", [0, 2, 0])?;
     cluster.swarmr("node update --label-add disk=ssd h3")?;
     cluster.swarmr("node update --label-rm disk h2")?;
-    let then = cluster.spread("ssd", [0, 0, 2])?;
+    let then = cluster.wait_for_spread("ssd", [0, 0, 2])?;
     cluster.swarmr("node update --label-rm disk h3")?;
-    let last = cluster.spread("ssd", [0, 0, 0])?;
+    let last = cluster.wait_for_spread("ssd", [0, 0, 0])?;
     let reason = "scheduling constraints not satisfied on 3 nodes";
     cluster.wait_for_task_reason("ssd", reason)?;
     cluster.swarmr("node update --label-add disk=ssd h1")?;
-    let again = cluster.spread("ssd", [2, 0, 0])?;
+    let again = cluster.wait_for_spread("ssd", [2, 0, 0])?;
     cluster.swarmr("node update --label-rm disk h1")?;
     Ok(format!(
         "label on h2: {first:?}; on h3 only: {then:?}; nowhere: {last:?}, {reason:?}; on h1: {again:?}"
@@ -76,13 +76,13 @@ fn constraint(cluster: &TestCluster) -> Result<String> {
 fn global(cluster: &TestCluster) -> Result<String> {
     cluster.swarmr("node pause h3")?;
     cluster.create("each", "--mode global tools:latest")?;
-    let paused = cluster.spread("each", [1, 1, 0])?;
+    let paused = cluster.wait_for_spread("each", [1, 1, 0])?;
     cluster.swarmr("node activate h3")?;
-    let active = cluster.spread("each", [1, 1, 1])?;
+    let active = cluster.wait_for_spread("each", [1, 1, 1])?;
     cluster.swarmr("node drain --wait --quiet h1")?;
-    let drained = cluster.spread("each", [0, 1, 1])?;
+    let drained = cluster.wait_for_spread("each", [0, 1, 1])?;
     cluster.swarmr("node activate h1")?;
-    let again = cluster.spread("each", [1, 1, 1])?;
+    let again = cluster.wait_for_spread("each", [1, 1, 1])?;
     Ok(format!(
         "h3 paused: {paused:?}; activated: {active:?}; h1 drained: {drained:?}; activated: {again:?}"
     ))
@@ -102,9 +102,9 @@ fn zones(cluster: &TestCluster) -> Result<String> {
         "zoned",
         "--replicas 4 --placement-pref spread=node.labels.zone tools:latest",
     )?;
-    let zoned = cluster.spread("zoned", [1, 1, 2])?;
+    let zoned = cluster.wait_for_spread("zoned", [1, 1, 2])?;
     cluster.create("plain", "--replicas 3 tools:latest")?;
-    let plain = cluster.spread("plain", [1, 1, 1])?;
+    let plain = cluster.wait_for_spread("plain", [1, 1, 1])?;
     Ok(format!(
         "four tasks, zones {{h1,h2}} and {{h3}}: {zoned:?}; three without a preference: {plain:?}"
     ))
@@ -127,21 +127,21 @@ fn nested(cluster: &TestCluster) -> Result<String> {
         counts[2] == 2 && counts[..2].contains(&2)
     })?;
     create("nested", &format!("{zone} {row}"))?;
-    let nested = cluster.spread("nested", [1, 1, 2])?;
+    let nested = cluster.wait_for_spread("nested", [1, 1, 2])?;
     create("turned", &format!("{row} {zone}"))?;
-    let turned = cluster.spread("turned", [1, 2, 1])?;
+    let reversed = cluster.wait_for_spread("turned", [1, 2, 1])?;
     for node in ["h1", "h2", "h3"] {
         cluster.swarmr(&format!("node update --label-rm row {node}"))?;
     }
     Ok(format!(
         "four tasks, zones {{h1,h2}} and {{h3}}, rows {{h1,h3}} and {{h2}}; over zones: {zoned:?}, \
-         over zones and rows: {nested:?}, over rows and zones: {turned:?}"
+         over zones and rows: {nested:?}, over rows and zones: {reversed:?}"
     ))
 }
 
 fn limit(cluster: &TestCluster) -> Result<String> {
     cluster.create("few", "--replicas 5 --replicas-max-per-node 1 tools:latest")?;
-    let one = cluster.spread("few", [1, 1, 1])?;
+    let one = cluster.wait_for_spread("few", [1, 1, 1])?;
     let reason = "max replicas per node limit exceed on 3 nodes";
     let waiting = cluster.until("two tasks report why they are pending", || {
         let waiting = cluster.tasks("few")?.matches(reason).count();
@@ -163,9 +163,9 @@ fn start_first(cluster: &TestCluster) -> Result<String> {
         "--replicas 3 --replicas-max-per-node 1 --update-order start-first \
          --update-monitor 500ms web:1",
     )?;
-    cluster.all_of_image("full", "web:1", 3)?;
+    cluster.wait_for_image("full", "web:1", 3)?;
     cluster.swarmr("service update --quiet --image web:2 --wait-timeout 60s full")?;
-    let limited = cluster.all_of_image("full", IMAGE_WEB_2, 3)?;
+    let limited = cluster.wait_for_image("full", IMAGE_WEB_2, 3)?;
     ensure!(limited == [1, 1, 1], "they are {limited:?}");
     Ok(format!(
         "updated on nodes that are at the limit: {limited:?} of web:2"
@@ -177,7 +177,7 @@ fn binpack(cluster: &TestCluster) -> Result<String> {
     cluster.create("packed", &format!("--strategy binpack {words}"))?;
     let packed = cluster.counted("packed", "three on one host", |counts| counts.contains(&3))?;
     cluster.create("even", words)?;
-    let even = cluster.spread("even", [1, 1, 1])?;
+    let even = cluster.wait_for_spread("even", [1, 1, 1])?;
     Ok(format!("binpack: {packed:?}; spread: {even:?}"))
 }
 
@@ -195,7 +195,7 @@ fn affinity(cluster: &TestCluster) -> Result<String> {
         "cache",
         "--label app=cache --constraint node.hostname==h2 tools:latest",
     )?;
-    let near = cluster.spread("near", [0, 3, 0])?;
+    let near = cluster.wait_for_spread("near", [0, 3, 0])?;
     Ok(format!(
         "alone: {alone:?}, {reason:?}; with a cache on h2: {near:?}"
     ))
@@ -213,7 +213,7 @@ fn anti_affinity(cluster: &TestCluster) -> Result<String> {
     let reason = "anti-affinity not satisfied on 3 nodes";
     cluster.wait_for_task_reason("apart", reason)?;
     cluster.swarmr("node update --label-add zone=c h2")?;
-    let three = cluster.spread("apart", [1, 1, 1])?;
+    let three = cluster.wait_for_spread("apart", [1, 1, 1])?;
     Ok(format!(
         "two zones: {zones:?}, the third reports {reason:?}; a third zone: {three:?}"
     ))
@@ -229,17 +229,17 @@ fn preferred(cluster: &TestCluster) -> Result<String> {
         "near",
         "--replicas 3 --affinity app=cache,topology=node.hostname,preferred tools:latest",
     )?;
-    let near = cluster.spread("near", [0, 3, 0])?;
+    let near = cluster.wait_for_spread("near", [0, 3, 0])?;
     cluster.swarmr("node pause h2")?;
     cluster.swarmr("service scale --detach near=5")?;
-    let away = cluster.spread("near", [1, 3, 1])?;
+    let away = cluster.wait_for_spread("near", [1, 3, 1])?;
     cluster.swarmr("node activate h2")?;
     cluster.create(
         "apart",
         "--replicas 4 --label app=db \
          --anti-affinity app=db,topology=node.labels.zone,preferred tools:latest",
     )?;
-    let apart = cluster.spread("apart", [1, 1, 2])?;
+    let apart = cluster.wait_for_spread("apart", [1, 1, 2])?;
     Ok(format!(
         "near to a cache on h2: {near:?}, two more while it is paused: {away:?}; four apart by \
          zones {{h1,h2}} and {{h3}}: {apart:?}"
@@ -274,7 +274,7 @@ fn advice(cluster: &TestCluster) -> Result<String> {
     let line = line.with_context(|| format!("nothing for h2: {explained}"))?;
     let (_, command) = line.split_once(": swarmr ").context("no command")?;
     cluster.swarmr(command)?;
-    let runs = cluster.spread("lost", [0, 1, 0])?;
+    let runs = cluster.wait_for_spread("lost", [0, 1, 0])?;
     cluster.swarmr("node update --label-rm rack h2")?;
     Ok(format!(
         "three nodes with reasons; \"swarmr {command}\" as suggested: {runs:?}"

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use testhosts::Output;
 
 use super::Rule;
-use super::stage::TestCluster;
+use super::test_cluster::TestCluster;
 
 pub(super) const RULES: &[Rule] = &[
     ("a client reaches only its own containers", isolation),
@@ -16,10 +16,10 @@ pub(super) const RULES: &[Rule] = &[
 ];
 pub(super) const EXTENDED_RULES: &[Rule] = &[("a stack is deployed into a namespace", stack)];
 
-fn total(cluster: &TestCluster, service: &str, count: usize) -> Result<()> {
-    let is_right = |counts: [usize; 3]| counts.iter().sum::<usize>() == count;
+fn wait_for_total(cluster: &TestCluster, service: &str, count: usize) -> Result<()> {
+    let is_expected = |counts: [usize; 3]| counts.iter().sum::<usize>() == count;
     cluster
-        .counted(service, &count.to_string(), is_right)
+        .counted(service, &count.to_string(), is_expected)
         .map(drop)
 }
 
@@ -63,9 +63,9 @@ fn isolation(cluster: &TestCluster) -> Result<String> {
         let flags = format!("--constraint node.hostname=={node} --mount src={name},dst=/data");
         cluster.create(name, &format!("{flags} tools:latest"))?;
     }
-    let own = cluster.only("red_app")?;
+    let own = cluster.wait_for_only_container("red_app")?;
     cluster.wait_for_output(
-        &cluster.only("red_peer")?,
+        &cluster.wait_for_only_container("red_peer")?,
         "getent hosts app red_app | wc -l",
         "2",
     )?;
@@ -96,7 +96,7 @@ fn isolation(cluster: &TestCluster) -> Result<String> {
         "swarmr -H $DOCKER_HOST service exec blue_far hostname".to_owned(),
     ];
     for service in ["blue_near", "blue_far"] {
-        let other = cluster.only(service)?;
+        let other = cluster.wait_for_only_container(service)?;
         for reference in [&other.id, &other.id[..12], &other.name] {
             denied.extend(on_container(reference));
         }
@@ -128,14 +128,14 @@ fn quota(cluster: &TestCluster) -> Result<String> {
     cluster.swarmr("namespace create small --quota limit-memory=64m --default-limit-memory 32m")?;
     cluster.create("small_app", "--replicas 3 tools:latest")?;
     let reason = cluster.wait_for_task_reason("small_app", "quota")?;
-    total(cluster, "small_app", 2)?;
+    wait_for_total(cluster, "small_app", 2)?;
     for container in cluster.running("small_app")? {
         let limit = &cluster.inspect(&container)?["HostConfig"]["Memory"];
         ensure!(*limit == 32 << 20, "the limit is {limit}");
     }
     cluster.swarmr("service update -d --update-order start-first --update-monitor 500ms --image web:1 small_app")?;
     cluster.swarmr("namespace update small --quota limit-memory=96m")?;
-    cluster.all_of_image("small_app", "web:1", 3)?;
+    cluster.wait_for_image("small_app", "web:1", 3)?;
     Ok(reason)
 }
 
@@ -168,8 +168,8 @@ fn stack(cluster: &TestCluster) -> Result<String> {
         manager.sh(&line)?.ok()
     };
     with_file("one", "deploy")?;
-    let web = cluster.only("team_site_web")?;
-    let client = cluster.only("team_site_client")?;
+    let web = cluster.wait_for_only_container("team_site_web")?;
+    let client = cluster.wait_for_only_container("team_site_client")?;
     cluster.wait_for_output(
         &client,
         "wget -qO- site_front:81 | cut -d' ' -f1",
@@ -181,7 +181,7 @@ fn stack(cluster: &TestCluster) -> Result<String> {
     with_file("two", "deploy")?;
     cluster.wait_for_output(&web, "cat /etc/site/motd.txt", "two")?;
     ensure!(
-        cluster.only("team_site_web")?.id == web.id,
+        cluster.wait_for_only_container("team_site_web")?.id == web.id,
         "it was replaced"
     );
     ensure!(
@@ -205,8 +205,8 @@ fn shares(cluster: &TestCluster) -> Result<String> {
         cluster.wait_for_task_reason(&format!("{namespace}_app"), "no suitable node")?;
     }
     cluster.swarmr("node activate h1")?;
-    total(cluster, "light_app", 2)?;
-    total(cluster, "heavy_app", 4)?;
+    wait_for_total(cluster, "light_app", 2)?;
+    wait_for_total(cluster, "heavy_app", 4)?;
     Ok("weights 1 and 2 got 2 and 4 of 6 places".to_owned())
 }
 
@@ -216,17 +216,17 @@ fn preemption(cluster: &TestCluster) -> Result<String> {
         "store",
         &format!("{third} --priority=-5 --mount src=store,dst=/data tools:latest"),
     )?;
-    let store = cluster.only("store")?;
+    let store = cluster.wait_for_only_container("store")?;
     cluster.create("batch", &format!("{third} --replicas 2 tools:latest"))?;
-    total(cluster, "batch", 2)?;
+    wait_for_total(cluster, "batch", 2)?;
     cluster.create("urgent", &format!("{third} --priority 10 tools:latest"))?;
-    total(cluster, "urgent", 1)?;
-    total(cluster, "batch", 1)?;
+    wait_for_total(cluster, "urgent", 1)?;
+    wait_for_total(cluster, "batch", 1)?;
     ensure!(
-        cluster.only("store")?.id == store.id,
+        cluster.wait_for_only_container("store")?.id == store.id,
         "the task with a volume was stopped"
     );
     cluster.swarmr("service rm urgent")?;
-    total(cluster, "batch", 2)?;
+    wait_for_total(cluster, "batch", 2)?;
     Ok("one task gave way and returned; the one with a volume stayed".to_owned())
 }

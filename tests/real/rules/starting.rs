@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::IMAGE_WEB_1;
 
-use super::stage::{Managers, TestCluster};
+use super::test_cluster::{Managers, TestCluster};
 use super::web::{cluster_with_app_network, serve};
 use super::{Rule, run_rules};
 use crate::real::check_no_failed_requests;
@@ -70,7 +70,7 @@ fn started(cluster: &TestCluster) -> Result<String> {
     check_not_started(cluster, "app")?;
     cluster.create("db", "tools:latest")?;
     cluster.counted("app", "2", |counts| counts.iter().sum::<usize>() == 2)?;
-    let (db, _) = cluster.lifetime(&cluster.only("db")?)?;
+    let (db, _) = cluster.lifetime(&cluster.wait_for_only_container("db")?)?;
     for container in cluster.running("app")? {
         let (app, _) = cluster.lifetime(&container)?;
         ensure!(app > db, "{} began at {app}, db at {db}", container.name);
@@ -86,7 +86,7 @@ fn quoted(line: &str) -> &str {
 fn healthy(cluster: &TestCluster) -> Result<String> {
     cluster.create("db", &format!("{CHECK} tools:latest"))?;
     cluster.create("app", "--replicas 2 --depends-on db:healthy tools:latest")?;
-    let db = cluster.only("db")?;
+    let db = cluster.wait_for_only_container("db")?;
     let reason = cluster.wait_for_task_reason(
         "app",
         "waiting for service db to be healthy: 0 of 1 tasks so far",
@@ -112,7 +112,7 @@ fn completed(cluster: &TestCluster) -> Result<String> {
     )?;
     check_not_started(cluster, "app")?;
     cluster.let_finish(&running[1])?;
-    let (app, _) = cluster.lifetime(&cluster.only("app")?)?;
+    let (app, _) = cluster.lifetime(&cluster.wait_for_only_container("app")?)?;
     for container in cluster.containers("migrate")? {
         let (_, end) = cluster.lifetime(&container)?;
         ensure!(
@@ -129,15 +129,15 @@ fn completed(cluster: &TestCluster) -> Result<String> {
 
 fn on_update(cluster: &TestCluster) -> Result<String> {
     cluster.create("db", "--update-monitor 500ms tools:latest")?;
-    cluster.only("db")?;
+    cluster.wait_for_only_container("db")?;
     cluster.create(
         "app",
         "--network app --update-monitor 500ms --depends-on db:healthy,update web:1",
     )?;
-    let before = cluster.only("app")?;
+    let before = cluster.wait_for_only_container("app")?;
     cluster.swarmr(&format!("service update --detach --quiet {CHECK} db"))?;
     cluster.until("db is being updated", || {
-        let db = cluster.only("db")?;
+        let db = cluster.wait_for_only_container("db")?;
         let check = &cluster.inspect(&db)?["Config"]["Healthcheck"];
         ensure!(check.is_object(), "it is the old one");
         Ok(())
@@ -149,12 +149,12 @@ fn on_update(cluster: &TestCluster) -> Result<String> {
         Ok(output)
     })?;
     cluster.consistently(Duration::from_secs(1), || {
-        let now = cluster.only("app")?;
+        let now = cluster.wait_for_only_container("app")?;
         ensure!(now.id == before.id, "the old one was stopped");
         Ok(())
     })?;
-    cluster.exec(&cluster.only("db")?, ": >/tmp/well")?;
-    cluster.all_of_image("app", "web:2", 1)?;
+    cluster.exec(&cluster.wait_for_only_container("db")?, ": >/tmp/well")?;
+    cluster.wait_for_image("app", "web:2", 1)?;
     Ok(format!(
         "{:?}; the old container stays until db is healthy",
         output.trim()
@@ -190,7 +190,7 @@ fn inits(cluster: &TestCluster) -> Result<String> {
         Ok(())
     })?;
     cluster.let_finish(&init)?;
-    let own = cluster.only("app")?;
+    let own = cluster.wait_for_only_container("app")?;
     // A container is running before its command has written anything.
     let log = cluster.until("all three have written", || {
         let log = cluster.exec(&own, "cat /data/log")?;
@@ -229,31 +229,31 @@ fn failing_init(cluster: &TestCluster) -> Result<String> {
 
 fn crash_loop(cluster: &TestCluster) -> Result<String> {
     cluster.create("crash", "--restart-delay 400ms tools:latest sh -c 'exit 9'")?;
-    let mut lives = cluster.until("it has exited four times", || {
+    let mut lifetimes = cluster.until("it has exited four times", || {
         let containers = cluster.containers("crash")?;
         let ended = containers.iter().filter(|it| it.state == "exited");
-        let lives = ended.map(|container| cluster.lifetime(container));
-        let lives = lives.collect::<Result<Vec<_>>>()?;
-        ensure!(lives.len() >= 4, "{} times", lives.len());
-        Ok(lives)
+        let lifetimes = ended.map(|container| cluster.lifetime(container));
+        let lifetimes = lifetimes.collect::<Result<Vec<_>>>()?;
+        ensure!(lifetimes.len() >= 4, "{} times", lifetimes.len());
+        Ok(lifetimes)
     })?;
     let reason = cluster.wait_for_task_reason("crash", "th time in a row")?;
     ensure!(
         reason.contains("\"task: non-zero exit (9); restarting at "),
         "{reason}"
     );
-    lives.sort();
+    lifetimes.sort();
     // The gaps from each exit to the next start, by the engines' timestamps.
-    let gaps: Vec<f64> = lives
+    let gaps: Vec<f64> = lifetimes
         .windows(2)
         .map(|pair| seconds(&pair[1].0) - seconds(&pair[0].1))
         .map(|gap| if gap < 0.0 { gap + 86_400.0 } else { gap })
         .collect();
-    for (place, gap) in gaps.iter().enumerate() {
-        let least = 0.4 * f64::from(1 << place);
+    for (index, gap) in gaps.iter().enumerate() {
+        let least = 0.4 * f64::from(1 << index);
         ensure!(
             *gap >= least,
-            "gaps are {gaps:.1?}: number {place} is below {least}"
+            "gaps are {gaps:.1?}: number {index} is below {least}"
         );
     }
     ensure!(gaps.len() >= 3, "gaps are {gaps:.1?}");
@@ -273,7 +273,7 @@ fn seconds(moment: &str) -> f64 {
 
 fn killed(cluster: &TestCluster) -> Result<String> {
     cluster.create("sturdy", "--replicas 3 --restart-delay 100ms tools:latest")?;
-    cluster.spread("sturdy", [1, 1, 1])?;
+    cluster.wait_for_spread("sturdy", [1, 1, 1])?;
     let victim = cluster.running("sturdy")?.swap_remove(1);
     cluster.hosts[victim.host]
         .docker(&["kill", &victim.id])?
@@ -346,7 +346,7 @@ fn restart(cluster: &TestCluster) -> Result<String> {
     let revisions = || cluster.swarmr("service history --format '{{.Revision}}' web");
     let known = revisions()?;
     cluster.swarmr("service restart --quiet web")?;
-    let counts = cluster.all_of_image("web", IMAGE_WEB_1, 3)?;
+    let counts = cluster.wait_for_image("web", IMAGE_WEB_1, 3)?;
     let after = cluster.ids("web")?;
     ensure!(after.is_disjoint(&before), "some are the same");
     ensure!(revisions()? == known, "revisions were {known}");
@@ -362,14 +362,14 @@ fn stop_and_start(cluster: &TestCluster) -> Result<String> {
     let address = std::net::SocketAddr::from((cluster.hosts[1].address(), 8080));
     probe.set_targets(Vec::new());
     cluster.swarmr("service stop web")?;
-    let stopped = cluster.spread("web", [0, 0, 0])?;
+    let stopped = cluster.wait_for_spread("web", [0, 0, 0])?;
     let client = cluster.hosts.client();
     let refused = client.get(address, "/", Duration::from_secs(1));
     ensure!(refused.is_err(), "the port still responds: {refused:?}");
     let replicas = cluster.field("web", "{{.Spec.Mode.Replicated.Replicas}}")?;
     ensure!(replicas == "3", "the replica count was lost: {replicas}");
     cluster.swarmr("service start --quiet web")?;
-    let started = cluster.spread("web", [1, 1, 1])?;
+    let started = cluster.wait_for_spread("web", [1, 1, 1])?;
     cluster.until("the service answers", || {
         client.get(address, "/", Duration::from_secs(2))
     })?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 
 use super::Rule;
-use super::stage::TestCluster;
+use super::test_cluster::TestCluster;
 
 pub(super) const RULES: &[Rule] = &[
     ("a secret becomes a variable, and is never shown", variables),
@@ -28,7 +28,7 @@ fn variables(cluster: &TestCluster) -> Result<String> {
     ensure!(cluster.running("app")?.is_empty(), "it started without it");
     let login = format!(r#"{{"user": "app", "password": "{VALUE}"}}"#);
     feed(cluster, &login, "secret create login")?;
-    let app = cluster.only("app")?;
+    let app = cluster.wait_for_only_container("app")?;
     cluster.wait_for_output(
         &app,
         "echo $PASSWORD ${EXTRA-unset}",
@@ -38,14 +38,14 @@ fn variables(cluster: &TestCluster) -> Result<String> {
 
     let docker = "docker --host unix:///run/swarmr/docker.sock";
     for host in [&cluster.hosts[0], &cluster.hosts[1]] {
-        let shown = host.sh(&format!(
+        let output = host.sh(&format!(
             "set -e; {docker} inspect {}; {docker} service inspect app; {docker} inspect $(swarmr service ps -q app); \
              {docker} events --since 0 --until $(date +%s); swarmr audit",
             app.id
         ))?;
-        let shown = shown.ok()?;
-        ensure!(shown.contains("PASSWORD="), "the container is not shown");
-        ensure!(!shown.contains(VALUE), "{} shows the value", host.name());
+        let output = output.ok()?;
+        ensure!(output.contains("PASSWORD="), "the container is not shown");
+        ensure!(!output.contains(VALUE), "{} shows the value", host.name());
     }
     let stored = cluster.hosts[1].sh(&format!("grep -rl {VALUE} /var/lib/swarmr"))?;
     ensure!(stored.code == Some(1), "{stored}");
@@ -59,7 +59,7 @@ fn directory(cluster: &TestCluster) -> Result<String> {
         "app",
         "--user 33 --config-dir /etc/app,config=motd:motd.txt,secret=colour:deep/colour tools:latest",
     )?;
-    let app = cluster.only("app")?;
+    let app = cluster.wait_for_only_container("app")?;
     let show = "echo $(cat /etc/app/motd.txt) $(cat /etc/app/deep/colour)";
     cluster.wait_for_output(&app, show, "one red")?;
     cluster.wait_for_output(
@@ -77,7 +77,7 @@ fn directory(cluster: &TestCluster) -> Result<String> {
     feed(cluster, "blue", "secret update colour")?;
     cluster.wait_for_output(&app, show, "two blue")?;
     ensure!(
-        cluster.only("app")?.id == app.id,
+        cluster.wait_for_only_container("app")?.id == app.id,
         "the container was replaced"
     );
     Ok("the same container saw new versions, also after a restart of its agent".to_owned())
@@ -85,7 +85,7 @@ fn directory(cluster: &TestCluster) -> Result<String> {
 
 fn sub_path(cluster: &TestCluster) -> Result<String> {
     cluster.create("owner", "--mount src=site,dst=/site tools:latest")?;
-    let owner = cluster.only("owner")?;
+    let owner = cluster.wait_for_only_container("owner")?;
     cluster.exec(
         &owner,
         "set -e; cd /site; busybox mkdir public; echo hello >public/index; echo private >key; \
@@ -98,8 +98,15 @@ fn sub_path(cluster: &TestCluster) -> Result<String> {
         "writer",
         &format!("--user 1000 --fs-group 2000 {}", mount("new/logs")),
     )?;
-    cluster.wait_for_output(&cluster.only("reader")?, "cat /part/*", "hello")?;
-    cluster.exec(&cluster.only("writer")?, "echo logged >/part/log")?;
+    cluster.wait_for_output(
+        &cluster.wait_for_only_container("reader")?,
+        "cat /part/*",
+        "hello",
+    )?;
+    cluster.exec(
+        &cluster.wait_for_only_container("writer")?,
+        "echo logged >/part/log",
+    )?;
     let written = "cd /site/new/logs; echo $(cat log) $(busybox stat -c %g log)";
     cluster.wait_for_output(&owner, written, "logged 2000")?;
     for link in ["absolute", "relative"] {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use testhosts::{Apps, IMAGE_WEB_1, Probe};
 
-use super::stage::{Managers, TestCluster};
-use crate::real::{RATE, published, recorded_as_running, wait_for_published_ports};
+use super::test_cluster::{Managers, TestCluster};
+use crate::real::{RATE, published, wait_for_published_ports, wait_for_running_status};
 
 /// Creates a cluster with the service's network.
 pub(super) fn cluster_with_app_network(managers: Managers) -> Result<TestCluster> {
@@ -25,14 +25,14 @@ pub(super) fn serve(cluster: &TestCluster, replicas: usize, flags: &str) -> Resu
         "web",
         &format!("{words} --replicas {replicas} {flags} web:1"),
     )?;
-    cluster.all_of_image("web", IMAGE_WEB_1, replicas)?;
+    cluster.wait_for_image("web", IMAGE_WEB_1, replicas)?;
     let mut apps = Apps::new(cluster.hosts.iter(), 80);
     cluster.until("all containers answer", || {
         let accepting = apps.accepting();
         ensure!(accepting == replicas, "{accepting} do");
         Ok(())
     })?;
-    recorded_as_running(&cluster.hosts[0], "web", replicas)?;
+    wait_for_running_status(&cluster.hosts[0], "web", replicas)?;
     wait_for_published_ports(&cluster.hosts)?;
     let targets = published(&cluster.hosts, |_| true);
     Probe::start(cluster.hosts.client(), targets, RATE)
@@ -45,26 +45,26 @@ pub(super) fn fewest<T>(
     all: usize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(usize, T)> {
-    let over = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     let mut apps = Apps::new(cluster.hosts.iter(), 80);
     cluster.until("all containers can be counted", || {
         let accepting = apps.accepting();
         ensure!(accepting == all, "{accepting} are");
         Ok(())
     })?;
-    recorded_as_running(&cluster.hosts[0], "web", all)?;
+    wait_for_running_status(&cluster.hosts[0], "web", all)?;
     thread::scope(|scope| {
-        let over = &over;
+        let stop = &stop;
         let counting = scope.spawn(move || {
             let mut fewest = all;
-            while !over.load(Ordering::SeqCst) {
+            while !stop.load(Ordering::SeqCst) {
                 fewest = fewest.min(apps.accepting());
                 thread::sleep(Duration::from_millis(5));
             }
             fewest
         });
         let done = work();
-        over.store(true, Ordering::SeqCst);
+        stop.store(true, Ordering::SeqCst);
         let fewest = counting.join().map_err(|_| anyhow!("counting panicked"))?;
         Ok((fewest, done?))
     })

@@ -20,11 +20,11 @@ const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 #[test]
 fn autoscaling_loses_no_request_and_scales_from_zero() {
     let hosts = cluster(3).unwrap();
-    follows(&hosts).unwrap();
-    sleeps_and_wakes(&hosts).unwrap();
+    check_scaling_follows_load(&hosts).unwrap();
+    check_scale_to_and_from_zero(&hosts).unwrap();
 }
 
-fn scale_by(by: &Host, settings: &str) -> Result<()> {
+fn set_autoscale(by: &Host, settings: &str) -> Result<()> {
     let words = [
         "service",
         "update",
@@ -37,7 +37,7 @@ fn scale_by(by: &Host, settings: &str) -> Result<()> {
 }
 
 /// Waits for this number of tasks. No request may fail in the meantime.
-fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
+fn wait_for_replicas(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
     let what = format!("{tasks} tasks are enough");
     let settled = eventually(&what, SETTLES_WITHIN, || {
         let mut count = 0;
@@ -60,7 +60,7 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
     Ok(())
 }
 
-fn follows(hosts: &Hosts) -> Result<()> {
+fn check_scaling_follows_load(hosts: &Hosts) -> Result<()> {
     shorten_conntrack_timeout(hosts)?;
     serve(hosts, 1)?;
     let client = hosts.client();
@@ -68,17 +68,17 @@ fn follows(hosts: &Hosts) -> Result<()> {
     // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
     let window_s = WINDOW.as_secs();
     let settings = format!("max=6,requests=22/s,scale-down-after={window_s}s");
-    scale_by(&hosts[0], &settings)?;
+    set_autoscale(&hosts[0], &settings)?;
     let some = Probe::start(client, targets.clone(), RATE)?;
-    settles(hosts, 3, &[&some])?;
+    wait_for_replicas(hosts, 3, &[&some])?;
     let more = Probe::start(client, targets, RATE)?;
-    settles(hosts, 5, &[&some, &more])?;
+    wait_for_replicas(hosts, 5, &[&some, &more])?;
     drop(more);
-    settles(hosts, 3, &[&some])
+    wait_for_replicas(hosts, 3, &[&some])
 }
 
-fn sleeps_and_wakes(hosts: &Hosts) -> Result<()> {
-    scale_by(&hosts[0], "min=0,scale-down-after=5s,requests=off")?;
+fn check_scale_to_and_from_zero(hosts: &Hosts) -> Result<()> {
+    set_autoscale(&hosts[0], "min=0,scale-down-after=5s,requests=off")?;
     running(hosts, "web", 0)?;
     let targets = published(hosts, |_| true);
     let probe = Probe::start_within(hosts.client(), targets, 1, AWAKE_WITHIN)?;

@@ -32,25 +32,25 @@ fn check_no_interruption(hosts: &Hosts) -> Result<()> {
     ];
     hosts[0].docker_on_swarmr(&words)?.ok()?;
     running(hosts, "tools", 2)?;
-    let holders = hosts
+    let pids_before = hosts
         .iter()
         .map(dataplane_pid)
         .collect::<Result<Vec<_>>>()?;
     let probe = high_rate_probe(hosts, |_| true)?;
 
     hosts.each(Host::kill_daemon)?;
-    hosts.each(serves)?;
+    hosts.each(check_serving)?;
     let killed = check_no_failed_requests(&probe)?;
     println!(
         "while no daemon runs: {killed}, the slowest {:?}",
         killed.slowest
     );
     hosts.each(|host| host.start_daemon(&[]))?;
-    hosts.each(serves)?;
-    let back = check_no_failed_requests(&probe)?;
+    hosts.each(check_serving)?;
+    let restarted = check_no_failed_requests(&probe)?;
     println!(
-        "while daemons come back: {back}, the slowest {:?}",
-        back.slowest
+        "while daemons come back: {restarted}, the slowest {:?}",
+        restarted.slowest
     );
 
     // Restart the daemons as an upgrade does.
@@ -68,8 +68,8 @@ fn check_no_interruption(hosts: &Hosts) -> Result<()> {
         .map(dataplane_pid)
         .collect::<Result<Vec<_>>>()?;
     ensure!(
-        now == holders,
-        "other processes hold the data plane: {holders:?}, {now:?}"
+        now == pids_before,
+        "other processes hold the data plane: {pids_before:?}, {now:?}"
     );
     drop(probe);
 
@@ -78,9 +78,9 @@ fn check_no_interruption(hosts: &Hosts) -> Result<()> {
     for process in host.processes_named(&["swarmr", "dataplane"]) {
         process.kill();
     }
-    eventually("another process serves", WAIT_LIMIT, || serves(host))?;
+    eventually("another process serves", WAIT_LIMIT, || check_serving(host))?;
     ensure!(
-        dataplane_pid(host)? != holders[1],
+        dataplane_pid(host)? != pids_before[1],
         "the process was not killed"
     );
     hosts[1]
@@ -99,7 +99,7 @@ fn dataplane_pid(host: &Host) -> Result<i32> {
 }
 
 /// Checks that DNS and the published port over IPv6 work on a host.
-fn serves(host: &Host) -> Result<()> {
+fn check_serving(host: &Host) -> Result<()> {
     let reply = host.get((Ipv6Addr::LOCALHOST, 8080), "/")?;
     ensure!(reply.status == 200, "over IPv6: {}", reply.status);
     let tools = host.service_containers("tools")?;

@@ -23,8 +23,8 @@ fn check_no_request_lost(hosts: &Hosts) -> Result<()> {
     let probe = high_rate_probe(hosts, |_| true)?;
 
     let update = ["service", "update", "--no-resolve-image", "--quiet"];
-    let slowly = ["--detach=false", "--image", IMAGE_WEB_2, "web"];
-    docker(&[&update[..], &slowly].concat())?;
+    let attached_flags = ["--detach=false", "--image", IMAGE_WEB_2, "web"];
+    docker(&[&update[..], &attached_flags].concat())?;
     running(hosts, "web", 6)?;
     let window = check_no_failed_requests(&probe)?;
     ensure!(window.versions.len() == 2, "nothing was rolled: {window}");
@@ -76,14 +76,17 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     let host = hosts
         .by_address(&leader)
         .context("the leader is not a test host")?;
-    let stays = |other: &Host| other.name() != host.name();
-    let by = hosts.iter().find(|it| stays(it)).context("another host")?;
+    let is_survivor = |other: &Host| other.name() != host.name();
+    let by = hosts
+        .iter()
+        .find(|it| is_survivor(it))
+        .context("another host")?;
     // Fake the output of `systemctl` during a shutdown.
     let systemctl = host.folder().join("bin/systemctl");
     fs::write(&systemctl, "#!/bin/sh\necho 1234\n")?;
     fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
     // Exclude the host, which cannot respond while it is off.
-    let probe = high_rate_probe(hosts, stays)?;
+    let probe = high_rate_probe(hosts, is_survivor)?;
 
     host.stop_daemon()?;
     let left = host.service_containers("web")?;

@@ -16,8 +16,8 @@ const RECEIVED: &str = "received a layer of an image";
 fn an_image_of_one_host_runs_on_all_and_a_login_is_sent_along() {
     let setup = Setup::swarmr(4, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::new(&setup).unwrap();
-    shared(&hosts).unwrap();
-    logged_in(&hosts).unwrap();
+    check_peer_transfer(&hosts).unwrap();
+    check_registry_login(&hosts).unwrap();
 }
 
 /// Forms a cluster of hosts whose engines have no image yet.
@@ -29,7 +29,7 @@ fn form_without_images(hosts: &Hosts) -> Result<()> {
     form(hosts)
 }
 
-fn shared(hosts: &Hosts) -> Result<()> {
+fn check_peer_transfer(hosts: &Hosts) -> Result<()> {
     form_without_images(hosts)?;
     let first = &hosts[0];
     let archive = first.folder().join("images.tar");
@@ -100,13 +100,13 @@ fn shared(hosts: &Hosts) -> Result<()> {
 
 /// A layer transfer, parsed from a daemon's log.
 #[derive(Debug)]
-struct Received {
+struct LayerTransfer {
     layer: String,
     node: String,
     bytes: u64,
 }
 
-fn received(host: &Host) -> Result<Vec<Received>> {
+fn received(host: &Host) -> Result<Vec<LayerTransfer>> {
     let log = fs::read_to_string(host.folder().join("log/swarmr.log"))?;
     let lines = log.lines().filter(|line| line.contains(RECEIVED));
     let field = |line: &str, name: &str| -> Result<String> {
@@ -119,7 +119,7 @@ fn received(host: &Host) -> Result<Vec<Received>> {
     };
     lines
         .map(|line| {
-            Ok(Received {
+            Ok(LayerTransfer {
                 layer: field(line, "layer")?,
                 node: field(line, "node")?,
                 bytes: field(line, "bytes")?.parse()?,
@@ -128,7 +128,7 @@ fn received(host: &Host) -> Result<Vec<Received>> {
         .collect()
 }
 
-fn logged_in(hosts: &Hosts) -> Result<()> {
+fn check_registry_login(hosts: &Hosts) -> Result<()> {
     let manager = &hosts[0];
     let other = &hosts[1];
     let private = registry::Registry::start(other, std::net::Ipv4Addr::LOCALHOST)?;
@@ -168,8 +168,8 @@ fn logged_in(hosts: &Hosts) -> Result<()> {
         ["service", "inspect", "private"],
         ["service", "ps", "private"],
     ] {
-        let shown = manager.swarmr(&words)?.ok()?;
-        ensure!(!shown.contains("correct-horse"), "{shown}");
+        let output = manager.swarmr(&words)?.ok()?;
+        ensure!(!output.contains("correct-horse"), "{output}");
     }
     ensure!(!hosts.logs().contains("correct-horse"), "a log has it");
     Ok(())
@@ -179,10 +179,10 @@ fn logged_in(hosts: &Hosts) -> Result<()> {
 fn a_large_layer_reaches_each_of_five_hosts_once() {
     let setup = Setup::swarmr(5, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::new(&setup).unwrap();
-    large(&hosts).unwrap();
+    check_large_layer(&hosts).unwrap();
 }
 
-fn large(hosts: &Hosts) -> Result<()> {
+fn check_large_layer(hosts: &Hosts) -> Result<()> {
     form_without_images(hosts)?;
     let first = &hosts[0];
     first.load_images(&image_archive()?)?;

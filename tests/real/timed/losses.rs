@@ -20,7 +20,7 @@ pub(crate) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
 }
 
 /// Waits until one second's worth of consecutive requests has succeeded.
-fn steady(probe: &Probe) -> Result<()> {
+fn wait_until_steady(probe: &Probe) -> Result<()> {
     let mut answered = 0;
     eventually("a second of requests is answered", WAIT_LIMIT, || {
         let window = probe.take()?;
@@ -49,7 +49,7 @@ fn check_power_cycle(hosts: &Hosts) -> Result<()> {
     lost.power_off()?;
     Apps::new(hosts.iter().filter(|host| host.is_on()), 80).wait(4, WAIT_LIMIT)?;
     // Requests may fail until the loss is detected, but not afterwards.
-    steady(&probe)?;
+    wait_until_steady(&probe)?;
     lost.power_on()?;
     lost.start_engine()?;
     lost.start_daemon(&[])?;
@@ -79,8 +79,8 @@ fn check_update_continues(hosts: &Hosts) -> Result<()> {
         .context("another host")?;
     let docker = |words: &[&str]| by.docker_on_swarmr(words)?.ok();
     // Exclude the dead daemon's host, whose load-balancing tables become stale.
-    let living = |host: &Host| host.name() != leader.name();
-    let probe = Probe::start(hosts.client(), published(hosts, living), RATE)?;
+    let is_survivor = |host: &Host| host.name() != leader.name();
+    let probe = Probe::start(hosts.client(), published(hosts, is_survivor), RATE)?;
     docker(&[
         "service",
         "update",

@@ -13,10 +13,10 @@ use crate::real::{WAIT_LIMIT, cluster};
 #[test]
 fn partitioned_host_is_fenced_before_its_replacement_starts() {
     let hosts = cluster(3).unwrap();
-    one_writer(&hosts).unwrap();
+    check_single_writer(&hosts).unwrap();
 }
 
-fn one_writer(hosts: &Hosts) -> Result<()> {
+fn check_single_writer(hosts: &Hosts) -> Result<()> {
     let disk = tempfile::tempdir()?;
     let mount = format!("type=bind,source={},target=/disk", disk.path().display());
     let words = [

@@ -44,8 +44,8 @@ fn upgrade_and_downgrade(hosts: &Hosts) -> Result<()> {
             ("down", order, &previous_binary),
         ]
     });
-    for (way, order, program) in turns.chain([("up", ORDERS[0], current_binary())]) {
-        let turn = format!("{way} in the order {order:?}");
+    for (direction, order, program) in turns.chain([("up", ORDERS[0], current_binary())]) {
+        let turn = format!("{direction} in the order {order:?}");
         replace_all(hosts, order, program, &probe).context(turn.clone())?;
         let now = containers(hosts)?;
         ensure!(now == before, "{turn}: {now:?} run, not {before:?}");
@@ -90,7 +90,7 @@ fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) 
     let leader_index = leader_index.context("no host has the leader's address")?;
     order
         .into_iter()
-        .try_for_each(|place| replace(hosts, &hosts[(leader_index + place) % 3], program, probe))
+        .try_for_each(|offset| replace(hosts, &hosts[(leader_index + offset) % 3], program, probe))
 }
 
 /// Replaces a host's binary. Returns when the host serves again and every request in flight has

@@ -45,9 +45,9 @@ pub(crate) struct EngineRules {
 
 impl EngineRules {
     /// Records the bridges of the desired state that was just applied. Discards the copies if
-    /// `is_wanted` is false, which means that restoring is disabled.
-    pub(crate) fn follow(&mut self, is_wanted: bool, overlay: &DesiredOverlay) {
-        if !is_wanted {
+    /// `is_enabled` is false, which means that restoring is disabled.
+    pub(crate) fn sync(&mut self, is_enabled: bool, overlay: &DesiredOverlay) {
+        if !is_enabled {
             *self = Self::default();
             return;
         }

@@ -86,18 +86,19 @@ struct PortSocket {
 }
 
 impl Holds {
-    /// Binds the ports in `wanted` that are not bound yet, updates the relay settings of all of
-    /// them, and returns the failures. Releases a bound port only if `wanted` has the same port on
+    /// Binds the ports in `requested` that are not bound yet, updates the relay settings of all of
+    /// them, and returns the failures. Releases a bound port only if `requested` has the same port on
     /// a different address, because the two bindings could conflict.
-    pub fn take(&mut self, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> Vec<HoldProblem> {
+    pub fn take(&mut self, requested: &BTreeMap<PortBinding, DesiredRelay>) -> Vec<HoldProblem> {
         let mut problems = Vec::new();
-        self.held
-            .retain(|held, _| wanted.contains_key(held) || !is_on_other_address(*held, wanted));
-        for (&binding, &relay) in wanted {
+        self.held.retain(|held, _| {
+            requested.contains_key(held) || !is_on_other_address(*held, requested)
+        });
+        for (&binding, &relay) in requested {
             let held = match self.held.entry(binding) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => match PortHold::take(binding) {
-                    Ok(hold) => place.insert(hold),
+                Entry::Vacant(entry) => match PortHold::take(binding) {
+                    Ok(hold) => entry.insert(hold),
                     Err(problem) => {
                         problems.push(problem);
                         continue;
@@ -109,22 +110,22 @@ impl Holds {
         problems
     }
 
-    /// Releases all ports that are not in `wanted`.
-    pub fn release(&mut self, wanted: &BTreeSet<PortBinding>) {
-        self.held.retain(|key, _| wanted.contains(key));
+    /// Releases all ports that are not in `requested`.
+    pub fn release(&mut self, requested: &BTreeSet<PortBinding>) {
+        self.held.retain(|key, _| requested.contains(key));
     }
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
     pub fn sleep(&mut self, desired: &DesiredActivation) {
-        let is_wanted = |at: &IpAddr, endpoint: &ActivationListener| {
-            desired.doors.get(at) == Some(&endpoint.service)
+        let is_desired = |at: &IpAddr, listener: &ActivationListener| {
+            desired.doors.get(at) == Some(&listener.service)
         };
-        self.doors.retain(|at, endpoint| is_wanted(at, endpoint));
+        self.doors.retain(|at, listener| is_desired(at, listener));
         for (&at, &service) in &desired.doors {
-            if let Entry::Vacant(place) = self.doors.entry(at) {
+            if let Entry::Vacant(entry) = self.doors.entry(at) {
                 match ActivationListener::open(at, service, &self.relays) {
-                    Ok(endpoint) => {
-                        place.insert(endpoint);
+                    Ok(listener) => {
+                        entry.insert(listener);
                     }
                     Err(error) => {
                         tracing::warn!(%error, %service, "cannot open the scale-to-zero listener")
@@ -132,7 +133,7 @@ impl Holds {
                 }
             }
         }
-        self.relays.activator.set_asleep(&desired.asleep);
+        self.relays.activator.set_scaled_to_zero(&desired.asleep);
     }
 
     /// Returns the scaled-to-zero services that have a waiting connection.
@@ -261,12 +262,12 @@ impl PortHold {
     }
 }
 
-/// Returns whether `wanted` has the protocol and port number of `held` on some address. The socket
+/// Returns whether `requested` has the protocol and port number of `held` on some address. The socket
 /// of `held` could prevent binding that address.
-fn is_on_other_address(held: PortBinding, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
+fn is_on_other_address(held: PortBinding, requested: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
     let protocol = held.protocol;
     let port = held.port;
-    let mut from = wanted.range(PortBinding::everywhere(protocol, port)..);
+    let mut from = requested.range(PortBinding::everywhere(protocol, port)..);
     let next = from.next().map(|(next, _)| (next.protocol, next.port));
     next == Some((protocol, port))
 }
@@ -289,7 +290,7 @@ mod tests {
 
     use super::*;
 
-    fn some_port() -> u16 {
+    fn free_port() -> u16 {
         let listener = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
         listener.local_addr().unwrap().port()
     }
@@ -334,11 +335,11 @@ mod tests {
 
     #[tokio::test]
     async fn held_port_cannot_be_bound_until_released() {
-        let port = some_port();
+        let port = free_port();
         let mut holds = Holds::default();
         let both = [Protocol::Tcp, Protocol::Udp];
-        let wanted = desired_ports(both.map(|it| PortBinding::everywhere(it, port)));
-        assert!(eventually(|| holds.take(&wanted).is_empty()));
+        let requested = desired_ports(both.map(|it| PortBinding::everywhere(it, port)));
+        assert!(eventually(|| holds.take(&requested).is_empty()));
         let error = std::net::TcpListener::bind(("0.0.0.0", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         let error = std::net::UdpSocket::bind(("0.0.0.0", port)).unwrap_err();
@@ -352,19 +353,19 @@ mod tests {
     }
     #[tokio::test]
     async fn port_is_bound_before_its_address_is_assigned() {
-        let port = some_port();
+        let port = free_port();
         let at = |ip: &str| PortBinding {
             host_ip: ip.parse().ok(),
             ..PortBinding::everywhere(Protocol::Tcp, port)
         };
         let mut holds = Holds::default();
-        let wanted = desired_ports(["127.0.0.2", "127.0.0.3", "192.0.2.5"].map(at));
-        assert!(eventually(|| holds.take(&wanted).is_empty()));
+        let requested = desired_ports(["127.0.0.2", "127.0.0.3", "192.0.2.5"].map(at));
+        assert!(eventually(|| holds.take(&requested).is_empty()));
         assert_eq!(holds.held().len(), 3);
         // Rebind to all addresses, then to single addresses again.
-        for wanted in [desired_ports([at("")]), wanted] {
-            assert!(eventually(|| holds.take(&wanted).is_empty()));
-            assert!(holds.held().iter().eq(wanted.keys()));
+        for requested in [desired_ports([at("")]), requested] {
+            assert!(eventually(|| holds.take(&requested).is_empty()));
+            assert!(holds.held().iter().eq(requested.keys()));
         }
         let error = std::net::TcpListener::bind(("127.0.0.2", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);

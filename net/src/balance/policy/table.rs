@@ -43,7 +43,7 @@ pub(in crate::balance) struct PolicyTable {
 struct Applied {
     ruleset: Ruleset,
     /// The chains as `nft` printed them, once they have been listed.
-    seen: Option<String>,
+    baseline: Option<String>,
 }
 
 impl PolicyTable {
@@ -69,8 +69,8 @@ impl PolicyTable {
         }
         let before = self.applied.take();
         let same_rules = before.filter(|it| is_done && it.ruleset.chains == ruleset.chains);
-        let seen = same_rules.and_then(|it| it.seen);
-        self.applied = Some(Applied { ruleset, seen });
+        let baseline = same_rules.and_then(|it| it.baseline);
+        self.applied = Some(Applied { ruleset, baseline });
         Ok(bridged?)
     }
 
@@ -97,15 +97,15 @@ impl PolicyTable {
         let text = match list("--stateless").await {
             Ok(text) => text,
             Err(error) => {
-                let why = in_words(&error);
-                return vec![format!("recreate the table of network policies: {why}")];
+                let reason = in_words(&error);
+                return vec![format!("recreate the table of network policies: {reason}")];
             }
         };
         let listing = Listing::read(&text);
         let desired = &applied.ruleset;
         let mut found = listing.differences::<std::net::Ipv4Addr>(desired, &[]);
         let is_modified = applied
-            .seen
+            .baseline
             .as_ref()
             .is_some_and(|it| *it != listing.chains)
             || listing.as_ruleset(desired).collections != desired.collections
@@ -114,7 +114,7 @@ impl PolicyTable {
             found.push("restore the rules: they were modified after they were applied".to_owned());
         }
         if found.is_empty() {
-            applied.seen = Some(listing.chains);
+            applied.baseline = Some(listing.chains);
         }
         let found = found.into_iter();
         found.map(|it| format!("{it} (network policies)")).collect()
@@ -122,16 +122,16 @@ impl PolicyTable {
 
     /// Rewrites the table if it has drifted.
     pub(in crate::balance) async fn repair(&mut self) -> Result<(), NftError> {
-        let is_whole = self.compare().await.is_empty();
-        let Some(applied) = self.applied.as_ref().filter(|_| !is_whole) else {
+        let is_intact = self.compare().await.is_empty();
+        let Some(applied) = self.applied.as_ref().filter(|_| !is_intact) else {
             return Ok(());
         };
         let ruleset = applied.ruleset.clone();
         // If this fails, the next update writes the table again and reports its own failure.
         self.applied = None;
         self.write(&ruleset).await?;
-        let seen = None;
-        self.applied = Some(Applied { ruleset, seen });
+        let baseline = None;
+        self.applied = Some(Applied { ruleset, baseline });
         self.look().await;
         Ok(())
     }
@@ -141,12 +141,14 @@ impl PolicyTable {
         self.compare().await;
         if let Some(applied) = &mut self.applied {
             // If the table is damaged, the next comparison reports it.
-            applied.seen.get_or_insert_default();
+            applied.baseline.get_or_insert_default();
         }
     }
 
     pub(in crate::balance) fn is_unseen(&self) -> bool {
-        self.applied.as_ref().is_some_and(|it| it.seen.is_none())
+        self.applied
+            .as_ref()
+            .is_some_and(|it| it.baseline.is_none())
     }
 
     pub(in crate::balance) async fn drops(&self) -> Option<PolicyDrops> {

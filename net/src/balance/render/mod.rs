@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::activator::ACTIVATION_PORT;
+use super::dispatch::add_dispatch;
 use super::element::{Class, Scope, Set};
-use super::guard::add_filters;
-use super::members::add_dispatch;
+use super::filters::add_filters;
 use super::return_path::{
     add_hairpin_nat, add_masqueraded, add_mss_clamping, add_outbound_nat, add_return_path,
 };
@@ -23,37 +23,37 @@ const STICKY_SEED: u32 = 0x5357_524d;
 /// IPv6 loopback and link-local addresses. The kernel does not load-balance published ports on
 /// them, because a container's reply could not reach the client. The host's relay accepts these
 /// connections instead.
-const OWN6: &str = "{ ::1, fe80::/10 }";
+const LOCAL_V6_RANGES: &str = "{ ::1, fe80::/10 }";
 
 /// Renders the table for one address family, without the elements that
 /// [`BackendSlots`](super::slots::BackendSlots) manages. `services` and `ports` are the classes in use.
 pub(super) fn render<A: Address>(
-    side: &FamilyInputs<'_, A>,
+    inputs: &FamilyInputs<'_, A>,
     (services, ports): (&BTreeSet<Class>, &BTreeSet<Class>),
 ) -> Ruleset {
     let mut ruleset = Ruleset {
         family: A::FAMILY,
         ..Ruleset::default()
     };
-    add_local_sets(&side.segments, &mut ruleset);
+    add_local_sets(&inputs.segments, &mut ruleset);
     add_services(services, &mut ruleset);
     for scope in [Scope::Port, Scope::Address] {
         add_ports(scope, ports, &mut ruleset);
         declare(Set::Held(scope), &mut ruleset);
     }
-    add_relayed(&side.relayed, &mut ruleset);
-    add_asleep(&side.asleep, &side.segments, &mut ruleset);
-    add_balancing(&side.segments, &mut ruleset);
+    add_relayed(&inputs.relayed, &mut ruleset);
+    add_scaled_to_zero(&inputs.asleep, &inputs.segments, &mut ruleset);
+    add_balancing(&inputs.segments, &mut ruleset);
     add_hairpin_nat(&mut ruleset);
-    add_masqueraded(&side.published, &mut ruleset);
-    add_return_path(&side.segments, &mut ruleset);
-    add_mss_clamping(&side.segments, &mut ruleset);
-    add_outbound_nat(side, &mut ruleset);
-    add_tunnel_ports(side, &mut ruleset);
+    add_masqueraded(&inputs.published, &mut ruleset);
+    add_return_path(&inputs.segments, &mut ruleset);
+    add_mss_clamping(&inputs.segments, &mut ruleset);
+    add_outbound_nat(inputs, &mut ruleset);
+    add_tunnel_ports(inputs, &mut ruleset);
     if A::FAMILY == Family::V4 {
-        add_tunnels(side, &mut ruleset);
+        add_tunnels(inputs, &mut ruleset);
     }
-    add_filters(side, &mut ruleset);
+    add_filters(inputs, &mut ruleset);
     ruleset
 }
 
@@ -171,7 +171,7 @@ fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
 /// Adds the set of VIPs of services that are scaled to zero, whose connections this host accepts
 /// itself. Each VIP is paired with its network's bridge to keep other networks out, because relayed
 /// traffic bypasses the isolation rules.
-fn add_asleep<A: Address>(asleep: &[A], segments: &[Segment<A>], ruleset: &mut Ruleset) {
+fn add_scaled_to_zero<A: Address>(asleep: &[A], segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut addresses = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
     for address in asleep {
         let has = |segment: &&Segment<A>| (segment.first..=segment.last).contains(address);
@@ -193,14 +193,14 @@ pub(super) fn declare(set: Set, ruleset: &mut Ruleset) {
 /// use a different hook.
 fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.nft_keyword();
-    let elsewhere = match ruleset.family {
+    let exclude_local = match ruleset.family {
         Family::V4 => String::new(),
-        Family::V6 => format!("{ip} daddr != {OWN6} "),
+        Family::V6 => format!("{ip} daddr != {LOCAL_V6_RANGES} "),
     };
     let balance = Chain::plain([
         format!("{ip} daddr @vip_addresses meta l4proto {{ tcp, udp, sctp }} goto services"),
         format!(
-            "{} @{} fib daddr type local {elsewhere}goto ports{}",
+            "{} @{} fib daddr type local {exclude_local}goto ports{}",
             Scope::Address.key(ip),
             Set::Held(Scope::Address),
             Scope::Address
@@ -209,7 +209,7 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
         // gateway.
         format!(
             "meta l4proto . th dport @held fib daddr type local {ip} daddr != @gateways \
-             {elsewhere}goto ports"
+             {exclude_local}goto ports"
         ),
     ]);
     // Redirect DNS queries to the resolver's own port. The resolver does not bind port 53, so that
@@ -232,9 +232,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     ];
     // Do not load-balance a packet that another host addressed to a loopback address. The kernel
     // drops that packet as long as it is not translated.
-    let unexpected =
-        (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
-    let prerouting = unexpected.into_iter().chain([
+    let loopback = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
+    let prerouting = loopback.into_iter().chain([
         format!("{ip} daddr @vip_addresses goto overlay_nat"),
         format!("{ip} daddr @gateways goto overlay_nat"),
         "iifname != @internal goto balance".to_owned(),

@@ -38,18 +38,18 @@ fn network() -> DesiredNetwork {
 }
 
 pub(in crate::balance) fn overlay() -> DesiredOverlay {
-    let mut secret = network();
-    secret.bridge = "br-in".to_owned();
-    secret.vni = 4098;
-    secret.subnet = Subnet::new(Ipv4Addr::new(10, 0, 2, 0), 24).unwrap();
-    secret.gateway = Ipv4Addr::new(10, 0, 2, 1);
-    secret.peers = Vec::new();
-    secret.remotes = Vec::new();
-    secret.vips = Vec::new();
-    secret.underlay = None;
-    secret.internal = true;
+    let mut internal_network = network();
+    internal_network.bridge = "br-in".to_owned();
+    internal_network.vni = 4098;
+    internal_network.subnet = Subnet::new(Ipv4Addr::new(10, 0, 2, 0), 24).unwrap();
+    internal_network.gateway = Ipv4Addr::new(10, 0, 2, 1);
+    internal_network.peers = Vec::new();
+    internal_network.remotes = Vec::new();
+    internal_network.vips = Vec::new();
+    internal_network.underlay = None;
+    internal_network.internal = true;
     DesiredOverlay {
-        networks: vec![network(), secret],
+        networks: vec![network(), internal_network],
     }
 }
 
@@ -101,34 +101,34 @@ fn every_jump_target_exists() {
 
 fn check_jump_targets(ruleset: &Ruleset) {
     let rules = ruleset.chains.values().flat_map(|chain| &chain.rules);
-    let mut leads = 0;
+    let mut jumps = 0;
     for rule in rules {
         for verb in ["goto ", "jump "] {
             for (_, rest) in rule.match_indices(verb).map(|(at, _)| rule.split_at(at)) {
                 let name = rest.trim_start_matches(verb);
                 let name = name.split([',', ' ']).next().unwrap();
                 assert!(ruleset.chains.contains_key(name), "{rule}");
-                leads += 1;
+                jumps += 1;
             }
         }
     }
-    assert!(leads > 5);
+    assert!(jumps > 5);
 }
 
 #[test]
 fn smaller_classes_match_first_and_sticky_ones_last() {
     let rules = &rendered().chains["services"].rules;
-    let asked = |rule: &String| {
+    let class_of = |rule: &String| {
         let (_, rest) = rule.split_once("@services_").unwrap();
         rest.split(' ').next().unwrap().to_owned()
     };
     let mut order: Vec<String> = (1..=16).map(|it| it.to_string()).collect();
     order.extend(["40".to_owned(), "sticky_2".to_owned()]);
-    assert_eq!(rules.iter().map(asked).collect::<Vec<_>>(), order);
+    assert_eq!(rules.iter().map(class_of).collect::<Vec<_>>(), order);
 }
 
 #[test]
-fn callers_are_held_at_a_listener_on_their_own_network() {
+fn scaled_to_zero_vip_is_keyed_by_its_bridge() {
     let overlay = overlay();
     let address = ip(100);
     let vip = DesiredVip {

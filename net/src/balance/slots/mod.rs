@@ -94,18 +94,18 @@ impl<A> Default for Change<A> {
 }
 
 impl<A: Address> BackendSlots<A> {
-    /// Updates the slots to match `side` and returns the edits. A backend that is on no overlay is
+    /// Updates the slots to match `inputs` and returns the edits. A backend that is on no overlay is
     /// unreachable and is left out.
-    pub(super) fn follow(&mut self, side: &FamilyInputs<'_, A>) -> Change<A> {
+    pub(super) fn sync(&mut self, inputs: &FamilyInputs<'_, A>) -> Change<A> {
         let mut change = Change::default();
-        let subnets = Subnets::of(&side.segments);
+        let subnets = Subnets::of(&inputs.segments);
         // A change of subnets can change the reachability of any backend.
-        let whole = self.subnets != subnets;
+        let resync_all = self.subnets != subnets;
         // These VIPs are local addresses of the bridges, so they belong in the VIP set whether or
         // not a service uses them.
-        self.sync_local_vips(&side.local_vips, &mut change);
-        let (gone, added) = changed_ranges(&self.vips, &side.vips, whole);
-        let added = &side.vips[added];
+        self.sync_local_vips(&inputs.local_vips, &mut change);
+        let (gone, added) = changed_ranges(&self.vips, &inputs.vips, resync_all);
+        let added = &inputs.vips[added];
         let gone: Vec<_> = self.vips.splice(gone, added.iter().cloned()).collect();
         let kept: BTreeSet<A> = added.iter().map(|it| it.address).collect();
         for vip in gone.iter().filter(|it| !kept.contains(&it.address)) {
@@ -116,8 +116,8 @@ impl<A: Address> BackendSlots<A> {
         for vip in added {
             self.update_vip(vip, &mut change);
         }
-        let (gone, added) = changed_ranges(&self.published, &side.published, whole);
-        let added = &side.published[added];
+        let (gone, added) = changed_ranges(&self.published, &inputs.published, resync_all);
+        let added = &inputs.published[added];
         let gone: Vec<_> = self.published.splice(gone, added.iter().cloned()).collect();
         let kept: BTreeSet<_> = added.iter().map(DesiredPort::binding).collect();
         for port in gone.iter().map(DesiredPort::binding) {
@@ -128,14 +128,14 @@ impl<A: Address> BackendSlots<A> {
         for port in added {
             self.update_port(port, &mut change);
         }
-        self.sync_vip_ports(&side.vip_ports, whole, &mut change);
+        self.sync_vip_ports(&inputs.vip_ports, resync_all, &mut change);
         change
     }
 
     fn sync_vip_ports(
         &mut self,
         desired: &[DesiredVipPort<A>],
-        whole: bool,
+        resync_all: bool,
         change: &mut Change<A>,
     ) {
         let key = |port: &DesiredVipPort<A>| {
@@ -145,7 +145,7 @@ impl<A: Address> BackendSlots<A> {
                 host_ip: Some(port.address.into()),
             })
         };
-        let (gone, added) = changed_ranges(&self.vip_ports, desired, whole);
+        let (gone, added) = changed_ranges(&self.vip_ports, desired, resync_all);
         let added = &desired[added];
         let gone: Vec<_> = self.vip_ports.splice(gone, added.iter().cloned()).collect();
         let kept: BTreeSet<_> = added.iter().map(key).collect();
@@ -180,7 +180,7 @@ impl<A: Address> BackendSlots<A> {
         let key_slots = self.key_slots.iter();
         let key_slots = key_slots.flat_map(|(key, key_slots)| key_slots.elements(*key));
         let addresses = self.addresses.keys().copied().map(Element::VipAddress);
-        let backends = self.backends.keys().copied().map(Element::OwnCall);
+        let backends = self.backends.keys().copied().map(Element::HairpinBackend);
         key_slots.chain(addresses).chain(backends).collect()
     }
 
@@ -228,7 +228,7 @@ impl<A: Address> BackendSlots<A> {
     ) -> KeySlots<A> {
         backends.sort_unstable();
         let before = self.key_slots.get(&key);
-        let (before_places, before_class) = match before {
+        let (before_slots, before_class) = match before {
             Some(before) => (before.selectable(), before.class),
             None => (&[][..], None),
         };
@@ -237,13 +237,13 @@ impl<A: Address> BackendSlots<A> {
         let mut slots = if sticky {
             backends
         } else {
-            assign_slots(before_places, backends)
+            assign_slots(before_slots, backends)
         };
         let count = slots.len();
         let class = u32::try_from(count).ok().filter(|count| *count > 0);
         let class = class.map(|slots| Class { sticky, slots });
         if count > 0 {
-            for place in count..before_places.len() {
+            for place in count..before_slots.len() {
                 slots.push(slots[place % count]);
             }
         }
@@ -271,7 +271,7 @@ impl<A: Address> BackendSlots<A> {
                 increment_refcount(&mut self.addresses, address, Element::VipAddress, change);
             }
             for address in key_slots.distinct() {
-                increment_refcount(&mut self.backends, address, Element::OwnCall, change);
+                increment_refcount(&mut self.backends, address, Element::HairpinBackend, change);
             }
         }
         if let Some(before) = &before {
@@ -279,8 +279,12 @@ impl<A: Address> BackendSlots<A> {
                 decrement_refcount(&mut self.addresses, address, Element::VipAddress, change);
             }
             for address in before.distinct() {
-                let gone =
-                    decrement_refcount(&mut self.backends, address, Element::OwnCall, change);
+                let gone = decrement_refcount(
+                    &mut self.backends,
+                    address,
+                    Element::HairpinBackend,
+                    change,
+                );
                 change.left |= gone;
             }
         }
@@ -393,9 +397,13 @@ fn assign_slots<A: Copy + Ord>(before: &[A], backends: Vec<A>) -> Vec<A> {
 }
 
 /// Returns the index ranges of `old` and `new` that remain after removing their common prefix and
-/// suffix. If `whole` is set, returns the full ranges.
-fn changed_ranges<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
-    if whole {
+/// suffix. If `resync_all` is set, returns the full ranges.
+fn changed_ranges<T: PartialEq>(
+    old: &[T],
+    new: &[T],
+    resync_all: bool,
+) -> (Range<usize>, Range<usize>) {
+    if resync_all {
         return (0..old.len(), 0..new.len());
     }
     let both = old.iter().zip(new);

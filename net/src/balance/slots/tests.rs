@@ -35,7 +35,7 @@ fn subnet(third: u8, internal: bool) -> Segment<Ipv4Addr> {
     }
 }
 
-fn side(
+fn family_inputs(
     segments: Vec<Segment<Ipv4Addr>>,
     local_vips: Vec<Ipv4Addr>,
     balance: &DesiredBalancing,
@@ -95,7 +95,7 @@ fn balance(vips: Vec<DesiredVip>, published: Vec<DesiredPort>) -> DesiredBalanci
 struct Kernel(BTreeMap<(Set, String), Element<Ipv4Addr>>);
 
 impl Kernel {
-    fn take(&mut self, edits: &[Edit<Ipv4Addr>]) {
+    fn apply(&mut self, edits: &[Edit<Ipv4Addr>]) {
         for edit in edits {
             let key = (edit.element().set(), edit.element().key());
             match edit {
@@ -112,24 +112,24 @@ impl Kernel {
 
     /// Returns the possible backends for `service` if the class is looked up in `at` and the slot
     /// in `then`.
-    fn leads(
+    fn slot_backends(
         at: &Self,
         then: &Self,
         service: Ipv4Addr,
         classes: &BTreeSet<Class>,
     ) -> Vec<Option<Ipv4Addr>> {
-        let asked = classes.iter().find(|class| {
+        let matched = classes.iter().find(|class| {
             at.0.contains_key(&(Set::Services(**class), service.to_string()))
         });
-        let slots = asked.map_or(0, |class| class.slots);
-        let lead = |place| {
+        let slots = matched.map_or(0, |class| class.slots);
+        let backend = |place| {
             let key = (Set::Backends, format!("{service} . {place}"));
             match then.0.get(&key) {
                 Some(Element::Backend { address, .. }) => Some(*address),
                 _ => None,
             }
         };
-        (0..slots).map(lead).collect()
+        (0..slots).map(backend).collect()
     }
 }
 
@@ -142,15 +142,15 @@ fn service_change_edits_no_other_service() {
         vip(102, &[15], false),
     ];
     let desired = balance(vips.clone(), Vec::new());
-    slots.follow(&side(subnets(), Vec::new(), &desired));
+    slots.sync(&family_inputs(subnets(), Vec::new(), &desired));
     vips[0].backends.remove(0);
     let desired = balance(vips, Vec::new());
-    let change = slots.follow(&side(subnets(), Vec::new(), &desired));
+    let change = slots.sync(&family_inputs(subnets(), Vec::new(), &desired));
     let class = |slots| Class {
         sticky: false,
         slots,
     };
-    let lead = |place, last| Element::Backend {
+    let backend = |place, last| Element::Backend {
         service: ip(100),
         place,
         address: ip(last),
@@ -163,12 +163,12 @@ fn service_change_edits_no_other_service() {
     assert_eq!(
         change.edits,
         [
-            Edit::Delete(Element::OwnCall(ip(11))),
-            Edit::Delete(lead(0, 11)),
+            Edit::Delete(Element::HairpinBackend(ip(11))),
+            Edit::Delete(backend(0, 11)),
             Edit::Add(service(2)),
             // The third slot and the larger class stay, for packets that are picking one of three
             // slots at this moment.
-            Edit::Add(lead(0, 13)),
+            Edit::Add(backend(0, 13)),
         ]
     );
     assert!(change.left);
@@ -182,7 +182,7 @@ fn unreachable_backends_are_omitted() {
     let mut lost = vip(100, &[], false);
     lost.backends = vec![far, internal];
     let desired = balance(vec![lost], vec![port(80, vec![far])]);
-    slots.follow(&side(subnets(), Vec::new(), &desired));
+    slots.sync(&family_inputs(subnets(), Vec::new(), &desired));
     assert_eq!(
         slots.elements(),
         [
@@ -196,14 +196,14 @@ fn unreachable_backends_are_omitted() {
 fn backend_with_weight_two_gets_twice_the_slots() {
     let mut slots = BackendSlots::default();
     let desired = balance(vec![vip(100, &[11, 12, 11], false)], Vec::new());
-    slots.follow(&side(subnets(), Vec::new(), &desired));
+    slots.sync(&family_inputs(subnets(), Vec::new(), &desired));
     let elements = slots.elements();
-    let leads = |to: u8| {
-        let mut leads = elements.iter();
-        let lead = |it: &&Element<Ipv4Addr>| matches!(it, Element::Backend { address, .. } if *address == ip(to));
-        leads.by_ref().filter(lead).count()
+    let slot_backends = |to: u8| {
+        let mut slot_backends = elements.iter();
+        let backend = |it: &&Element<Ipv4Addr>| matches!(it, Element::Backend { address, .. } if *address == ip(to));
+        slot_backends.by_ref().filter(backend).count()
     };
-    assert_eq!((leads(11), leads(12)), (2, 1));
+    assert_eq!((slot_backends(11), slot_backends(12)), (2, 1));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn a_name_cannot_break_out_of_its_comment() {
     assert_eq!(comment("a\"; flush ruleset \n#"), "aflushruleset");
 }
 
-fn some_balance() -> impl Strategy<Value = DesiredBalancing> {
+fn arbitrary_balancing() -> impl Strategy<Value = DesiredBalancing> {
     let backends = || prop::collection::vec(10_u8..20, 0..5);
     let vips = prop::collection::btree_map(100_u8..106, (backends(), any::<bool>()), 0..5);
     let ports = prop::collection::btree_map(80_u16..86, backends(), 0..5);
@@ -229,12 +229,12 @@ fn some_balance() -> impl Strategy<Value = DesiredBalancing> {
 proptest! {
     #[test]
     fn incremental_edits_converge_without_dropping_connections(
-        wants in prop::collection::vec((some_balance(), any::<bool>()), 1..8),
+        states in prop::collection::vec((arbitrary_balancing(), any::<bool>()), 1..8),
     ) {
         let mut slots = BackendSlots::default();
         let mut kernel = Kernel::default();
         let mut before = DesiredBalancing::default();
-        for (desired, local_vips) in &wants {
+        for (desired, local_vips) in &states {
             let old = kernel.clone();
             let subnets = if *local_vips {
                 subnets()
@@ -242,25 +242,25 @@ proptest! {
                 vec![subnet(1, false)]
             };
             let local_vips = local_vips.then(|| ip(105));
-            let change = slots.follow(&side(subnets, local_vips.into_iter().collect(), desired));
-            kernel.take(&change.edits);
+            let change = slots.sync(&family_inputs(subnets, local_vips.into_iter().collect(), desired));
+            kernel.apply(&change.edits);
             let expected: BTreeSet<Element<Ipv4Addr>> = slots.elements().into_iter().collect();
             let observed: BTreeSet<Element<Ipv4Addr>> = kernel.0.values().cloned().collect();
             prop_assert_eq!(&observed, &expected);
             for vip in &desired.vips {
                 let (classes, _) = slots.classes();
                 let set: BTreeSet<Ipv4Addr> = vip.backends.iter().copied().collect();
-                let leads = Kernel::leads(&kernel, &kernel, vip.address, classes);
-                let now: BTreeSet<_> = leads.iter().copied().flatten().collect();
+                let slot_backends = Kernel::slot_backends(&kernel, &kernel, vip.address, classes);
+                let now: BTreeSet<_> = slot_backends.iter().copied().flatten().collect();
                 prop_assert_eq!(&now, &set);
-                prop_assert!(leads.len() == vip.backends.len());
+                prop_assert!(slot_backends.len() == vip.backends.len());
                 // During the change, a packet may see the old class and the new slots.
                 let served = before.vips.iter().any(|it: &DesiredVip| {
                     it.address == vip.address && !it.backends.is_empty()
                 });
                 if served && !vip.backends.is_empty() {
-                    let leads = Kernel::leads(&old, &kernel, vip.address, classes);
-                    prop_assert!(!leads.is_empty() && leads.iter().all(Option::is_some));
+                    let slot_backends = Kernel::slot_backends(&old, &kernel, vip.address, classes);
+                    prop_assert!(!slot_backends.is_empty() && slot_backends.iter().all(Option::is_some));
                 }
             }
             before = desired.clone();
@@ -269,22 +269,22 @@ proptest! {
 
     #[test]
     fn packet_in_flight_during_update_matches_a_later_class(
-        first in some_balance(), second in some_balance(), passed in 0_usize..12,
+        first in arbitrary_balancing(), second in arbitrary_balancing(), passed in 0_usize..12,
     ) {
         let mut slots = BackendSlots::default();
         let mut old = Kernel::default();
-        old.take(&slots.follow(&side(subnets(), Vec::new(), &first)).edits);
+        old.apply(&slots.sync(&family_inputs(subnets(), Vec::new(), &first)).edits);
         let mut new = old.clone();
-        new.take(&slots.follow(&side(subnets(), Vec::new(), &second)).edits);
+        new.apply(&slots.sync(&family_inputs(subnets(), Vec::new(), &second)).edits);
         let (classes, _) = slots.classes();
         for vip in second.vips.iter().filter(|it| !it.backends.is_empty()) {
             let served = first.vips.iter().any(|it| it.address == vip.address && !it.backends.is_empty());
             // The first rules are evaluated before the change, and the others after it.
-            let knows = classes.iter().enumerate().find(|(position, class)| {
+            let matching_class = classes.iter().enumerate().find(|(position, class)| {
                 let kernel = if *position < passed { &old } else { &new };
                 kernel.0.contains_key(&(Set::Services(**class), vip.address.to_string()))
             });
-            prop_assert!(!served || knows.is_some());
+            prop_assert!(!served || matching_class.is_some());
         }
     }
 }

@@ -48,8 +48,7 @@ impl Worker {
             self.name(&desired, &mut problems).await;
             outcome
         };
-        self.engine_rules
-            .follow(desired.restore_engine_rules, &ready);
+        self.engine_rules.sync(desired.restore_engine_rules, &ready);
         if let Some(plan) = plan {
             let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
@@ -170,7 +169,7 @@ impl Worker {
                 if let Err(error) = self.services.release(&bindings).await {
                     problems.push(error.into());
                 }
-                self.take_over_udp(&balance).await;
+                self.flush_flows_of_new_udp_ports(&balance).await;
                 self.sleep(&balance.sleep(ready), problems).await;
                 outcome
             }
@@ -187,15 +186,15 @@ impl Worker {
         if let Err(error) = self.services.sleep(desired).await {
             problems.push(error.into());
         }
-        self.is_any_asleep = !desired.asleep.is_empty();
-        if !self.is_any_asleep {
+        self.is_any_scaled_to_zero = !desired.asleep.is_empty();
+        if !self.is_any_scaled_to_zero {
             self.on_activation(BTreeSet::new());
         }
     }
 
     /// Deletes conntrack entries that predate a newly published UDP port, so that the next packet
     /// is balanced even if the sender never pauses.
-    async fn take_over_udp(&mut self, balance: &DesiredBalancing) {
+    async fn flush_flows_of_new_udp_ports(&mut self, balance: &DesiredBalancing) {
         let served: BTreeSet<u16> = balance
             .published
             .iter()

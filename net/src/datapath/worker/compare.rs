@@ -47,14 +47,14 @@ impl Worker {
         let desired = self.desired.as_ref()?;
         let mut reported = Vec::new();
         let compared = self.overlay.compare(&desired.overlay, &mut reported).await;
-        let (plan, switches) = compared.unzip();
+        let (plan, sysctls) = compared.unzip();
         // The container engine is responsible for bridges.
         reported.retain(|it| !matches!(it, OverlayProblem::BridgeMissing { .. }));
         comparison
             .problems
             .extend(reported.iter().map(|it| in_words(it)));
         let repairs = plan.iter().flat_map(Plan::repairs);
-        let repairs = repairs.chain(switches.into_iter().flatten());
+        let repairs = repairs.chain(sysctls.into_iter().flatten());
         comparison.found.extend(drifts(Part::Overlay, repairs));
         if plan.is_some() && desired.tunnel.is_some() && !self.overlay.knows_device(tunnel::DEVICE)
         {
@@ -71,7 +71,7 @@ impl Worker {
 
     pub(super) async fn count(&mut self) -> Stats {
         // Metrics that are unavailable are left out.
-        let plane = self.services.figures().await.unwrap_or_default();
+        let plane = self.services.stats().await.unwrap_or_default();
         Stats {
             backends: self.desired.as_ref().map_or(0, backends),
             changes: self.changes,

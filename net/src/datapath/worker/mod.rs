@@ -16,7 +16,7 @@ use super::drift::RepairHistory;
 use super::tunnel_backend::TunnelBackend;
 use super::{Comparison, DesiredState, Problem, StartError, Stats};
 use crate::balance::{EngineRules, Firewall, Tables};
-use crate::dataplane::Services;
+use crate::dataplane::PlaneHandle;
 use crate::fence::DesiredFence;
 use crate::overlay::{LinkEvents, Overlay};
 
@@ -25,7 +25,7 @@ const COMPARE_EVERY: Duration = Duration::from_secs(30);
 /// Interval between checks for changes to the nftables ruleset by other programs.
 const POLL_RULESET_EVERY: Duration = Duration::from_secs(5);
 /// Debounce time for link events, which come in bursts. One container interface causes several.
-const EVENTS_SETTLE: Duration = Duration::from_millis(5);
+const EVENT_DEBOUNCE: Duration = Duration::from_millis(5);
 
 /// Time that the worker must be idle before it lists the nftables tables as a baseline for drift
 /// checks. Listing a large table is slow, and the next change cancels the listing.
@@ -48,7 +48,7 @@ pub(super) enum Request {
     Fence(DesiredFence, oneshot::Sender<Option<Problem>>),
     Reconcile(oneshot::Sender<Vec<Problem>>),
     Compare(oneshot::Sender<Comparison>),
-    Count(oneshot::Sender<Stats>),
+    GetStats(oneshot::Sender<Stats>),
     Close(oneshot::Sender<()>),
     Remove(oneshot::Sender<Vec<Problem>>),
 }
@@ -66,7 +66,7 @@ pub(super) struct Worker {
     /// The same before the last check of the firewall while a bridge was new.
     firewall_generation: Option<u32>,
     /// The data plane, which serves DNS and binds published ports.
-    services: Services,
+    services: PlaneHandle,
     tunnel_backend: TunnelBackend,
     conntrack_cleanup: ConntrackCleanup,
     /// The latest desired state. The worker changes nothing on the host until it has one.
@@ -90,12 +90,12 @@ pub(super) struct Worker {
     /// Scaled-to-zero services that have a waiting connection.
     called: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// Whether any service is scaled to zero.
-    is_any_asleep: bool,
+    is_any_scaled_to_zero: bool,
 }
 
 impl Worker {
     pub(super) fn new(
-        services: Services,
+        services: PlaneHandle,
         problems: watch::Sender<Vec<String>>,
         called: watch::Sender<BTreeSet<Ipv4Addr>>,
     ) -> Result<Self, StartError> {
@@ -119,7 +119,7 @@ impl Worker {
             repair_history: RepairHistory::default(),
             changes: 0,
             called,
-            is_any_asleep: false,
+            is_any_scaled_to_zero: false,
         })
     }
 
@@ -128,58 +128,58 @@ impl Worker {
         compare.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut poll = interval_at(Instant::now() + POLL_RULESET_EVERY, POLL_RULESET_EVERY);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut listen = interval(ACTIVATION_POLL_INTERVAL);
-        listen.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut quiet = Instant::now() + IDLE_BEFORE_LISTING;
+        let mut poll_activations = interval(ACTIVATION_POLL_INTERVAL);
+        poll_activations.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut idle_at = Instant::now() + IDLE_BEFORE_LISTING;
         loop {
             // Stop polling for scale-to-zero connections while the tables are listed, because each
             // poll would cancel the listing.
             let needs_listing =
-                self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= quiet;
+                self.tables.is_unseen() && Instant::now() + ACTIVATION_POLL_INTERVAL >= idle_at;
             tokio::select! {
                 // Requests take priority over background work.
                 biased;
                 request = inbox.recv() => match request {
-                    Some(Request::Apply(desired, answer)) => {
+                    Some(Request::Apply(desired, reply)) => {
                         let (problems, change) = self.apply(*desired).await;
                         self.changes += 1;
                         // The caller may have stopped waiting.
-                        let _ = answer.send(problems);
+                        let _ = reply.send(problems);
                         tokio::time::sleep(AFTER_APPLY_PAUSE).await;
                         self.settle(change).await;
                     }
-                    Some(Request::Settle(answer)) => {
+                    Some(Request::Settle(reply)) => {
                         // All earlier requests are complete.
-                        let _ = answer.send(());
+                        let _ = reply.send(());
                     }
-                    Some(Request::Fence(desired, answer)) => {
+                    Some(Request::Fence(desired, reply)) => {
                         let reported = self.services.fence(desired).await;
-                        let _ = answer.send(reported.err().map(Problem::from));
+                        let _ = reply.send(reported.err().map(Problem::from));
                     }
-                    Some(Request::Reconcile(answer)) => {
-                        let _ = answer.send(self.reconcile().await);
+                    Some(Request::Reconcile(reply)) => {
+                        let _ = reply.send(self.reconcile().await);
                     }
-                    Some(Request::Compare(answer)) => {
+                    Some(Request::Compare(reply)) => {
                         let mut comparison = self.compare().await;
                         comparison.found.extend(self.lost_engine_rules().await);
-                        let _ = answer.send(comparison);
+                        let _ = reply.send(comparison);
                     }
-                    Some(Request::Count(answer)) => {
-                        let _ = answer.send(self.count().await);
+                    Some(Request::GetStats(reply)) => {
+                        let _ = reply.send(self.count().await);
                     }
-                    Some(Request::Remove(answer)) => {
-                        let _ = answer.send(self.remove().await);
+                    Some(Request::Remove(reply)) => {
+                        let _ = reply.send(self.remove().await);
                         return;
                     }
-                    Some(Request::Close(answer)) => {
+                    Some(Request::Close(reply)) => {
                         self.services.close().await;
-                        let _ = answer.send(());
+                        let _ = reply.send(());
                         return;
                     }
                     None => return,
                 },
                 () = self.events.changed() => {
-                    tokio::time::sleep(EVENTS_SETTLE).await;
+                    tokio::time::sleep(EVENT_DEBOUNCE).await;
                     self.events.settle();
                     self.tunnel_backend.doubt(&mut self.services);
                     self.record_overlay_drift().await;
@@ -195,23 +195,23 @@ impl Worker {
                     self.reconcile().await;
                     compare.reset();
                 }
-                () = self.services.gone() => {
+                () = self.services.wait_for_exit() => {
                     // Avoid a tight restart loop if the process dies immediately.
                     tokio::time::sleep(RESTART_PAUSE).await;
                     self.reconcile().await;
                 }
-                _ = listen.tick(), if self.is_any_asleep && !needs_listing => {
-                    self.listen().await;
+                _ = poll_activations.tick(), if self.is_any_scaled_to_zero && !needs_listing => {
+                    self.poll_activations().await;
                     continue;
                 }
                 () = self.conntrack_cleanup.due() => self.conntrack_cleanup.delete_unanswered().await,
-                () = look(&mut self.tables, quiet), if self.tables.is_unseen() => {}
+                () = look(&mut self.tables, idle_at), if self.tables.is_unseen() => {}
             }
-            quiet = Instant::now() + IDLE_BEFORE_LISTING;
+            idle_at = Instant::now() + IDLE_BEFORE_LISTING;
         }
     }
 
-    async fn listen(&mut self) {
+    async fn poll_activations(&mut self) {
         match self.services.called().await {
             Ok(called) => self.on_activation(called),
             Err(error) => {
@@ -240,11 +240,11 @@ impl Worker {
             self.forget_unredirected_lookups().await;
         }
         let restored = self.restore_engine_rules().await;
-        let there = self.services.reconcile().await;
+        let plane_result = self.services.reconcile().await;
         let mut problems = self.reapply().await;
         problems.extend(repaired.err().map(Problem::from));
         problems.extend(restored.err().map(Problem::from));
-        problems.extend(there.err().map(Problem::from));
+        problems.extend(plane_result.err().map(Problem::from));
         problems
     }
 
@@ -291,7 +291,7 @@ impl Worker {
     }
 }
 
-async fn look(tables: &mut Tables, quiet: Instant) {
-    tokio::time::sleep_until(quiet).await;
+async fn look(tables: &mut Tables, idle_at: Instant) {
+    tokio::time::sleep_until(idle_at).await;
     tables.look().await;
 }

@@ -65,9 +65,9 @@ pub struct Remote {
     /// writes its nftables rules.
     has_sent_ports: bool,
     /// Whether the process serves the desired DNS table without problems.
-    named: bool,
+    is_dns_synced: bool,
     /// Whether the process's tunnel has the desired configuration.
-    tunneled: bool,
+    is_tunnel_synced: bool,
 }
 
 impl Remote {
@@ -80,8 +80,8 @@ impl Remote {
             desired_state: DesiredPlane::default(),
             previous_sockets: Vec::new(),
             has_sent_ports: false,
-            named: false,
-            tunneled: false,
+            is_dns_synced: false,
+            is_tunnel_synced: false,
         }
     }
 
@@ -94,9 +94,9 @@ impl Remote {
             self.has_sent_ports = true;
             return Ok((BTreeSet::new(), Vec::new()));
         }
-        let answer = self.ask(PlaneRequest::Hold(ports.clone())).await;
+        let response = self.request(PlaneRequest::Hold(ports.clone())).await;
         self.has_sent_ports = true;
-        match answer? {
+        match response? {
             PlaneResponse::Held { held, problems } => Ok((held, problems)),
             other => Err(unexpected(&other)),
         }
@@ -117,7 +117,7 @@ impl Remote {
         if !self.desired_state.needs_process() {
             return self.stop_if_idle().await;
         }
-        match self.ask(PlaneRequest::Release(ports.clone())).await? {
+        match self.request(PlaneRequest::Release(ports.clone())).await? {
             PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
@@ -126,23 +126,23 @@ impl Remote {
     pub(super) async fn name(&mut self, table: &Table) -> Result<Vec<ListenProblem>, RemoteError> {
         if self.desired_state.table.as_ref() != Some(table) {
             self.desired_state.table = Some(table.clone());
-            self.named = false;
+            self.is_dns_synced = false;
         }
         if !self.desired_state.needs_process() {
             self.stop_if_idle().await?;
             return Ok(Vec::new());
         }
-        if self.stream.is_some() && self.named {
+        if self.stream.is_some() && self.is_dns_synced {
             self.retire_previous().await;
             return Ok(Vec::new());
         }
-        let naming = PlaneRequest::Name {
+        let dns_request = PlaneRequest::Name {
             upstreams: self.upstreams.clone(),
             table: table.clone(),
         };
-        match self.ask(naming).await? {
+        match self.request(dns_request).await? {
             PlaneResponse::Named { problems } => {
-                self.named = problems.is_empty();
+                self.is_dns_synced = problems.is_empty();
                 self.retire_previous().await;
                 Ok(problems)
             }
@@ -157,18 +157,18 @@ impl Remote {
         let desired = desired.cloned().map(Box::new);
         if self.desired_state.tunnel.as_ref() != Some(&desired) {
             self.desired_state.tunnel = Some(desired.clone());
-            self.tunneled = false;
+            self.is_tunnel_synced = false;
         }
         if !self.desired_state.needs_process() {
             return self.stop_if_idle().await;
         }
-        if self.stream.is_some() && self.tunneled {
+        if self.stream.is_some() && self.is_tunnel_synced {
             return Ok(());
         }
         remove_all_tunnels(&self.previous_sockets).await;
-        match self.ask(PlaneRequest::Tunnel(desired)).await? {
+        match self.request(PlaneRequest::Tunnel(desired)).await? {
             PlaneResponse::Tunneled { problem: None } => {
-                self.tunneled = true;
+                self.is_tunnel_synced = true;
                 Ok(())
             }
             PlaneResponse::Tunneled {
@@ -183,7 +183,7 @@ impl Remote {
         if !self.desired_state.needs_process() {
             return self.stop_if_idle().await;
         }
-        match self.ask(PlaneRequest::Fence(desired)).await? {
+        match self.request(PlaneRequest::Fence(desired)).await? {
             PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
@@ -197,7 +197,7 @@ impl Remote {
         if previous.as_ref() == Some(desired) && self.stream.is_some() {
             return Ok(());
         }
-        match self.ask(PlaneRequest::Sleep(desired.clone())).await? {
+        match self.request(PlaneRequest::Sleep(desired.clone())).await? {
             PlaneResponse::Done => {
                 self.retire_previous().await;
                 Ok(())
@@ -207,28 +207,28 @@ impl Remote {
     }
 
     pub(super) async fn called(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
-        match self.ask(PlaneRequest::Callers).await? {
+        match self.request(PlaneRequest::Callers).await? {
             PlaneResponse::Called(services) => Ok(services),
             other => Err(unexpected(&other)),
         }
     }
 
     /// Returns the process's metrics, without starting a process for that.
-    pub(super) async fn figures(&mut self) -> Result<PlaneStats, RemoteError> {
+    pub(super) async fn stats(&mut self) -> Result<PlaneStats, RemoteError> {
         if !self.desired_state.needs_process() || self.stream.is_none() {
             return Ok(PlaneStats::default());
         }
-        match self.ask(PlaneRequest::Count).await? {
-            PlaneResponse::Counted(figures) => Ok(figures),
+        match self.request(PlaneRequest::Count).await? {
+            PlaneResponse::Counted(stats) => Ok(stats),
             other => Err(unexpected(&other)),
         }
     }
 
     /// Makes every running process, including a previous daemon's, remove its tunnel. No process is
     /// started or stopped, and their other services continue.
-    pub(super) async fn yield_tunnel(&mut self) {
+    pub(super) async fn release_tunnel(&mut self) {
         self.desired_state.tunnel = Some(None);
-        self.tunneled = false;
+        self.is_tunnel_synced = false;
         let folder = &self.launch.folder;
         let mut sockets = other_generation_sockets(folder, GENERATION);
         sockets.push(socket_in(folder, GENERATION));
@@ -237,7 +237,7 @@ impl Remote {
     }
 
     pub(super) fn invalidate_tunnel(&mut self) {
-        self.tunneled = false;
+        self.is_tunnel_synced = false;
     }
 
     /// Checks that the process is running. If not, starts it and sends it the desired state.
@@ -245,9 +245,9 @@ impl Remote {
         if !self.desired_state.needs_process() {
             return Ok(());
         }
-        self.named = false;
-        self.tunneled = false;
-        self.ask(PlaneRequest::Hello).await.map(drop)
+        self.is_dns_synced = false;
+        self.is_tunnel_synced = false;
+        self.request(PlaneRequest::Hello).await.map(drop)
     }
 
     /// Returns whether the process responds, or none is needed.
@@ -271,7 +271,7 @@ impl Remote {
     }
 
     /// Waits until the process dies. Never completes while there is none.
-    pub(super) async fn gone(&self) {
+    pub(super) async fn wait_for_exit(&self) {
         let Some(stream) = &self.stream else {
             return std::future::pending().await;
         };
@@ -286,6 +286,6 @@ impl Remote {
     }
 }
 
-fn unexpected(answer: &PlaneResponse) -> RemoteError {
-    RemoteError::Refused(format!("unexpected response: {answer:?}"))
+fn unexpected(response: &PlaneResponse) -> RemoteError {
+    RemoteError::Refused(format!("unexpected response: {response:?}"))
 }

@@ -20,7 +20,7 @@ pub(super) async fn kill_all(launch: &Launch) {
     }
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let orphans: Vec<i32> = pids.filter(|pid| serves(launch, *pid)).collect();
+    let orphans: Vec<i32> = pids.filter(|pid| matches_launch(launch, *pid)).collect();
     let deadline = Instant::now() + EXIT_DEADLINE;
     for pid in orphans {
         tracing::warn!(
@@ -29,7 +29,7 @@ pub(super) async fn kill_all(launch: &Launch) {
         );
         // It may be gone already.
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-        while serves(launch, pid) && Instant::now() < deadline {
+        while matches_launch(launch, pid) && Instant::now() < deadline {
             sleep(EXIT_POLL).await;
         }
     }
@@ -37,7 +37,7 @@ pub(super) async fn kill_all(launch: &Launch) {
 
 /// Returns whether a process was started with `launch`'s subcommand and directory, in this network
 /// namespace. Daemons in other namespaces may use the same path.
-fn serves(launch: &Launch, pid: i32) -> bool {
+fn matches_launch(launch: &Launch, pid: i32) -> bool {
     let Some(expected) = launch.arguments.get(..2) else {
         return false;
     };
@@ -72,7 +72,7 @@ mod tests {
         // A new process has no command line until it has been loaded.
         let pid = own.1.id().unwrap() as i32;
         let deadline = Instant::now() + 12 * EXIT_DEADLINE;
-        while !serves(&own.0, pid) && Instant::now() < deadline {
+        while !matches_launch(&own.0, pid) && Instant::now() < deadline {
             sleep(EXIT_POLL).await;
         }
         kill_all(&own.0).await;

@@ -17,10 +17,13 @@ use crate::dataplane::server::{other_generation_sockets, socket_in};
 
 impl Remote {
     /// Sends a request. If the process has died, restarts it and retries once.
-    pub(super) async fn ask(&mut self, ask: PlaneRequest) -> Result<PlaneResponse, RemoteError> {
+    pub(super) async fn request(
+        &mut self,
+        request: PlaneRequest,
+    ) -> Result<PlaneResponse, RemoteError> {
         if let Some(stream) = &mut self.stream {
-            match exchange(stream, &ask).await {
-                Ok(answer) => return accept(answer),
+            match exchange(stream, &request).await {
+                Ok(response) => return accept(response),
                 Err(error) => {
                     tracing::warn!(%error, "lost the connection to the data plane process");
                     self.kill_unresponsive();
@@ -28,10 +31,10 @@ impl Remote {
             }
         }
         let mut stream = self.open().await?;
-        let answer = exchange(&mut stream, &ask).await;
+        let response = exchange(&mut stream, &request).await;
         self.stream = Some(stream);
-        match answer {
-            Ok(answer) => accept(answer),
+        match response {
+            Ok(response) => accept(response),
             Err(error) => {
                 self.kill_unresponsive();
                 Err(RemoteError::Silent(error))
@@ -50,8 +53,8 @@ impl Remote {
         if self.desired_state.tunnel.is_some() {
             remove_all_tunnels(&self.previous_sockets).await;
         }
-        for ask in self.desired_state.requests(&self.upstreams) {
-            let response = exchange(&mut stream, &ask).await;
+        for request in self.desired_state.requests(&self.upstreams) {
+            let response = exchange(&mut stream, &request).await;
             accept(response.map_err(RemoteError::Silent)?)?;
         }
         self.retire_previous().await;
@@ -75,8 +78,8 @@ impl Remote {
     /// Kills an unresponsive data plane process, because it still holds sockets and devices that
     /// its replacement needs.
     pub(super) fn kill_unresponsive(&mut self) {
-        self.named = false;
-        self.tunneled = false;
+        self.is_dns_synced = false;
+        self.is_tunnel_synced = false;
         let Some(stream) = self.stream.take() else {
             return;
         };
@@ -102,7 +105,8 @@ impl Remote {
         else {
             return;
         };
-        if self.desired_state.has_names() && port_53::is_bound_by_any(&self.previous_sockets) {
+        if self.desired_state.has_dns_networks() && port_53::is_bound_by_any(&self.previous_sockets)
+        {
             port_53::flush_flows(table).await;
         }
         for previous in std::mem::take(&mut self.previous_sockets) {
@@ -117,8 +121,8 @@ impl Remote {
         if !self.desired_state.has_nothing_to_serve() {
             return Ok(());
         }
-        self.named = false;
-        self.tunneled = false;
+        self.is_dns_synced = false;
+        self.is_tunnel_synced = false;
         let stream = match self.stream.take() {
             Some(stream) => Ok(stream),
             // This daemon has no connection, but a process started by a previous daemon may be
@@ -147,9 +151,9 @@ fn is_launched(launch: &Launch, pid: i32) -> bool {
     first.is_some_and(|first| words.next() == Some(first.as_encoded_bytes()))
 }
 
-fn accept(answer: PlaneResponse) -> Result<PlaneResponse, RemoteError> {
-    match answer {
-        PlaneResponse::Failed(why) => Err(RemoteError::Refused(why)),
-        answer => Ok(answer),
+fn accept(response: PlaneResponse) -> Result<PlaneResponse, RemoteError> {
+    match response {
+        PlaneResponse::Failed(reason) => Err(RemoteError::Refused(reason)),
+        response => Ok(response),
     }
 }

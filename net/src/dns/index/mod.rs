@@ -139,7 +139,7 @@ impl Index {
         let config = self.callers.get(&caller);
         let listed = config.and_then(|config| config.networks.as_deref());
         let networks = || self.networks_of(caller, listed, gateway);
-        let asked = (kind == Kind::Pointer)
+        let queried = (kind == Kind::Pointer)
             .then(|| reverse::address_of(name))
             .flatten();
         let namespace = config.map_or("", |config| &config.namespace);
@@ -147,7 +147,7 @@ impl Index {
         if let Some(found) = zone.and_then(|zone| zone.find(name)) {
             return found.map_or(Answer::NotInZone, |entry| entry.answer(kind));
         }
-        let known = match asked {
+        let known = match queried {
             Some(address) => networks()
                 .find_map(|network| network.pointers.get(&address))
                 .map(|name| Answer::Pointer(name)),
@@ -167,7 +167,7 @@ impl Index {
         }
         let may_forward = config.is_some_and(|config| config.has_external_network)
             || networks().any(|network| !network.internal);
-        if !may_forward || asked.is_some_and(|address| self.is_ours(address)) {
+        if !may_forward || queried.is_some_and(|address| self.is_ours(address)) {
             return Answer::NotFound;
         }
         Answer::Forward
@@ -189,17 +189,17 @@ impl Index {
         listed: Option<&'a [usize]>,
         gateway: Ipv4Addr,
     ) -> impl Iterator<Item = &'a Network> {
-        let is_asked = move |network: &&Network| network.gateway == gateway;
+        let is_queried = move |network: &&Network| network.gateway == gateway;
         let listed = listed.map(|positions| {
             let networks = || positions.iter().filter_map(|at| self.networks.get(*at));
-            let others = networks().filter(move |network| !is_asked(network));
-            networks().filter(is_asked).chain(others)
+            let others = networks().filter(move |network| !is_queried(network));
+            networks().filter(is_queried).chain(others)
         });
         // An unlisted client is the host itself, or a container that is not in the table yet.
         // Assume that it is on the gateway's network if its address is in that subnet.
         let by_subnet = listed.is_none().then(|| {
-            let asked = self.networks.iter().filter(is_asked);
-            asked.filter(move |network| network.subnet.contains(caller))
+            let queried = self.networks.iter().filter(is_queried);
+            queried.filter(move |network| network.subnet.contains(caller))
         });
         let by_subnet = by_subnet.into_iter().flatten();
         listed.into_iter().flatten().chain(by_subnet)

@@ -132,8 +132,8 @@ impl Interceptor {
     /// Starts the interceptor thread for `target`. The returned receiver completes when
     /// interception is active or has failed.
     fn start(target: Target, shared: Arc<Shared>) -> io::Result<(Self, oneshot::Receiver<()>)> {
-        let inside = Inside::of_process(target.pid)?;
-        let namespace = inside.id()?;
+        let netns = Inside::of_process(target.pid)?;
+        let namespace = netns.id()?;
         if namespace == Inside::of_current_thread()?.id()? {
             return Err(io::Error::other(
                 "the process is in the host's network namespace",
@@ -142,7 +142,7 @@ impl Interceptor {
         let (stop, mut stop_requested) = oneshot::channel();
         let (starting, started) = oneshot::channel();
         let (stopping, stopped) = oneshot::channel();
-        inside.spawn("dns-intercept", move |entered| {
+        netns.spawn("dns-intercept", move |entered| {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let opened = entered.and_then(|()| {
                 let runtime = builder.enable_all().build()?;

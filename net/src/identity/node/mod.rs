@@ -1,6 +1,6 @@
 //! A node's identity: its certificate, its key and its trusted roots.
 
-mod saved;
+mod storage;
 
 use std::io;
 use std::path::PathBuf;
@@ -140,8 +140,8 @@ impl NodeIdentity {
     /// certificate, so that nodes that joined together do not renew together.
     pub fn renew_at(&self) -> SystemTime {
         // The serial number is random, so the hash is too.
-        let drawn = sha256(&self.chain[0])[0];
-        self.renew_at_fraction(f64::from(drawn) / 255.0)
+        let jitter = sha256(&self.chain[0])[0];
+        self.renew_at_fraction(f64::from(jitter) / 255.0)
     }
 
     fn renew_at_fraction(&self, fraction: f64) -> SystemTime {
@@ -259,9 +259,9 @@ mod tests {
         let ca = Ca::create("c1", now).unwrap();
         let other = Ca::create("c1", now).unwrap();
         let mine = identity(&ca, now);
-        let stranger = NodeKey::generate().unwrap();
+        let other_key = NodeKey::generate().unwrap();
         assert!(matches!(
-            NodeIdentity::from_pem(mine.chain_pem(), stranger, ca.root_pem()),
+            NodeIdentity::from_pem(mine.chain_pem(), other_key, ca.root_pem()),
             Err(IdentityError::KeyOfAnother)
         ));
         assert!(matches!(
@@ -287,7 +287,7 @@ mod tests {
         let identity = identity(&ca, now);
         assert_eq!(identity.renew_at_fraction(0.0), now + 5 * DAY);
         assert_eq!(identity.renew_at_fraction(1.0), now + 8 * DAY);
-        let drawn = identity.renew_at();
-        assert!((now + 5 * DAY..=now + 8 * DAY).contains(&drawn));
+        let jitter = identity.renew_at();
+        assert!((now + 5 * DAY..=now + 8 * DAY).contains(&jitter));
     }
 }

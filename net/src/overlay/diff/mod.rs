@@ -152,9 +152,9 @@ pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
 /// bridge's address first.
 pub(super) fn is_bridge_ready(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
     let gateway = (desired.gateway.into(), desired.subnet.prefix());
-    let twin = desired.twin(desired.gateway).zip(desired.subnet6);
-    let twin = twin.map(|(address, subnet)| (address.into(), subnet.prefix()));
-    let mut gateways = std::iter::once(gateway).chain(twin);
+    let derived = desired.twin(desired.gateway).zip(desired.subnet6);
+    let derived = derived.map(|(address, subnet)| (address.into(), subnet.prefix()));
+    let mut gateways = std::iter::once(gateway).chain(derived);
     gateways.all(|gateway| observed.addresses.contains(&gateway))
 }
 

@@ -42,7 +42,7 @@ fn network() -> DesiredNetwork {
     }
 }
 
-fn settled() -> (DesiredOverlay, ObservedOverlay) {
+fn converged_state() -> (DesiredOverlay, ObservedOverlay) {
     let desired = DesiredOverlay {
         networks: vec![network()],
     };
@@ -97,14 +97,16 @@ fn dual_stack_network_has_neighbours_per_family_and_one_fdb_entry() {
     let desired = DesiredOverlay {
         networks: vec![both],
     };
-    let (_, mut observed) = settled();
+    let (_, mut observed) = converged_state();
     assert_eq!(
         diff(&desired, &observed).missing,
         [0],
         "the engine is not done with the bridge"
     );
-    let made = observed.bridges.get_mut("br-app").unwrap();
-    made.addresses.insert(("fd00:1::1".parse().unwrap(), 64));
+    let bridge_state = observed.bridges.get_mut("br-app").unwrap();
+    bridge_state
+        .addresses
+        .insert(("fd00:1::1".parse().unwrap(), 64));
     let plan = diff(&desired, &observed);
     assert_eq!(
         lines(&plan.grow),
@@ -119,7 +121,7 @@ fn dual_stack_network_has_neighbours_per_family_and_one_fdb_entry() {
 
 #[test]
 fn unchanged_state_yields_an_empty_plan() {
-    let (desired, observed) = settled();
+    let (desired, observed) = converged_state();
     assert!(diff(&desired, &observed).is_empty());
 }
 
@@ -134,12 +136,12 @@ fn network_without_a_bridge_is_skipped_and_reported() {
 }
 
 #[test]
-fn a_bridge_that_the_engine_is_still_making_is_left_alone() {
-    let (desired, mut observed) = settled();
+fn bridge_without_gateway_address_is_skipped() {
+    let (desired, mut observed) = converged_state();
     let gateway = (IpAddr::from([10, 0, 1, 1]), 24);
-    let half_made = observed.bridges.get_mut("br-app").unwrap();
-    half_made.addresses.remove(&gateway);
-    half_made.neighbours.clear();
+    let incomplete = observed.bridges.get_mut("br-app").unwrap();
+    incomplete.addresses.remove(&gateway);
+    incomplete.neighbours.clear();
     let plan = diff(&desired, &observed);
     assert!(plan.is_empty());
     assert_eq!(plan.missing, [0]);
@@ -147,7 +149,7 @@ fn a_bridge_that_the_engine_is_still_making_is_left_alone() {
 
 #[test]
 fn a_moved_container_is_forwarded_to_its_new_host_in_one_step() {
-    let (mut desired, observed) = settled();
+    let (mut desired, observed) = converged_state();
     desired.networks[0].remotes[0].vtep = Ipv4Addr::new(192, 0, 2, 3);
     let plan = diff(&desired, &observed);
     assert_eq!(
@@ -159,7 +161,7 @@ fn a_moved_container_is_forwarded_to_its_new_host_in_one_step() {
 
 #[test]
 fn removed_container_is_deleted_in_the_shrink_phase() {
-    let (mut desired, observed) = settled();
+    let (mut desired, observed) = converged_state();
     desired.networks[0].remotes.clear();
     let plan = diff(&desired, &observed);
     assert!(plan.grow.is_empty());
@@ -175,7 +177,7 @@ fn removed_container_is_deleted_in_the_shrink_phase() {
 
 #[test]
 fn tunnel_with_the_wrong_port_is_recreated_with_its_entries() {
-    let (mut desired, observed) = settled();
+    let (mut desired, observed) = converged_state();
     desired.networks[0].port = 4790;
     let plan = diff(&desired, &observed);
     let lines = lines(&plan.grow);
@@ -185,8 +187,8 @@ fn tunnel_with_the_wrong_port_is_recreated_with_its_entries() {
 }
 
 #[test]
-fn a_network_that_is_gone_leaves_the_engines_own_address_only() {
-    let (_, mut observed) = settled();
+fn removed_network_keeps_only_the_gateway_address() {
+    let (_, mut observed) = converged_state();
     let plan = diff(&DesiredOverlay::default(), &observed);
     assert!(plan.grow.is_empty());
     run(&plan, &mut observed);
@@ -201,9 +203,9 @@ fn a_network_that_is_gone_leaves_the_engines_own_address_only() {
 }
 
 #[test]
-fn damage_from_outside_is_repaired() {
-    let (desired, whole) = settled();
-    let mut observed = whole.clone();
+fn external_drift_is_repaired() {
+    let (desired, intact) = converged_state();
+    let mut observed = intact.clone();
     let tunnel = observed.tunnels.get_mut("swx-4097").unwrap();
     tunnel.forwards.clear();
     tunnel.bridge = None;
@@ -216,11 +218,11 @@ fn damage_from_outside_is_repaired() {
         .remove(&vip);
     let plan = diff(&desired, &observed);
     run(&plan, &mut observed);
-    assert_eq!(observed, whole);
+    assert_eq!(observed, intact);
 }
 
 prop_compose! {
-    fn some_network(position: u8)(
+    fn arbitrary_network(position: u8)(
         peers in prop::collection::btree_set(2_u8..6, 0..4),
         remotes in prop::collection::btree_map(20_u8..40, 2_u8..6, 0..8),
         vips in prop::collection::btree_set(100_u8..104, 0..4),
@@ -246,8 +248,8 @@ prop_compose! {
     }
 }
 
-fn some_desired() -> impl Strategy<Value = DesiredOverlay> {
-    let network = |position| prop::option::of(some_network(position));
+fn arbitrary_desired() -> impl Strategy<Value = DesiredOverlay> {
+    let network = |position| prop::option::of(arbitrary_network(position));
     (network(1), network(2), network(3)).prop_map(|(a, b, c)| DesiredOverlay {
         networks: [a, b, c].into_iter().flatten().collect(),
     })
@@ -256,8 +258,8 @@ fn some_desired() -> impl Strategy<Value = DesiredOverlay> {
 proptest! {
     #[test]
     fn any_plan_converges_and_is_idempotent(
-        first in some_desired(),
-        second in some_desired(),
+        first in arbitrary_desired(),
+        second in arbitrary_desired(),
         absent in prop::option::of(1_u8..4),
     ) {
         let mut observed = ObservedOverlay::default();

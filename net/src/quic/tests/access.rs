@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_node_reaches_the_node_that_it_names() {
+async fn connect_verifies_the_expected_node_id() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
@@ -15,18 +15,18 @@ async fn a_node_reaches_the_node_that_it_names() {
     assert_eq!(peer.node_id(), Some("m1"));
     assert_eq!(peer.identity.as_ref().unwrap().role, Role::Manager);
     assert_eq!(peer.addr, address(&server));
-    assert_eq!(ask(&connection, "hello").await.unwrap(), "hello");
+    assert_eq!(call_text(&connection, "hello").await.unwrap(), "hello");
 }
 
 #[tokio::test]
 async fn server_sees_the_client_identity() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
-    let who = |peer: Arc<Peer>, _request| async move {
+    let echo_identity = |peer: Arc<Peer>, _request| async move {
         Bytes::from(peer.node_id().unwrap_or("nobody").to_owned())
     };
     let router = Router::new().route(ECHO, Access::Anonymous, move |connection| async move {
-        serve_calls(connection, 4, 100, who).await;
+        serve_calls(connection, 4, 100, echo_identity).await;
     });
     server.serve(router).unwrap();
     let client = cluster.endpoint("w1", Role::Worker);
@@ -34,12 +34,12 @@ async fn server_sees_the_client_identity() {
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&known, "who am I").await.unwrap(), "w1");
+    assert_eq!(call_text(&known, "who am I").await.unwrap(), "w1");
     let unknown = client
         .connect_pinned(address(&server), cluster.ca.digest(), ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&unknown, "who am I").await.unwrap(), "nobody");
+    assert_eq!(call_text(&unknown, "who am I").await.unwrap(), "nobody");
 }
 
 #[tokio::test]
@@ -65,7 +65,7 @@ async fn unexpected_node_id_is_rejected() {
 async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
-    let (router, runs) = counting(Router::new(), CONTROL, Access::Manager);
+    let (router, runs) = with_counting_route(Router::new(), CONTROL, Access::Manager);
     server.serve(router).unwrap();
 
     let worker = cluster.endpoint("w1", Role::Worker);
@@ -93,10 +93,10 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
 async fn without_a_certificate_only_anonymous_routes_are_open() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
+    let foreign = Endpoint::bind_anonymous(loopback()).unwrap();
     let digest = cluster.ca.digest();
     for alpn in [ECHO, CONTROL] {
-        let error = stranger
+        let error = foreign
             .connect_pinned(address(&server), digest, alpn, WAIT_LIMIT)
             .await
             .unwrap_err();
@@ -111,11 +111,11 @@ async fn without_a_certificate_only_anonymous_routes_are_open() {
             "{alpn}: {error:?}"
         );
     }
-    let connection = stranger
+    let connection = foreign
         .connect_pinned(address(&server), digest, OPEN, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&connection, "hello").await.unwrap(), "hello");
+    assert_eq!(call_text(&connection, "hello").await.unwrap(), "hello");
     assert_eq!(server.stats().anonymous, 1);
 }
 
@@ -124,8 +124,8 @@ async fn nodes_of_two_clusters_refuse_each_other() {
     let ours = Cluster::new("c1");
     let theirs = Cluster::new("c2");
     let server = ours.serving_manager("m1");
-    let stranger = theirs.endpoint("m1", Role::Manager);
-    let error = stranger
+    let foreign = theirs.endpoint("m1", Role::Manager);
+    let error = foreign
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap_err();
@@ -134,9 +134,9 @@ async fn nodes_of_two_clusters_refuse_each_other() {
     // A client that trusts the server's root is still refused by the server.
     let both = format!("{}{}", theirs.ca.root_pem(), ours.ca.root_pem());
     let identity = theirs.identity_trusting("m1", Role::Manager, &both);
-    let careless = endpoint_with(identity, Limits::default());
+    let trusting = endpoint_with(identity, Limits::default());
     for alpn in [OPEN, ECHO, CONTROL] {
-        let error = careless
+        let error = trusting
             .connect(address(&server), "m1", alpn, WAIT_LIMIT)
             .await
             .unwrap_err();

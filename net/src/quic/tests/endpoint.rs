@@ -10,7 +10,7 @@ async fn endpoint_can_call_itself() {
         .connect(address(&endpoint), "m1", CONTROL, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&connection, "me").await.unwrap(), "me");
+    assert_eq!(call_text(&connection, "me").await.unwrap(), "me");
 }
 
 #[tokio::test]
@@ -23,20 +23,20 @@ async fn wildcard_endpoint_serves_and_dials() {
     let port = address(&server).port();
     let client = cluster.endpoint("w1", Role::Worker);
     client.serve(echo_routes()).unwrap();
-    let there = client
+    let outbound = client
         .connect(format!("127.0.0.1:{port}"), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&there, "there").await.unwrap(), "there");
+    assert_eq!(call_text(&outbound, "there").await.unwrap(), "there");
     let back = server
         .connect(address(&client), "w1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&back, "back").await.unwrap(), "back");
+    assert_eq!(call_text(&back, "back").await.unwrap(), "back");
 }
 
 #[tokio::test]
-async fn a_name_is_resolved_and_a_bad_one_explained() {
+async fn host_names_are_resolved_and_invalid_addresses_reported() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
     let client = cluster.endpoint("w1", Role::Worker);
@@ -104,12 +104,12 @@ async fn stuck_handler_is_dropped_when_the_endpoint_closes() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let alive = Arc::new(());
-    let inside = Arc::clone(&alive);
+    let captured = Arc::clone(&alive);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
-        let inside = Arc::clone(&inside);
+        let captured = Arc::clone(&captured);
         async move {
             std::future::pending::<()>().await;
-            drop((inside, connection));
+            drop((captured, connection));
         }
     });
     server.serve(router).unwrap();
@@ -130,10 +130,10 @@ async fn handler_does_not_keep_the_endpoint_alive() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let port = address(&server);
-    let inside = server.clone();
+    let captured = server.clone();
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
-        let inside = inside.clone();
-        async move { drop((inside, connection)) }
+        let captured = captured.clone();
+        async move { drop((captured, connection)) }
     });
     server.serve(router).unwrap();
     WAIT.within("the close", server.close(WAIT_LIMIT)).await;
@@ -196,7 +196,7 @@ async fn routes_can_be_replaced_while_connections_stay() {
         ),
         "{error:?}"
     );
-    assert_eq!(ask(&before, "still").await.unwrap(), "still");
+    assert_eq!(call_text(&before, "still").await.unwrap(), "still");
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
             .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
             .await
             .unwrap();
-        assert_eq!(ask(&connection, "hello").await.unwrap(), "hello");
+        assert_eq!(call_text(&connection, "hello").await.unwrap(), "hello");
     }
     tasks.shutdown().await;
     drop(attacker);
@@ -88,12 +88,12 @@ async fn non_quic_packets_are_ignored() {
         }
         noise.send_to(&packet, address(&server)).await.unwrap();
     }
-    assert_eq!(ask(&before, "still up").await.unwrap(), "still up");
+    assert_eq!(call_text(&before, "still up").await.unwrap(), "still up");
     let after = client
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await
         .unwrap();
-    assert_eq!(ask(&after, "and open").await.unwrap(), "and open");
+    assert_eq!(call_text(&after, "and open").await.unwrap(), "and open");
     assert_eq!(server.stats().connections, 2);
 }
 
@@ -106,9 +106,9 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
     };
     let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
+    let anonymous = Endpoint::bind_anonymous(loopback()).unwrap();
     let connect =
-        || stranger.connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT);
+        || anonymous.connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT);
     let _held = [connect().await.unwrap(), connect().await.unwrap()];
     assert!(matches!(
         connect().await.unwrap_err(),
@@ -130,10 +130,10 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
 async fn unauthenticated_peer_cannot_exceed_the_stream_limit() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
-    let (router, _) = counting(Router::new(), OPEN, Access::Anonymous);
+    let (router, _) = with_counting_route(Router::new(), OPEN, Access::Anonymous);
     server.serve(router).unwrap();
-    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
-    let connection = stranger
+    let anonymous = Endpoint::bind_anonymous(loopback()).unwrap();
+    let connection = anonymous
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();

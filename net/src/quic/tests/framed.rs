@@ -6,7 +6,7 @@ use super::*;
 
 const MAX: usize = 1 << 20;
 
-async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
+async fn framed_echo_pair(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let router = Router::new().route(
@@ -36,7 +36,7 @@ async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
 
 #[tokio::test]
 async fn frames_of_all_sizes_arrive_whole_and_in_order() {
-    let (_server, _client, connection) = sessions(MAX).await;
+    let (_server, _client, connection) = framed_echo_pair(MAX).await;
     let mut stream = connection.open_framed(MAX).await.unwrap();
     for size in [0, 1, 1_000, 65_535, 65_536, MAX] {
         let frame = Bytes::from(vec![size as u8; size]);
@@ -51,31 +51,34 @@ async fn frames_of_all_sizes_arrive_whole_and_in_order() {
 
 #[tokio::test]
 async fn a_frame_beyond_the_limit_is_refused_by_both_sides() {
-    let (_server, _client, connection) = sessions(100).await;
-    let mut careful = connection.open_framed(100).await.unwrap();
+    let (_server, _client, connection) = framed_echo_pair(100).await;
+    let mut within_limit = connection.open_framed(100).await.unwrap();
     let too_large = FrameError::TooLarge {
         got: 101,
         allowed: 100,
     };
     assert_eq!(
-        careful.send(Bytes::from(vec![0; 101])).await,
+        within_limit.send(Bytes::from(vec![0; 101])).await,
         Err(too_large)
     );
-    careful.send(Bytes::from_static(b"fine")).await.unwrap();
-    assert_eq!(careful.recv().await.unwrap().unwrap(), "fine");
-    drop(careful);
+    within_limit
+        .send(Bytes::from_static(b"fine"))
+        .await
+        .unwrap();
+    assert_eq!(within_limit.recv().await.unwrap().unwrap(), "fine");
+    drop(within_limit);
 
-    let mut careless = connection.open_framed(1000).await.unwrap();
-    careless.send(Bytes::from(vec![0; 101])).await.unwrap();
+    let mut over_limit = connection.open_framed(1000).await.unwrap();
+    over_limit.send(Bytes::from(vec![0; 101])).await.unwrap();
     // The receiver closes the stream instead of reading the frame.
-    let end = WAIT.within("the end", careless.recv()).await;
+    let end = WAIT.within("the end", over_limit.recv()).await;
     assert_eq!(end, Ok(None));
     assert!(connection.lost().is_none());
 }
 
 #[tokio::test]
-async fn an_announced_gigabyte_is_refused_before_it_is_sent() {
-    let (_server, _client, connection) = sessions(100).await;
+async fn oversized_frame_header_is_refused_early() {
+    let (_server, _client, connection) = framed_echo_pair(100).await;
     let (mut send, _receive) = connection.open_bi().await.unwrap();
     send.write_all(&(1_u32 << 30).to_be_bytes()).await.unwrap();
     let stopped = WAIT.within("the refusal", send.stopped()).await.unwrap();
@@ -83,7 +86,7 @@ async fn an_announced_gigabyte_is_refused_before_it_is_sent() {
 }
 
 #[tokio::test]
-async fn a_stream_that_ends_within_a_frame_is_torn() {
+async fn truncated_frame_is_an_error() {
     let cluster = Cluster::new("c1");
     let server = cluster.endpoint("m1", Role::Manager);
     let router = Router::new().route(ECHO, Access::Node, |connection: Connection| async move {
@@ -106,7 +109,7 @@ async fn a_stream_that_ends_within_a_frame_is_torn() {
 
 #[tokio::test]
 async fn send_and_receive_are_cancel_safe() {
-    let (_server, _client, connection) = sessions(MAX).await;
+    let (_server, _client, connection) = framed_echo_pair(MAX).await;
     let (mut sender, mut receiver) = connection.open_framed(MAX).await.unwrap().split();
     let sending = async move {
         for number in 0..200_u32 {
@@ -143,7 +146,7 @@ async fn send_and_receive_are_cancel_safe() {
 
 #[tokio::test]
 async fn a_stream_keeps_its_connection_up() {
-    let (_server, _client, connection) = sessions(MAX).await;
+    let (_server, _client, connection) = framed_echo_pair(MAX).await;
     let mut stream = connection.open_framed(MAX).await.unwrap();
     drop(connection);
     stream.send(Bytes::from_static(b"still")).await.unwrap();

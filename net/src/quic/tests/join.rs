@@ -30,12 +30,12 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
         let signer = Arc::clone(&signer);
         let secret = secret.clone();
         async move {
-            let answer = move |_peer, request| {
+            let handler = move |_peer, request| {
                 let signer = Arc::clone(&signer);
                 let secret = secret.clone();
                 async move { sign(&signer, &secret, request).await }
             };
-            serve_calls(connection, 1, 4096, answer).await;
+            serve_calls(connection, 1, 4096, handler).await;
         }
     });
     server.serve(router).unwrap();
@@ -61,14 +61,14 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
         .connect(address(&server), "m1", ECHO, WAIT_LIMIT)
         .await;
     assert_eq!(
-        ask(&out.unwrap(), "as a member").await.unwrap(),
+        call_text(&out.unwrap(), "as a member").await.unwrap(),
         "as a member"
     );
     let back = server
         .connect(address(&joiner), "new-node", ECHO, WAIT_LIMIT)
         .await;
     assert_eq!(
-        ask(&back.unwrap(), "dialled back").await.unwrap(),
+        call_text(&back.unwrap(), "dialled back").await.unwrap(),
         "dialled back"
     );
 }

@@ -14,11 +14,11 @@ async fn renewed_certificate_applies_to_new_connections_only() {
     server.adopt(cluster.identity("m1", Role::Manager)).unwrap();
     let after = connect().await.unwrap();
     assert_ne!(after.peer_certificate(), first);
-    assert_eq!(ask(&before, "old").await.unwrap(), "old");
-    assert_eq!(ask(&after, "new").await.unwrap(), "new");
+    assert_eq!(call_text(&before, "old").await.unwrap(), "old");
+    assert_eq!(call_text(&after, "new").await.unwrap(), "new");
 
     client.adopt(cluster.identity("w1", Role::Worker)).unwrap();
-    assert_eq!(ask(&before, "still").await.unwrap(), "still");
+    assert_eq!(call_text(&before, "still").await.unwrap(), "still");
     assert!(connect().await.is_ok());
 }
 
@@ -76,10 +76,10 @@ async fn peers_under_a_retired_root_can_be_disconnected() {
     assert_eq!(server.end_untrusted(), 0, "both are trusted");
 
     server.adopt(new.identity("m1", Role::Manager)).unwrap();
-    assert_eq!(ask(&gone, "still here").await.unwrap(), "still here");
+    assert_eq!(call_text(&gone, "still here").await.unwrap(), "still here");
     assert_eq!(server.end_untrusted(), 1);
     WAIT.within("the event is reported", gone.closed()).await;
-    assert_eq!(ask(&kept, "still here").await.unwrap(), "still here");
+    assert_eq!(call_text(&kept, "still here").await.unwrap(), "still here");
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
             "{lost:?}"
         );
     }
-    assert_eq!(ask(&kept, "still here").await.unwrap(), "still here");
+    assert_eq!(call_text(&kept, "still here").await.unwrap(), "still here");
     WAIT.until("they are forgotten", || server.stats().connections == 1)
         .await;
 }
@@ -173,7 +173,10 @@ async fn a_demoted_manager_loses_manager_connections_and_keeps_the_others() {
     });
     assert_eq!(server.recheck(), 1);
     WAIT.within("the event is reported", control.closed()).await;
-    assert_eq!(ask(&plain, "as a worker").await.unwrap(), "as a worker");
+    assert_eq!(
+        call_text(&plain, "as a worker").await.unwrap(),
+        "as a worker"
+    );
     assert!(matches!(
         connect(CONTROL).await.unwrap_err(),
         DialError::Refused {
@@ -224,8 +227,8 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
     };
     let server = endpoint_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
-    let connection = stranger
+    let anonymous = Endpoint::bind_anonymous(loopback()).unwrap();
+    let connection = anonymous
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, WAIT_LIMIT)
         .await
         .unwrap();

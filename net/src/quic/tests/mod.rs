@@ -90,7 +90,7 @@ fn echo_routes() -> Router {
         .route(CONTROL, Access::Manager, echo)
 }
 
-async fn ask(connection: &Connection, request: &'static str) -> Result<Bytes, CallError> {
+async fn call_text(connection: &Connection, request: &'static str) -> Result<Bytes, CallError> {
     call(
         connection,
         Bytes::from_static(request.as_bytes()),
@@ -101,7 +101,11 @@ async fn ask(connection: &Connection, request: &'static str) -> Result<Bytes, Ca
 }
 
 /// Adds a route that counts how often its handler runs.
-fn counting(router: Router, alpn: &'static str, access: Access) -> (Router, Arc<AtomicUsize>) {
+fn with_counting_route(
+    router: Router,
+    alpn: &'static str,
+    access: Access,
+) -> (Router, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&count);
     let router = router.route(alpn, access, move |connection: Connection| {

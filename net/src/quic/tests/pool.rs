@@ -22,8 +22,8 @@ async fn callers_share_one_connection_and_one_dial() {
     let pool = pool(&client);
     pool.set_address("m1", address(&server));
     let calls = (0..50).map(|_| pool.call("m1", ECHO, Bytes::from_static(b"?"), WAIT_LIMIT, MAX));
-    for answer in futures::future::join_all(calls).await {
-        assert_eq!(answer.unwrap(), "?");
+    for response in futures::future::join_all(calls).await {
+        assert_eq!(response.unwrap(), "?");
     }
     assert_eq!(client.stats().connections, 1);
     assert_eq!(server.stats().connections, 1);
@@ -105,7 +105,7 @@ async fn refusals_reach_every_caller() {
 }
 
 #[tokio::test]
-async fn a_dead_node_costs_each_caller_its_own_deadline() {
+async fn call_to_a_dead_node_fails_at_the_callers_deadline() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
     let silent_socket = std::net::UdpSocket::bind(loopback()).unwrap();
@@ -158,12 +158,12 @@ async fn assert_reconnects_after_restart(start: fn(NodeIdentity, Limits) -> Kill
     );
 
     let _second = rebind(identity, address).await;
-    let again = async {
+    let retrying = async {
         while request(&pool, "m1").await.is_err() {
             tokio::task::yield_now().await;
         }
     };
-    WAIT.within("an answer", again).await;
+    WAIT.within("an answer", retrying).await;
     // The connection ended by a stateless reset, not a timeout, although the killed peer could not
     // close it.
     assert_eq!(old.lost(), Some(ConnectionLost::Reset));

@@ -17,12 +17,12 @@ async fn pair(router: Router) -> (Endpoint, Endpoint, Connection) {
 }
 
 #[tokio::test]
-async fn answers_of_all_sizes_arrive_whole() {
+async fn responses_of_all_sizes_arrive_intact() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     for size in [0, 1, 3, 4, 1_000, 65_536, 1 << 20] {
         let request: Bytes = (0..size).map(|n: u32| n as u8).collect();
-        let answer = call(&connection, request.clone(), WAIT_LIMIT, 1 << 20).await;
-        assert_eq!(answer.unwrap(), request);
+        let response = call(&connection, request.clone(), WAIT_LIMIT, 1 << 20).await;
+        assert_eq!(response.unwrap(), request);
     }
 }
 
@@ -57,7 +57,7 @@ async fn call_to_an_unresponsive_peer_ends_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_peer_that_was_killed_costs_the_caller_its_deadline_and_no_more() {
+async fn call_to_a_killed_peer_times_out_at_the_deadline() {
     let cluster = Cluster::new("c1");
     let server = Killable::start(cluster.identity("m1", Role::Manager), Limits::default());
     let client = cluster.endpoint("w1", Role::Worker);
@@ -87,7 +87,7 @@ async fn messages_beyond_the_limits_are_refused_without_being_read() {
             allowed: 99
         }
     );
-    assert_eq!(ask(&connection, "fine").await.unwrap(), "fine");
+    assert_eq!(call_text(&connection, "fine").await.unwrap(), "fine");
 }
 
 #[tokio::test]
@@ -117,12 +117,12 @@ async fn truncated_request_never_reaches_the_handler() {
         let unreadable = quinn::ReadError::Reset(quinn::VarInt::from_u32(2));
         assert_eq!(error, quinn::ReadToEndError::Read(unreadable), "{torn:?}");
     }
-    assert_eq!(ask(&connection, "whole").await.unwrap(), "whole");
+    assert_eq!(call_text(&connection, "whole").await.unwrap(), "whole");
     assert!(!called.load(Ordering::SeqCst));
 }
 
 #[tokio::test]
-async fn a_handler_that_panics_costs_one_call() {
+async fn handler_panic_fails_only_its_call() {
     let router = Router::new().route(ECHO, Access::Node, |connection| async move {
         let handler = |_, request: Bytes| async move {
             assert_ne!(request, "boom", "as the test wants it");
@@ -131,16 +131,19 @@ async fn a_handler_that_panics_costs_one_call() {
         serve_calls(connection, 1, 100, handler).await;
     });
     let (_server, _client, connection) = pair(router).await;
-    assert_eq!(ask(&connection, "boom").await, Err(CallError::GivenUp));
-    assert_eq!(ask(&connection, "fine").await.unwrap(), "fine");
+    assert_eq!(
+        call_text(&connection, "boom").await,
+        Err(CallError::GivenUp)
+    );
+    assert_eq!(call_text(&connection, "fine").await.unwrap(), "fine");
 }
 
 #[tokio::test]
 async fn no_more_handlers_run_at_once_than_allowed() {
     let running = Arc::new(AtomicUsize::new(0));
-    let most = Arc::new(AtomicUsize::new(0));
+    let max_running = Arc::new(AtomicUsize::new(0));
     let now = Arc::clone(&running);
-    let peak = Arc::clone(&most);
+    let peak = Arc::clone(&max_running);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
         let now = Arc::clone(&now);
         let peak = Arc::clone(&peak);
@@ -159,24 +162,24 @@ async fn no_more_handlers_run_at_once_than_allowed() {
         }
     });
     let (_server, _client, connection) = pair(router).await;
-    let calls = (0..100).map(|_| ask(&connection, "?"));
-    let answers = futures::future::join_all(calls).await;
-    assert!(answers.iter().all(Result::is_ok));
-    assert!((1..=3).contains(&most.load(Ordering::SeqCst)));
+    let calls = (0..100).map(|_| call_text(&connection, "?"));
+    let responses = futures::future::join_all(calls).await;
+    assert!(responses.iter().all(Result::is_ok));
+    assert!((1..=3).contains(&max_running.load(Ordering::SeqCst)));
 }
 
 #[tokio::test]
 async fn handlers_that_never_end_do_not_outlive_their_connection() {
     let alive = Arc::new(());
-    let inside = Arc::clone(&alive);
+    let captured = Arc::clone(&alive);
     let router = Router::new().route(ECHO, Access::Node, move |connection| {
-        let inside = Arc::clone(&inside);
+        let captured = Arc::clone(&captured);
         async move {
             let handler = move |_, request| {
-                let inside = Arc::clone(&inside);
+                let captured = Arc::clone(&captured);
                 async move {
                     std::future::pending::<()>().await;
-                    drop(inside);
+                    drop(captured);
                     request
                 }
             };
@@ -187,8 +190,8 @@ async fn handlers_that_never_end_do_not_outlive_their_connection() {
     let before = Arc::strong_count(&alive);
     let deadline = Duration::from_millis(20);
     let calls = (0..4).map(|_| call(&connection, Bytes::new(), deadline, 100));
-    let answers = futures::future::join_all(calls).await;
-    assert!(answers.iter().all(Result::is_err));
+    let responses = futures::future::join_all(calls).await;
+    assert!(responses.iter().all(Result::is_err));
     WAIT.until("both slots are in use", || {
         Arc::strong_count(&alive) == before + 2
     })
@@ -204,7 +207,7 @@ async fn handlers_that_never_end_do_not_outlive_their_connection() {
 async fn call_on_a_closed_connection_reports_nothing_sent() {
     let (_server, _client, connection) = pair(echo_routes()).await;
     connection.close("done");
-    let error = ask(&connection, "?").await.unwrap_err();
+    let error = call_text(&connection, "?").await.unwrap_err();
     assert_eq!(error, CallError::NotSent(ConnectionLost::Here));
     assert!(error.was_not_carried_out());
 }

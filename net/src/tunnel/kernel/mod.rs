@@ -39,7 +39,7 @@ pub struct KernelTunnel {
     /// The last desired state.
     desired: Option<DesiredTunnel>,
     /// Whether the device is believed to match `desired`.
-    is_settled: bool,
+    is_synced: bool,
     handshake_watcher: Option<AbortOnDropHandle<()>>,
 }
 
@@ -50,17 +50,17 @@ impl KernelTunnel {
         Ok(wireguard.map(|wireguard| Self {
             wireguard: Arc::new(wireguard),
             desired: None,
-            is_settled: false,
+            is_synced: false,
             handshake_watcher: None,
         }))
     }
 
     /// Applies `desired`. Sessions with peers that are still desired are not interrupted.
     pub async fn put(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
-        if self.is_settled && self.desired.as_ref() == Some(desired) {
+        if self.is_synced && self.desired.as_ref() == Some(desired) {
             return Ok(());
         }
-        self.is_settled = false;
+        self.is_synced = false;
         self.handshake_watcher = None;
         let created = device::create_kernel_device().await;
         created.map_err(|error| TunnelError::Device(std::io::Error::other(error)))?;
@@ -69,18 +69,17 @@ impl KernelTunnel {
         let reconciled = reconcile_device(&self.wireguard, desired, before.as_ref()).await;
         reconciled.map_err(|error| to_tunnel_error(error, desired.port))?;
         if desired.peers.iter().any(|peer| peer.keys.len() > 1) {
-            let followed = watch_handshakes(Arc::clone(&self.wireguard), desired.clone());
-            self.handshake_watcher = Some(AbortOnDropHandle::new(tokio::spawn(exit_on_panic(
-                followed,
-            ))));
+            let watcher = watch_handshakes(Arc::clone(&self.wireguard), desired.clone());
+            self.handshake_watcher =
+                Some(AbortOnDropHandle::new(tokio::spawn(exit_on_panic(watcher))));
         }
-        self.is_settled = true;
+        self.is_synced = true;
         Ok(())
     }
 
     /// Makes the next [`put`](Self::put) check the device again.
     pub fn doubt(&mut self) {
-        self.is_settled = false;
+        self.is_synced = false;
     }
 
     /// Describes the steps needed to restore the device to its desired state.
@@ -119,7 +118,7 @@ async fn reconcile_device(
 /// Watches handshakes, and routes a peer's address to its newer key as soon as the peer uses that
 /// key.
 async fn watch_handshakes(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
-    let followed = async {
+    let watcher = async {
         let handshakes = HandshakeCapture::open(desired.port).map_err(NetlinkError::Socket)?;
         loop {
             handshakes
@@ -134,7 +133,7 @@ async fn watch_handshakes(wireguard: Arc<Wireguard>, desired: DesiredTunnel) {
             }
         }
     };
-    let ended: Result<(), NetlinkError> = followed.await;
+    let ended: Result<(), NetlinkError> = watcher.await;
     if let Err(error) = ended {
         // The next drift check applies any key change that is missed.
         tracing::warn!(%error, "cannot watch WireGuard handshakes; peer key changes will be applied late");

@@ -31,10 +31,10 @@ pub(super) struct PeerState {
 /// One change of the device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    Listen(u16),
-    UseKey(PrivateKey),
-    Know(DesiredPeerKey),
-    Forget(PublicKey),
+    SetListenPort(u16),
+    SetPrivateKey(PrivateKey),
+    SetPeer(DesiredPeerKey),
+    RemovePeer(PublicKey),
 }
 
 /// The desired entry for one key of a peer.
@@ -58,10 +58,10 @@ pub(super) fn diff(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     if state.port != desired.port {
-        steps.push(Step::Listen(desired.port));
+        steps.push(Step::SetListenPort(desired.port));
     }
-    let another = desired.key().filter(|key| Some(key.public()) != state.key);
-    steps.extend(another.map(|key| Step::UseKey(key.clone())));
+    let new_key = desired.key().filter(|key| Some(key.public()) != state.key);
+    steps.extend(new_key.map(|key| Step::SetPrivateKey(key.clone())));
     let mut seen = BTreeSet::new();
     let mut known = Vec::new();
     for peer in &desired.peers {
@@ -78,16 +78,16 @@ pub(super) fn diff(
                 address,
                 observed,
                 moved,
-                another.is_some(),
+                new_key.is_some(),
             ));
         }
     }
     // Update the keys that gain an address first. The kernel then moves the address from the old
     // key in a single step.
     known.sort_by_key(|it| it.address.is_none());
-    steps.extend(known.into_iter().map(Step::Know));
+    steps.extend(known.into_iter().map(Step::SetPeer));
     let unknown_keys = state.peers.keys().filter(|key| !seen.contains(key));
-    steps.extend(unknown_keys.map(|key| Step::Forget(*key)));
+    steps.extend(unknown_keys.map(|key| Step::RemovePeer(*key)));
     steps
 }
 
@@ -111,8 +111,8 @@ fn add_peer_key(
     let is_new = observed.is_none();
     let is_lost = |it: &PeerState| !it.has_handshake && it.endpoint != Some(peer.endpoint.into());
     let relocate = moved || observed.is_none_or(is_lost);
-    let is_right = observed.is_some_and(|it| it.ranges == ranges);
-    (is_new || relocate || initiate_handshake || !is_right).then(|| DesiredPeerKey {
+    let has_expected_ranges = observed.is_some_and(|it| it.ranges == ranges);
+    (is_new || relocate || initiate_handshake || !has_expected_ranges).then(|| DesiredPeerKey {
         key,
         endpoint: relocate.then_some(peer.endpoint),
         address,
@@ -124,13 +124,15 @@ fn add_peer_key(
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Listen(port) => write!(f, "listen on UDP port {port} with {DEVICE}"),
-            Self::UseKey(key) => write!(f, "set the key of {DEVICE} to {}", key.public().short()),
-            Self::Know(DesiredPeerKey { key, address, .. }) => match address {
+            Self::SetListenPort(port) => write!(f, "listen on UDP port {port} with {DEVICE}"),
+            Self::SetPrivateKey(key) => {
+                write!(f, "set the key of {DEVICE} to {}", key.public().short())
+            }
+            Self::SetPeer(DesiredPeerKey { key, address, .. }) => match address {
                 Some(address) => write!(f, "route {address} to WireGuard peer {}", key.short()),
                 None => write!(f, "add WireGuard peer {}", key.short()),
             },
-            Self::Forget(key) => write!(f, "remove WireGuard peer {}", key.short()),
+            Self::RemovePeer(key) => write!(f, "remove WireGuard peer {}", key.short()),
         }
     }
 }

@@ -38,13 +38,13 @@ fn desired(own: &[u8], peers: Vec<TunnelPeer>) -> DesiredTunnel {
 
 impl State {
     /// Applies the steps as the kernel would.
-    fn follow(&mut self, steps: &[Step]) {
+    fn apply(&mut self, steps: &[Step]) {
         for step in steps {
             match step {
-                Step::Listen(port) => self.port = *port,
-                Step::UseKey(key) => self.key = Some(key.public()),
-                Step::Know(peer) => self.set_peer(peer),
-                Step::Forget(key) => drop(self.peers.remove(key)),
+                Step::SetListenPort(port) => self.port = *port,
+                Step::SetPrivateKey(key) => self.key = Some(key.public()),
+                Step::SetPeer(peer) => self.set_peer(peer),
+                Step::RemovePeer(key) => drop(self.peers.remove(key)),
             }
         }
     }
@@ -63,7 +63,7 @@ impl State {
 
     fn converge_to(&mut self, desired: &DesiredTunnel) {
         let steps = diff(desired, None, self);
-        self.follow(&steps);
+        self.apply(&steps);
     }
 
     /// Returns the key that may send from an address.
@@ -104,12 +104,12 @@ fn host_keeps_its_key_until_rotation_then_handshakes_with_all_peers() {
     state.converge_to(&desired(&[1], peers()));
     assert_eq!(diff(&desired(&[9, 1], peers()), None, &state), []);
     let steps = diff(&desired(&[9], peers()), None, &state);
-    assert_eq!(steps[0], Step::UseKey(key(9)));
-    let greeted = steps.iter().filter(|step| match step {
-        Step::Know(peer) => peer.initiate_handshake,
+    assert_eq!(steps[0], Step::SetPrivateKey(key(9)));
+    let initiated = steps.iter().filter(|step| match step {
+        Step::SetPeer(peer) => peer.initiate_handshake,
         _ => false,
     });
-    assert_eq!(greeted.count(), 2);
+    assert_eq!(initiated.count(), 2);
 }
 
 #[test]
@@ -118,14 +118,14 @@ fn observed_peer_address_holds_until_a_move_is_announced() {
     let before = desired(&[1], vec![peer(2, &[20])]);
     state.converge_to(&before);
     state.complete_handshake(20);
-    let elsewhere = "198.51.100.1:7".parse().unwrap();
+    let roamed = "198.51.100.1:7".parse().unwrap();
     let known = state.peers.get_mut(&key(20).public()).unwrap();
-    known.endpoint = Some(elsewhere);
+    known.endpoint = Some(roamed);
     assert_eq!(diff(&before, Some(&before), &state), []);
     let mut moved = before.clone();
     moved.peers[0].endpoint.set_port(99);
     let steps = diff(&moved, Some(&before), &state);
-    state.follow(&steps);
+    state.apply(&steps);
     let known = &state.peers[&key(20).public()];
     assert_eq!(known.endpoint, Some(moved.peers[0].endpoint.into()));
 }
@@ -146,18 +146,18 @@ fn any_desired() -> impl Strategy<Value = DesiredTunnel> {
 
 proptest! {
     #[test]
-    fn one_change_is_enough_and_every_peer_has_its_address(
+    fn diff_converges_in_one_pass_and_routes_every_peer(
         before in any_desired(),
-        met in vec(any::<bool>(), 12),
+        handshaken in vec(any::<bool>(), 12),
         after in any_desired(),
     ) {
         let mut state = State::default();
         state.converge_to(&before);
-        for (known, met) in state.peers.values_mut().zip(met) {
-            known.has_handshake = met;
+        for (known, handshaken) in state.peers.values_mut().zip(handshaken) {
+            known.has_handshake = handshaken;
         }
         let steps = diff(&after, Some(&before), &state);
-        state.follow(&steps);
+        state.apply(&steps);
         prop_assert_eq!(diff(&after, Some(&after), &state), []);
         for peer in &after.peers {
             let key_for_address = state.key_for_address(peer.address);

@@ -42,18 +42,18 @@ pub(super) struct Wireguard {
 impl Wireguard {
     /// Opens the connection, or returns `None` if the kernel has no WireGuard.
     pub(super) async fn open() -> Result<Option<Self>, NetlinkError> {
-        let mut question = GenlMessage::from_payload(GenlCtrl {
+        let mut request = GenlMessage::from_payload(GenlCtrl {
             cmd: GenlCtrlCmd::GetFamily,
             nlas: vec![GenlCtrlAttrs::FamilyName(FAMILY.to_owned())],
         });
-        question.finalize();
+        request.finalize();
         let control: NetlinkSocket<GenlMessage<GenlCtrl>> = NetlinkSocket::open()?;
         // This request makes the kernel load the module.
-        let answers = match control.request(question, NLM_F_ACK).await {
+        let responses = match control.request(request, NLM_F_ACK).await {
             Err(NetlinkError::Refused(Errno::ENOENT)) => return Ok(None),
-            answers => answers?,
+            responses => responses?,
         };
-        let mut attributes = answers.into_iter().flat_map(|it| it.payload.nlas);
+        let mut attributes = responses.into_iter().flat_map(|it| it.payload.nlas);
         let family = attributes.find_map(|it| match it {
             GenlCtrlAttrs::FamilyId(family) => Some(family),
             _ => None,
@@ -68,10 +68,10 @@ impl Wireguard {
     /// Reads the state of the device.
     pub(super) async fn read(&self) -> Result<State, NetlinkError> {
         let mut state = State::default();
-        let question = self.message(WireguardCmd::GetDevice, Vec::new());
+        let request = self.message(WireguardCmd::GetDevice, Vec::new());
         // A long list of peers spans several responses.
-        for answer in self.socket.request(question, NLM_F_DUMP).await? {
-            for attribute in answer.payload.attributes {
+        for response in self.socket.request(request, NLM_F_DUMP).await? {
+            for attribute in response.payload.attributes {
                 match attribute {
                     WireguardAttribute::PublicKey(key) => {
                         state.key = Some(PublicKey::from_bytes(key));
@@ -89,10 +89,10 @@ impl Wireguard {
 
     /// Reads the device's traffic counters.
     pub(super) async fn traffic(&self) -> Result<Traffic, NetlinkError> {
-        let question = self.message(WireguardCmd::GetDevice, Vec::new());
+        let request = self.message(WireguardCmd::GetDevice, Vec::new());
         let mut traffic = Traffic::default();
-        for answer in self.socket.request(question, NLM_F_DUMP).await? {
-            let peers = answer.payload.attributes.iter().flat_map(|it| match it {
+        for response in self.socket.request(request, NLM_F_DUMP).await? {
+            let peers = response.payload.attributes.iter().flat_map(|it| match it {
                 WireguardAttribute::Peers(peers) => peers.as_slice(),
                 _ => &[],
             });
@@ -115,16 +115,18 @@ impl Wireguard {
     pub(super) async fn execute(&self, steps: &[Step]) -> Result<(), NetlinkError> {
         let mut device = Vec::new();
         let mut peers = Vec::new();
-        let mut greeted = Vec::new();
+        let mut initiated = Vec::new();
         for step in steps {
             match step {
-                Step::Listen(port) => device.push(WireguardAttribute::ListenPort(*port)),
-                Step::UseKey(key) => device.push(WireguardAttribute::PrivateKey(key.bytes())),
-                Step::Know(peer) => {
-                    peers.push(known(peer));
-                    greeted.extend(peer.initiate_handshake.then(|| keepalive(peer.key, 0)));
+                Step::SetListenPort(port) => device.push(WireguardAttribute::ListenPort(*port)),
+                Step::SetPrivateKey(key) => {
+                    device.push(WireguardAttribute::PrivateKey(key.bytes()))
                 }
-                Step::Forget(key) => {
+                Step::SetPeer(peer) => {
+                    peers.push(known(peer));
+                    initiated.extend(peer.initiate_handshake.then(|| keepalive(peer.key, 0)));
+                }
+                Step::RemovePeer(key) => {
                     peers.push(peer_with_flags(*key, WireguardPeerFlags::RemoveMe))
                 }
             }
@@ -132,19 +134,19 @@ impl Wireguard {
         if !device.is_empty() {
             self.set(device).await?;
         }
-        for some in peers
+        for chunk in peers
             .chunks(PEERS_PER_MESSAGE)
-            .chain(greeted.chunks(PEERS_PER_MESSAGE))
+            .chain(initiated.chunks(PEERS_PER_MESSAGE))
         {
-            self.set(vec![WireguardAttribute::Peers(some.to_vec())])
+            self.set(vec![WireguardAttribute::Peers(chunk.to_vec())])
                 .await?;
         }
         Ok(())
     }
 
     async fn set(&self, attributes: Vec<WireguardAttribute>) -> Result<(), NetlinkError> {
-        let order = self.message(WireguardCmd::SetDevice, attributes);
-        self.socket.request(order, NLM_F_ACK).await.map(drop)
+        let request = self.message(WireguardCmd::SetDevice, attributes);
+        self.socket.request(request, NLM_F_ACK).await.map(drop)
     }
 
     fn message(
@@ -257,19 +259,19 @@ where
         message.header.flags = NLM_F_REQUEST | flags;
         message.finalize();
         let kernel = NetlinkAddress::new(0, 0);
-        let answers = self.handle.request(message, kernel);
-        let answers = answers.map_err(|error| NetlinkError::Broken(error.to_string()))?;
-        let all = tokio::time::timeout(DEADLINE, collect(answers)).await;
+        let responses = self.handle.request(message, kernel);
+        let responses = responses.map_err(|error| NetlinkError::Broken(error.to_string()))?;
+        let all = tokio::time::timeout(DEADLINE, collect(responses)).await;
         all.map_err(|_| NetlinkError::TimedOut)?
     }
 }
 
 async fn collect<M>(
-    mut answers: impl Stream<Item = NetlinkMessage<M>> + Unpin,
+    mut responses: impl Stream<Item = NetlinkMessage<M>> + Unpin,
 ) -> Result<Vec<M>, NetlinkError> {
     let mut all = Vec::new();
-    while let Some(answer) = answers.next().await {
-        match answer.payload {
+    while let Some(response) = responses.next().await {
+        match response.payload {
             NetlinkPayload::InnerMessage(message) => all.push(message),
             NetlinkPayload::Error(error) if error.code.is_some() => {
                 return Err(NetlinkError::from_code(error.raw_code()));

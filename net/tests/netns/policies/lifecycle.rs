@@ -16,11 +16,11 @@ fn has_table(netns: &str) -> bool {
     exec(netns, "nft", "list tables").contains("inet swarmr")
 }
 
-fn check_only_the_friend_connects(cluster: &Cluster) {
+fn check_only_allowed_peer_connects(cluster: &Cluster) {
     let to = (address(TARGET), 8080);
     check(&[
-        Probe::new(cluster.netns(FRIEND), Kind::Tcp, to, true),
-        Probe::new(cluster.netns(STRANGER), Kind::Tcp, to, false),
+        Probe::new(cluster.netns(ALLOWED), Kind::Tcp, to, true),
+        Probe::new(cluster.netns(DENIED), Kind::Tcp, to, false),
     ]);
 }
 
@@ -28,7 +28,7 @@ fn check_only_the_friend_connects(cluster: &Cluster) {
 fn changes_and_restarts_never_open_or_close_another_path() {
     let mut cluster = Cluster::new();
     let policy = |peers: &[u8]| [ingress(TARGET, &[tasks(peers)])];
-    cluster.apply(&policy(&[FRIEND]));
+    cluster.apply(&policy(&[ALLOWED]));
     let host = cluster.host(0).to_owned();
     let rules = || {
         exec(
@@ -38,15 +38,15 @@ fn changes_and_restarts_never_open_or_close_another_path() {
         )
     };
     let before = rules();
-    let allowed = Load::start(cluster.netns(FRIEND), address(100), 8080);
-    let denied = Flood::start(cluster.netns(STRANGER), cluster.netns(TARGET));
+    let allowed = Load::start(cluster.netns(ALLOWED), address(100), 8080);
+    let denied = Flood::start(cluster.netns(DENIED), cluster.netns(TARGET));
     for _ in 0..5 {
-        cluster.apply(&policy(&[FRIEND, FAR_FRIEND]));
-        read_response(cluster.netns(FAR_FRIEND), address(TARGET), 8080);
-        cluster.apply(&policy(&[FAR_STRANGER, FRIEND]));
+        cluster.apply(&policy(&[ALLOWED, REMOTE_ALLOWED]));
+        read_response(cluster.netns(REMOTE_ALLOWED), address(TARGET), 8080);
+        cluster.apply(&policy(&[REMOTE_DENIED, ALLOWED]));
     }
     assert_eq!(rules(), before);
-    for peers in [&[FRIEND][..], &[FRIEND, FAR_FRIEND], &[FRIEND]] {
+    for peers in [&[ALLOWED][..], &[ALLOWED, REMOTE_ALLOWED], &[ALLOWED]] {
         cluster.nodes.lab.hosts[0].stop();
         cluster.apply(&policy(peers));
     }
@@ -94,9 +94,9 @@ impl Flood {
 }
 
 #[test]
-fn damage_is_reported_and_repaired() {
+fn policy_drift_is_reported_and_repaired() {
     let mut cluster = Cluster::new();
-    cluster.apply(&[ingress(TARGET, &[tasks(&[FRIEND])])]);
+    cluster.apply(&[ingress(TARGET, &[tasks(&[ALLOWED])])]);
     for damage in [
         "flush ruleset",
         "flush chain inet swarmr ingress_forward",
@@ -113,18 +113,18 @@ fn damage_is_reported_and_repaired() {
         let repaired = host.repaired().split_off(known);
         let is_reported = repaired.iter().any(|it| it.contains("network policies"));
         assert!(is_reported, "{damage}: {repaired:?}");
-        check_only_the_friend_connects(&cluster);
+        check_only_allowed_peer_connects(&cluster);
     }
 }
 
 #[test]
 fn the_table_outlives_the_daemon_and_exists_only_while_a_policy_does() {
     let mut cluster = Cluster::new();
-    let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
+    let policies = [ingress(TARGET, &[tasks(&[ALLOWED])])];
     cluster.apply(&policies);
     assert!(has_table(cluster.host(0)) && !has_table(cluster.host(1)));
     cluster.nodes.lab.hosts[0].stop();
-    check_only_the_friend_connects(&cluster);
+    check_only_allowed_peer_connects(&cluster);
     cluster.apply(&[]);
     assert!(!has_table(cluster.host(0)));
     cluster.apply(&policies);
@@ -135,8 +135,8 @@ fn the_table_outlives_the_daemon_and_exists_only_while_a_policy_does() {
 #[test]
 fn drops_are_counted_and_refusals_reach_an_isolated_client() {
     let mut cluster = Cluster::new();
-    cluster.apply(&[ingress(TARGET, &[tasks(&[FRIEND])])]);
-    check_only_the_friend_connects(&cluster);
+    cluster.apply(&[ingress(TARGET, &[tasks(&[ALLOWED])])]);
+    check_only_allowed_peer_connects(&cluster);
     let refused = call(cluster.netns(TARGET), address(1), 9).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     let [first, second] = [0, 1].map(|it| cluster.nodes.lab.hosts[it].stats().policy_drops);
@@ -161,7 +161,7 @@ fn table_write_failure_is_reported_until_it_succeeds() {
     let command = b"add table inet swarmr { flags owner; }\n";
     owner.stdin.as_mut().unwrap().write_all(command).unwrap();
     WAIT.block_until("the table is taken", || has_table(cluster.host(0)));
-    let policies = [ingress(TARGET, &[tasks(&[FRIEND])])];
+    let policies = [ingress(TARGET, &[tasks(&[ALLOWED])])];
     let desired = cluster.desired(0, &policies);
     let problems = cluster.nodes.lab.hosts[0].try_apply(desired);
     // `wait` closes its input first.
@@ -169,5 +169,5 @@ fn table_write_failure_is_reported_until_it_succeeds() {
     let is_explained = |it: &String| it.starts_with("cannot enforce network policies: ");
     assert!(problems.iter().any(is_explained), "{problems:?}");
     cluster.apply(&policies);
-    check_only_the_friend_connects(&cluster);
+    check_only_allowed_peer_connects(&cluster);
 }

@@ -76,21 +76,21 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
     let nodes = &cluster.nodes;
     let at = |all: &[IpAddr], port| all.iter().map(|it| SocketAddr::new(*it, port)).collect();
     let task = |last| at(&nodes.on(APP, last), 8080);
-    let (source, way) = name.split_once(", ").unwrap_or((name, ""));
+    let (source, route) = name.split_once(", ").unwrap_or((name, ""));
     let (source, destination) = source.split_once(" to ").unwrap_or((source, ""));
     let netns = match source {
-        "friend" => cluster.netns(FRIEND),
-        "far friend" => cluster.netns(FAR_FRIEND),
-        "stranger" | "connections" => cluster.netns(STRANGER),
-        "far stranger" => cluster.netns(FAR_STRANGER),
+        "friend" => cluster.netns(ALLOWED),
+        "far friend" => cluster.netns(REMOTE_ALLOWED),
+        "stranger" | "connections" => cluster.netns(DENIED),
+        "far stranger" => cluster.netns(REMOTE_DENIED),
         "itself" | "its own connections" => cluster.netns(TARGET),
         "node" => cluster.host(0),
         "far node" => cluster.host(1),
         "outside" => &nodes.lab.outside(),
         other => panic!("no source {other}"),
     };
-    let (destinations, kinds): (Vec<SocketAddr>, _) = match (destination, way) {
-        _ if source == "its own connections" => (task(STRANGER), BOTH),
+    let (destinations, kinds): (Vec<SocketAddr>, _) = match (destination, route) {
+        _ if source == "its own connections" => (task(DENIED), BOTH),
         ("", "") => (task(TARGET), BOTH),
         ("", "other port") => (at(&nodes.on(APP, TARGET), 8081), BOTH),
         ("", "ping") => (task(TARGET), &[Kind::Ping]),
@@ -115,9 +115,9 @@ fn path(cluster: &Cluster, name: &str) -> (String, Vec<SocketAddr>, &'static [Ki
             let everyone = (Ipv4Addr::BROADCAST, BROADCAST_PORT).into();
             (vec![all, subnet, everyone], &[Kind::Udp])
         }
-        ("friend", _) => (task(FRIEND), BOTH),
-        ("far friend", _) => (task(FAR_FRIEND), BOTH),
-        ("stranger", _) => (task(STRANGER), BOTH),
+        ("friend", _) => (task(ALLOWED), BOTH),
+        ("far friend", _) => (task(REMOTE_ALLOWED), BOTH),
+        ("stranger", _) => (task(DENIED), BOTH),
         ("outside", _) => (
             at(&[[192, 168, 77, 99].into(), outer6(99).into()], 8080),
             BOTH,
@@ -159,7 +159,7 @@ fn check_matrix(rows: &[(&str, &str)], columns: &[Vec<DesiredPolicy>]) {
 
 #[test]
 fn the_ingress_matrix_holds() {
-    let friends = ingress(TARGET, &[up_to_8080(tasks(&[FRIEND, FAR_FRIEND]))]);
+    let friends = ingress(TARGET, &[up_to_8080(tasks(&[ALLOWED, REMOTE_ALLOWED]))]);
     let subnets = blocks(&[
         ("192.168.77.0/24", &[]),
         ("fd77::/64", &[]),
@@ -176,7 +176,7 @@ fn the_ingress_matrix_holds() {
         vec![friends.clone()],
         vec![ingress(TARGET, &[subnets])],
         vec![ingress(TARGET, &[nodes()])],
-        vec![ingress(TARGET, &[up_to_8080(anyone())])],
+        vec![ingress(TARGET, &[up_to_8080(any_peer_rule())])],
         vec![ingress(TARGET, &[]), friends, ingress(TARGET, &[nodes()])],
     ];
     check_matrix(&INGRESS, &columns);
@@ -187,11 +187,14 @@ fn the_egress_matrix_holds() {
     let external = blocks(&[("0.0.0.0/0", &["10.0.0.0/8"]), ("::/0", &["fd00::/16"])]);
     let columns = [
         vec![],
-        vec![egress(FRIEND, &[])],
-        vec![egress(FRIEND, &[up_to_8080(tasks(&[TARGET, FAR_FRIEND]))])],
-        vec![egress(FRIEND, &[external])],
-        vec![egress(FRIEND, &[nodes()])],
-        vec![egress(FRIEND, &[anyone()]), ingress(TARGET, &[])],
+        vec![egress(ALLOWED, &[])],
+        vec![egress(
+            ALLOWED,
+            &[up_to_8080(tasks(&[TARGET, REMOTE_ALLOWED]))],
+        )],
+        vec![egress(ALLOWED, &[external])],
+        vec![egress(ALLOWED, &[nodes()])],
+        vec![egress(ALLOWED, &[any_peer_rule()]), ingress(TARGET, &[])],
     ];
     check_matrix(&EGRESS, &columns);
 }
@@ -205,13 +208,13 @@ fn an_isolated_container_reaches_itself_and_cannot_use_another_source_address() 
         &target,
         &format!("addr add {other}/64 dev eth0 nodad preferred_lft 0"),
     );
-    let stranger = (cluster.nodes.on(APP, STRANGER)[1], 8080);
-    let borrowed = |is_open| Probe {
+    let denied = (cluster.nodes.on(APP, DENIED)[1], 8080);
+    let spoofed = |is_open| Probe {
         from: Some(other.parse().unwrap()),
-        ..Probe::new(&target, Kind::Udp, stranger, is_open)
+        ..Probe::new(&target, Kind::Udp, denied, is_open)
     };
     cluster.apply(&[]);
-    check(&[borrowed(true)]);
+    check(&[spoofed(true)]);
     let mut desired = cluster.desired(0, &[ingress(TARGET, &[]), egress(TARGET, &[])]);
     // From its first network to its second. It would not accept a packet from its own address.
     desired.balance.published = vec![DesiredPort {
@@ -220,7 +223,7 @@ fn an_isolated_container_reaches_itself_and_cannot_use_another_source_address() 
     }];
     cluster.nodes.lab.hosts[0].apply(desired);
     flush_conntrack(cluster.host(0));
-    let mut probes = vec![borrowed(false)];
+    let mut probes = vec![spoofed(false)];
     for vip in cluster.nodes.on(APP, 100) {
         probes.push(Probe::new(&target, Kind::Tcp, (vip, 8080), true));
     }
@@ -245,7 +248,7 @@ fn link_local_addresses_are_closed_on_a_network_without_ipv6() {
     for (policies, is_open) in [
         (vec![], true),
         (vec![ingress(TARGET, &[])], false),
-        (vec![egress(STRANGER, &[])], false),
+        (vec![egress(DENIED, &[])], false),
     ] {
         cluster.apply(&policies);
         check(&[Probe::new(&netns, Kind::Tcp, to[0], is_open)]);

@@ -14,17 +14,17 @@ use net::overlay::Range;
 use tokio::runtime::Builder;
 
 use crate::containers::Server;
+use crate::fixtures::{desired, published, vip};
 use crate::lab::{enter, exec, inside, ip};
 use crate::nodes::{APP, Nodes, OTHER};
 use crate::reach::start_sink;
-use crate::wants::{desired, published, vip};
 
 /// The last address bytes of the containers on the first node, and then of those on the second.
 const TARGET: u8 = 11;
-const FRIEND: u8 = 12;
-const STRANGER: u8 = 13;
-const FAR_FRIEND: u8 = 21;
-const FAR_STRANGER: u8 = 22;
+const ALLOWED: u8 = 12;
+const DENIED: u8 = 13;
+const REMOTE_ALLOWED: u8 = 21;
+const REMOTE_DENIED: u8 = 22;
 
 /// Published ports of the target's port 8080: by the kernel, by a relay, and by the engine.
 const MESH_PORT: u16 = 80;
@@ -44,10 +44,10 @@ impl Cluster {
         let mut nodes = Nodes::new();
         let mut containers = vec![(TARGET, nodes.add_task(0, &[APP, OTHER], TARGET))];
         for (host, last) in [
-            (0, FRIEND),
-            (0, STRANGER),
-            (1, FAR_FRIEND),
-            (1, FAR_STRANGER),
+            (0, ALLOWED),
+            (0, DENIED),
+            (1, REMOTE_ALLOWED),
+            (1, REMOTE_DENIED),
         ] {
             containers.push((last, nodes.add_task(host, &[APP], last)));
         }
@@ -170,7 +170,7 @@ fn nodes() -> DesiredRule {
     }
 }
 
-fn anyone() -> DesiredRule {
+fn any_peer_rule() -> DesiredRule {
     DesiredRule {
         any_peer: true,
         ..DesiredRule::default()

@@ -127,10 +127,10 @@ pub(super) fn scan(
                 });
             }
             // The checksum is valid, so this is not a torn write.
-            Err(Fault::Closed(why)) => {
+            Err(Fault::Undecryptable(reason)) => {
                 return Err(Damage {
                     offset: offset as u64,
-                    what: format!("cannot read a record with this member's key: {why}"),
+                    what: format!("cannot read a record with this member's key: {reason}"),
                 });
             }
             Err(fault) if last => {
@@ -153,8 +153,8 @@ pub(super) fn scan(
             // this batch and report it as lost durable data.
             scan.records.truncate(whole_records);
             scan.good_bytes = whole_bytes;
-            let why = || "the last write is incomplete".into();
-            scan.torn.get_or_insert_with(why);
+            let reason = || "the last write is incomplete".into();
+            scan.torn.get_or_insert_with(reason);
         } else if scan.good_bytes < FIRST_SEGMENT_BYTES {
             return Err(Damage {
                 offset: scan.good_bytes,
@@ -187,15 +187,15 @@ pub(super) fn reseal(number: u64, scan: &Scan, seal: &Seal) -> Vec<u8> {
     bytes
 }
 
-fn damage(offset: usize, fault: &Fault, why: &str) -> Damage {
+fn damage(offset: usize, fault: &Fault, reason: &str) -> Damage {
     let what = match fault {
         Fault::Short => "a record extends past the end of the file",
         Fault::Checksum => "a record fails its checksum",
-        Fault::Unknown(_) | Fault::Closed(_) => "a record is not recognized",
+        Fault::Unknown(_) | Fault::Undecryptable(_) => "a record is not recognized",
     };
     Damage {
         offset: offset as u64,
-        what: format!("{what}, {why}"),
+        what: format!("{what}, {reason}"),
     }
 }
 
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_release_left_a_batch_without_its_end_in_a_full_segment() {
+    fn unterminated_batch_in_a_full_legacy_segment_is_accepted() {
         let (bytes, starts) = segment(&[&[10], &[16 << 20, 10]]);
         let scan = scan(1, &bytes[..starts[2]], false).unwrap().unwrap();
         assert_eq!((scan.records.len(), scan.next_batch), (2, 7));

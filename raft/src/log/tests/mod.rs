@@ -171,12 +171,12 @@ fn existing_log_is_resealed_on_open_and_then_requires_the_key() {
         }
     });
     close(opened);
-    let shows = || {
+    let has_plaintext = || {
         let files = fs::read_dir(dir.path()).unwrap();
         let mut files = files.map(|entry| fs::read(entry.unwrap().path()).unwrap());
         files.any(|file| file.windows(50).any(|part| part == [30; 50]))
     };
-    assert!(shows());
+    assert!(has_plaintext());
     let plain = fs::read(dir.path().join(segment::file_name(2))).unwrap();
     for key in [
         (1, Former::Plain),
@@ -187,7 +187,7 @@ fn existing_log_is_resealed_on_open_and_then_requires_the_key() {
         let mut opened = open_sealed(dir.path(), Some(key)).unwrap();
         assert_eq!(run(all(&mut opened.0)), entries);
         close(opened);
-        assert!(!shows());
+        assert!(!has_plaintext());
     }
     for key in [None, Some((1, Former::Nothing))] {
         let error = open_sealed(dir.path(), key).unwrap_err();

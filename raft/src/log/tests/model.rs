@@ -42,7 +42,7 @@ impl Model {
             .or(self.purged)
     }
 
-    async fn take(&mut self, log: &mut Log, step: &Step) {
+    async fn apply(&mut self, log: &mut Log, step: &Step) {
         match step {
             Step::Append { count, bytes } => {
                 let first = self.last().map_or(0, |id| id.index + 1);
@@ -102,7 +102,7 @@ proptest! {
                 opened = open(dir.path()).unwrap();
             }
             run(async {
-                model.take(&mut opened.0, step).await;
+                model.apply(&mut opened.0, step).await;
                 model.check(&mut opened.0).await;
             });
         }

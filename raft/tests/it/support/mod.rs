@@ -145,7 +145,7 @@ impl Cluster {
                 Ok(()) => return leader,
                 Err(error) => error,
             };
-            let passing = matches!(
+            let is_transient = matches!(
                 error,
                 MembershipError::NotLeader { .. }
                     | MembershipError::NoQuorum
@@ -154,7 +154,7 @@ impl Cluster {
                     | MembershipError::TransferFailed
                     | MembershipError::WouldLoseQuorum { .. }
             );
-            assert!(passing && Instant::now() < deadline, "{error}");
+            assert!(is_transient && Instant::now() < deadline, "{error}");
         }
     }
 
@@ -224,7 +224,7 @@ impl Cluster {
 
     /// Waits until all members have caught up, asserts that their states are equal, and returns the
     /// state.
-    pub(crate) async fn settled(&self) -> BTreeMap<u64, u64> {
+    pub(crate) async fn converged_values(&self) -> BTreeMap<u64, u64> {
         let leader = self.leader().await;
         let index = self.nodes[&leader].raft.read_barrier().await.unwrap();
         for node in self.nodes.values() {

@@ -129,18 +129,18 @@ impl Transport for MemberTransport {
             };
             // A delivered request is processed even if the caller has timed out.
             let serving = net.runtime.spawn(async move { raft.serve(request).await });
-            let Ok(answer) = serving.await else {
+            let Ok(response) = serving.await else {
                 return never().await;
             };
             let Some(delay) = net.message_delay(to.id, from) else {
                 return never().await;
             };
             pause(delay).await;
-            Ok(answer)
+            Ok(response)
         };
         async move {
-            let answer = tokio::time::timeout(deadline, trip).await;
-            answer.unwrap_or(Err(TransportError::TimedOut))
+            let response = tokio::time::timeout(deadline, trip).await;
+            response.unwrap_or(Err(TransportError::TimedOut))
         }
         .boxed()
     }

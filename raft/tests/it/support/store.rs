@@ -9,13 +9,13 @@ use raft::Machine;
 
 /// The part of a state machine that tests inspect.
 #[derive(Debug, Default)]
-pub(crate) struct Numbers {
+pub(crate) struct StoreState {
     pub(crate) values: BTreeMap<u64, u64>,
     pub(crate) published: u64,
     pub(crate) restores: u64,
 }
 
-pub(crate) type View = Arc<Mutex<Numbers>>;
+pub(crate) type View = Arc<Mutex<StoreState>>;
 
 /// Sets a key and replies with its previous value.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Invariant;
 use crate::MemberId;
-use crate::sim::witness::Event;
+use crate::sim::observer::Event;
 
 type Voters = Vec<BTreeSet<MemberId>>;
 

@@ -1,7 +1,7 @@
 //! Invariant: the history of each register is linearizable.
 
 use super::Invariant;
-use crate::sim::witness::Event;
+use crate::sim::observer::Event;
 
 pub(super) struct Linearizable;
 
@@ -10,6 +10,6 @@ impl Invariant for Linearizable {
         let Event::RegisterHistory { register, history } = event else {
             return Ok(());
         };
-        history::check(history).map_err(|why| format!("register {register}: {why}"))
+        history::check(history).map_err(|reason| format!("register {register}: {reason}"))
     }
 }

@@ -1,14 +1,14 @@
 //! The invariants that must hold throughout every history, one per file.
 
+mod durable_votes;
+mod durable_writes;
 mod intersecting_quorums;
-mod kept_votes;
-mod kept_writes;
 mod linearizable;
 mod one_leader;
 mod same_entries;
 mod same_state;
 
-use super::witness::Event;
+use super::observer::Event;
 
 pub(super) trait Invariant: Send {
     /// Checks an event. An error describes the violation.
@@ -18,8 +18,8 @@ pub(super) trait Invariant: Send {
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(intersecting_quorums::IntersectingQuorums::default()),
-        Box::new(kept_votes::KeptVotes::default()),
-        Box::new(kept_writes::KeptWrites::default()),
+        Box::new(durable_votes::DurableVotes::default()),
+        Box::new(durable_writes::DurableWrites::default()),
         Box::new(linearizable::Linearizable),
         Box::new(one_leader::OneLeader::default()),
         Box::new(same_entries::SameEntries::default()),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::sim::witness::{Ballot, Event};
+use crate::sim::observer::{Ballot, Event};
 
 #[derive(Default)]
 pub(super) struct OneLeader {

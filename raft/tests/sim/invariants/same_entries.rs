@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::MemberId;
-use crate::sim::witness::Event;
+use crate::sim::observer::Event;
 
 #[derive(Default)]
 pub(super) struct SameEntries {
@@ -23,10 +23,10 @@ impl Invariant for SameEntries {
         else {
             return Ok(());
         };
-        let (first, who) = *self.entries.entry(index).or_insert((entry, member));
+        let (first, first_member) = *self.entries.entry(index).or_insert((entry, member));
         if first != entry {
             return Err(format!(
-                "members {who} and {member} have applied different entries at {index}"
+                "members {first_member} and {member} have applied different entries at {index}"
             ));
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Invariant;
 use crate::MemberId;
-use crate::sim::witness::Event;
+use crate::sim::observer::Event;
 
 #[derive(Default)]
 pub(super) struct SameState {
@@ -29,10 +29,10 @@ impl Invariant for SameState {
         else {
             return Ok(());
         };
-        let (first, who) = *self.states.entry(index).or_insert((state, member));
+        let (first, first_member) = *self.states.entry(index).or_insert((state, member));
         if first != state {
             return Err(format!(
-                "members {who} and {member} are in different states at {index}"
+                "members {first_member} and {member} are in different states at {index}"
             ));
         }
         Ok(())

@@ -7,7 +7,7 @@
 //!
 //! Tasks belong to simulated processes, which are killed or paused as a whole.
 
-mod awake;
+mod run_queue;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::oneshot;
 use tokio::task::coop::unconstrained;
 
-use self::awake::{Awake, Wakeup};
+use self::run_queue::{RunQueue, TaskWaker};
 
 /// The ID of a simulated process.
 pub(crate) type Process = usize;
@@ -53,17 +53,17 @@ struct Steps {
     random: SmallRng,
     /// Indexed by task number. Numbers are never reused.
     tasks: Vec<Option<Task>>,
-    processes: Vec<Running>,
+    processes: Vec<ProcessState>,
     /// The paused processes and lanes.
     held: BTreeSet<(Process, Option<&'static str>)>,
     /// The process whose task is being polled.
     current: Process,
-    awake: Arc<Awake>,
+    awake: Arc<RunQueue>,
     runnable: Vec<usize>,
-    taken: u64,
+    step_count: u64,
     /// A hash of the schedule so far.
     trace: u64,
-    moment: u64,
+    logical_time: u64,
     failure: Option<String>,
     /// The time that every log takes to write a batch.
     flush_time: Duration,
@@ -79,7 +79,7 @@ struct Task {
 
 type Work = Pin<Box<dyn Future<Output = ()>>>;
 
-struct Running {
+struct ProcessState {
     /// Checked after each step. `None` once the process has exited.
     is_alive: Option<Box<dyn Fn() -> bool>>,
     /// How far the process's clock lags.
@@ -140,7 +140,7 @@ pub(crate) fn fail(why: String) {
 /// Starts a process that is killed as soon as `is_alive` returns `false` after a step.
 pub(crate) fn begin(is_alive: impl Fn() -> bool + 'static) -> Process {
     with(|steps| {
-        steps.processes.push(Running {
+        steps.processes.push(ProcessState {
             is_alive: Some(Box::new(is_alive)),
             lag: Duration::ZERO,
         });
@@ -170,7 +170,7 @@ pub(crate) fn spawn_in(
             return;
         }
         let number = steps.tasks.len();
-        let wakeup = Arc::new(Wakeup {
+        let wakeup = Arc::new(TaskWaker {
             task: number,
             awake: steps.awake.clone(),
         });
@@ -185,7 +185,7 @@ pub(crate) fn spawn_in(
 }
 
 /// Spawns `work` in a process immediately. Resolves to `None` if the process exits first.
-pub(crate) fn within<T: 'static>(
+pub(crate) fn run_in_process<T: 'static>(
     process: Process,
     work: impl Future<Output = T> + 'static,
 ) -> impl Future<Output = Option<T>> {
@@ -213,8 +213,8 @@ pub(crate) fn kill(process: Process) {
     let ended: Vec<Task> = with(|steps| {
         steps.processes[process].is_alive = None;
         let tasks = steps.tasks.iter_mut();
-        let of_it = tasks.filter_map(|task| task.take_if(|task| task.process == process));
-        of_it.collect()
+        let own_tasks = tasks.filter_map(|task| task.take_if(|task| task.process == process));
+        own_tasks.collect()
     });
     // Drop them outside the borrow, because that may wake other tasks.
     drop(ended);
@@ -269,10 +269,10 @@ pub(crate) fn draw<T>(draw: impl FnOnce(&mut SmallRng) -> T) -> T {
 }
 
 /// Returns a unique, strictly increasing logical timestamp.
-pub(crate) fn moment() -> u64 {
+pub(crate) fn logical_time() -> u64 {
     with(|steps| {
-        steps.moment += 1;
-        steps.moment
+        steps.logical_time += 1;
+        steps.logical_time
     })
 }
 
@@ -324,7 +324,7 @@ impl Steps {
         Self {
             random: SmallRng::seed_from_u64(seed),
             tasks: Vec::new(),
-            processes: vec![Running {
+            processes: vec![ProcessState {
                 is_alive: Some(Box::new(|| true)),
                 lag: Duration::ZERO,
             }],
@@ -332,9 +332,9 @@ impl Steps {
             current: WORLD,
             awake: Arc::default(),
             runnable: Vec::new(),
-            taken: 0,
+            step_count: 0,
             trace: seed,
-            moment: 0,
+            logical_time: 0,
             failure: None,
             flush_time: Duration::ZERO,
         }
@@ -368,8 +368,8 @@ impl Steps {
         self.trace = (self.trace ^ chosen as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(23);
-        self.taken += 1;
-        if self.taken == MAX_STEPS {
+        self.step_count += 1;
+        if self.step_count == MAX_STEPS {
             self.failure = Some(format!(
                 "after {MAX_STEPS} steps the simulation has not finished"
             ));

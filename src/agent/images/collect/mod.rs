@@ -22,9 +22,9 @@ use crate::logs::RetainedLogs;
 use crate::node::disk::Disk;
 use crate::task::status_table::TaskStatusTable;
 
-const CHECK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a collection that could not free enough, because something else fills the disk.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+const DELAY_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct ImageCollector {
@@ -66,9 +66,9 @@ impl ImageCollector {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let collecting = async {
             loop {
-                sleep(CHECK_EVERY).await;
+                sleep(CHECK_INTERVAL).await;
                 if !self.free_space(0).await {
-                    sleep(PAUSE_AFTER_FAILURE).await;
+                    sleep(DELAY_AFTER_FAILURE).await;
                 }
             }
         };
@@ -108,7 +108,7 @@ impl ImageCollector {
                 before != Some(local.view.id) && policy::has_no_other_name(&local.view, reference);
             let records = &self.images.records;
             records
-                .note_use(&local.view, reference, is_new, self.clock.now())
+                .record_use(&local.view, reference, is_new, self.clock.now())
                 .await;
         }
         result
@@ -233,9 +233,14 @@ impl ImageCollector {
             }
         }
         let holders = self.images.holders(&candidate.reference_by_id()).await;
-        let here = self.images.peers.membership().map(|(here, _)| here);
-        let outlasts =
-            |holder: &ImageHolder| here.is_some_and(|here| candidate.is_outlasted_by(holder, here));
+        let local_node = self
+            .images
+            .peers
+            .membership()
+            .map(|(local_node, _)| local_node);
+        let outlasts = |holder: &ImageHolder| {
+            local_node.is_some_and(|local_node| candidate.is_outlasted_by(holder, local_node))
+        };
         holders.iter().any(outlasts)
     }
 

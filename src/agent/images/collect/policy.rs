@@ -184,9 +184,9 @@ impl Candidate {
 
     /// Returns whether `holder` keeps its copy longer than this node does. Originals go before copies,
     /// and then lower IDs, so that two nodes never each rely on the other.
-    pub(super) fn is_outlasted_by(&self, holder: &ImageHolder, here: NodeId) -> bool {
-        let own_rank = (self.provenance.copied_from.is_some(), here);
-        holder.node != here && (holder.copied_from().is_some(), holder.node) < own_rank
+    pub(super) fn is_outlasted_by(&self, holder: &ImageHolder, local_node: NodeId) -> bool {
+        let own_rank = (self.provenance.copied_from.is_some(), local_node);
+        holder.node != local_node && (holder.copied_from().is_some(), holder.node) < own_rank
     }
 }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn older_revisions_go_only_before_the_disk_is_low() {
+    fn older_revisions_are_removed_only_when_the_disk_is_nearly_full() {
         let removes = |total_gib: u64, free_gib: u64, incoming_gib: u64| {
             let disk = Disk {
                 bytes: Amount::of_bytes(total_gib << 30, free_gib << 30),
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn of_two_nodes_with_the_only_copies_exactly_one_may_remove_its_own() {
         let origin = Some(NodeId::from_bits(9));
-        let may_remove = |here, own_source, other, other_source| {
+        let may_remove = |local_node, own_source, other, other_source| {
             let mut candidate = candidate(&[], &[], &[]).unwrap();
             candidate.provenance.copied_from = own_source;
             let mut details = ImageDetails::default();
@@ -281,7 +281,7 @@ mod tests {
                 details: Some(details),
                 is_trusted: false,
             };
-            candidate.is_outlasted_by(&holder, NodeId::from_bits(here))
+            candidate.is_outlasted_by(&holder, NodeId::from_bits(local_node))
         };
         for (first, second) in [
             (origin, origin),

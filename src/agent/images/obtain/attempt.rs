@@ -221,9 +221,9 @@ impl Attempt<'_> {
         }
         let host = &source.hostname;
         self.report(format!("fetching image {reference} from node {host}"));
-        let here = images.peers.membership().map(|(here, _)| here);
+        let local_node = images.peers.membership().map(|(local_node, _)| local_node);
         let mut others = holders.to_vec();
-        others.retain(|holder| Some(holder.node) != here);
+        others.retain(|holder| Some(holder.node) != local_node);
         match images.fetch(source.image, &others).await {
             Ok(view) => {
                 images.register_copy(&view, reference, source).await?;
@@ -285,7 +285,7 @@ impl Attempt<'_> {
 
     /// Falls back to any local image after every source has failed. An image for another platform
     /// may still run under emulation.
-    async fn fall_back(&mut self, is_nowhere: bool) -> Result<ObtainedImage, RuntimeError> {
+    async fn fall_back(&mut self, has_no_holders: bool) -> Result<ObtainedImage, RuntimeError> {
         if let Some(local) = &self.local {
             let mut obtained = self.images.obtained(local, self.reference).await?;
             let id = local.view.id;
@@ -293,7 +293,7 @@ impl Attempt<'_> {
             obtained.warning = self.warning(&format!("the local image {id} ({platform})"));
             return Ok(obtained);
         }
-        if is_nowhere {
+        if has_no_holders {
             let load = "load it on any node with \"swarmr image load FILE\"";
             self.problems.push(match self.images.peers.unresponsive() {
                 0 => format!("no other node has the image: {load}"),

@@ -28,7 +28,7 @@ pub(crate) enum Login {
     /// The credentials come from `docker-credential-NAME`.
     Helper {
         name: String,
-        keyring: Arc<CredentialCache>,
+        credential_cache: Arc<CredentialCache>,
     },
 }
 
@@ -70,19 +70,22 @@ pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     login: Option<&Login>,
     request: impl Fn(Option<SecretPayload>) -> F,
 ) -> Result<(), RuntimeError> {
-    let (name, keyring) = match login {
+    let (name, credential_cache) = match login {
         None => return request(None).await,
         Some(Login::Known(auth)) => return request(Some(auth.clone())).await,
-        Some(Login::Helper { name, keyring }) => (name, keyring),
+        Some(Login::Helper {
+            name,
+            credential_cache,
+        }) => (name, credential_cache),
     };
     let began = Instant::now();
     let registry = image::registry(reference);
-    let cached = keyring.get_or_fetch(name, registry, None).await?;
+    let cached = credential_cache.get_or_fetch(name, registry, None).await?;
     match request(cached.auth).await {
         // The cached password may have been rotated since.
         Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if cached.at < began => {
             request(
-                keyring
+                credential_cache
                     .get_or_fetch(name, registry, Some(cached.at))
                     .await?
                     .auth,

@@ -98,14 +98,14 @@ mod tests {
         ] {
             let refused = RuntimeError::Refused(text.to_owned());
             let message = with_advice("reg.example:5000/web:2", refused).to_string();
-            let begins = format!("registry reg.example:5000: {text}");
-            let rest = message.strip_prefix(&begins).unwrap();
+            let prefix = format!("registry reg.example:5000: {text}");
+            let rest = message.strip_prefix(&prefix).unwrap();
             assert!(
                 rest.contains(help) && rest.is_empty() == help.is_empty(),
                 "{message}"
             );
         }
-        let passing = RuntimeError::Unavailable("gone".to_owned());
-        assert_eq!(with_advice("web", passing.clone()), passing);
+        let transient = RuntimeError::Unavailable("gone".to_owned());
+        assert_eq!(with_advice("web", transient.clone()), transient);
     }
 }

@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_manifest_is_located_as_the_engine_does() {
-        for (reference, want) in [
+        for (reference, expected) in [
             (
                 "app",
                 "registry-1.docker.io/v2/library/app/manifests/latest",
@@ -98,7 +98,7 @@ mod tests {
                 "r.example/v2/a/manifests/sha256:ab",
             ),
         ] {
-            assert_eq!(manifest_location(reference), want);
+            assert_eq!(manifest_location(reference), expected);
         }
     }
 
@@ -114,7 +114,7 @@ mod tests {
                 }
             }
         });
-        for (message, want) in [
+        for (message, expected) in [
             (
                 "toomanyrequests: wait",
                 "retry-after: 1m30s, toomanyrequests: wait",
@@ -126,7 +126,10 @@ mod tests {
             ("manifest unknown", "manifest unknown"),
         ] {
             let error = RuntimeError::Refused(message.to_owned());
-            assert_eq!(with_retry_after(&reference, error).await.to_string(), want);
+            assert_eq!(
+                with_retry_after(&reference, error).await.to_string(),
+                expected
+            );
         }
         registry.abort();
     }

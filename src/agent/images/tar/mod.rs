@@ -1,7 +1,7 @@
 //! Streaming of the engine's image archives with the `tar` crate.
 //!
 //! That crate buffers extended headers of any size and accepts an archive without an end marker, so
-//! [`Guarded`] checks both. Nothing is extracted by path, so a path in an archive is only a name.
+//! [`LimitedReader`] checks both. Nothing is extracted by path, so a path in an archive is only a name.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -68,7 +68,7 @@ pub(super) fn read_parts(
             reason: error.to_string(),
         })
     };
-    let mut archive = Archive::new(Guarded {
+    let mut archive = Archive::new(LimitedReader {
         input,
         position: &position,
         limit: &limit,
@@ -114,13 +114,13 @@ fn describe(entry: &tar::Entry<'_, impl Read>) -> Result<Entry, TarError> {
 
 /// A reader that fails at `limit` and at EOF. A complete archive is never read up to EOF, because
 /// reading stops at its end marker.
-struct Guarded<'a, R> {
+struct LimitedReader<'a, R> {
     input: R,
     position: &'a Cell<u64>,
     limit: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Guarded<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let at = self.position.get();
         let allowed = self.limit.get().saturating_sub(at);

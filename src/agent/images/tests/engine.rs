@@ -21,12 +21,12 @@ type Files = BTreeMap<String, Bytes>;
 
 /// An image and the content of its layers.
 #[derive(Debug, Clone)]
-pub(super) struct Built {
+pub(super) struct TestImage {
     config: Bytes,
     pub(super) layers: Vec<Bytes>,
 }
 
-impl Built {
+impl TestImage {
     pub(super) fn new(layers: &[Bytes]) -> Self {
         Self::for_architecture("amd64", layers)
     }
@@ -82,8 +82,8 @@ fn add_blob(files: &mut Files, blob: Bytes) -> Value {
 }
 
 #[derive(Debug)]
-struct Stored {
-    built: Built,
+struct StoredImage {
+    built: TestImage,
     /// What `save` returns.
     files: Files,
     tags: Vec<String>,
@@ -93,7 +93,7 @@ struct Stored {
 /// An engine for linux/amd64 that validates loaded archives as a real one does.
 #[derive(Debug, Default)]
 pub(super) struct Engine {
-    images: Mutex<BTreeMap<Digest, Stored>>,
+    images: Mutex<BTreeMap<Digest, StoredImage>>,
     pub(super) saved: AtomicUsize,
     pub(super) uses_containerd: AtomicBool,
     /// The references that its registries have.
@@ -102,13 +102,13 @@ pub(super) struct Engine {
 
 impl Engine {
     /// Returns the image's id. In the containerd store, its index lists an arm64 build first.
-    pub(super) fn add(&self, built: Built, name: &str) -> Digest {
+    pub(super) fn add(&self, built: TestImage, name: &str) -> Digest {
         let mut id = built.id();
         let mut files = built.classic_files();
         if self.uses_containerd.load(Ordering::SeqCst) {
             files.clear();
             let absent = json!({"digest": digest_of(b"another platform"), "size": 1});
-            let arm = Built::for_architecture("arm64", &[Bytes::from_static(b"arm")]);
+            let arm = TestImage::for_architecture("arm64", &[Bytes::from_static(b"arm")]);
             let manifests = [
                 absent,
                 arm.add_manifest(&mut files),
@@ -134,8 +134,8 @@ impl Engine {
         self.images.lock().clear();
     }
 
-    fn store(&self, id: Digest, built: Built, files: Files) {
-        let stored = Stored {
+    fn store(&self, id: Digest, built: TestImage, files: Files) {
+        let stored = StoredImage {
             built,
             files,
             tags: Vec::new(),
@@ -241,7 +241,7 @@ impl ImageEngine for Engine {
             assert_eq!(digest_of(&layer), digest);
             layers.push(layer);
         }
-        let built = Built { config, layers };
+        let built = TestImage { config, layers };
         let (id, files) = if uses_containerd {
             (
                 Manifest::parse(&files["index.json"]).unwrap().manifests[0].digest,
@@ -264,7 +264,7 @@ impl ImageEngine for Engine {
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
-        Ok(platform_of(&Built::new(&[]).config).unwrap())
+        Ok(platform_of(&TestImage::new(&[]).config).unwrap())
     }
 
     async fn find_in_registry(

@@ -21,7 +21,7 @@ use swarmr_state::objects::certificate::AssignedTrust;
 use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::{ClusterMember, ClusterMembers};
 
-use self::engine::{Built, Engine};
+use self::engine::{Engine, TestImage};
 use super::hashing_writer::digest_of;
 use super::*;
 
@@ -41,10 +41,10 @@ impl Node {
 
     /// The registry has every image whose name does not contain `missing`.
     async fn obtain_image(&self, reference: &str) -> Result<ObtainedImage, RuntimeError> {
-        self.obtain_under(reference, None).await
+        self.obtain_with_policy(reference, None).await
     }
 
-    async fn obtain_under(
+    async fn obtain_with_policy(
         &self,
         reference: &str,
         policy: Option<swarmr_spec::extension::PullPolicy>,
@@ -181,15 +181,17 @@ fn node(cluster: ClusterId, id: NodeId, endpoint: Endpoint, members: &[ClusterMe
 #[tokio::test]
 async fn only_a_new_copy_of_a_missing_image_ends_the_wait_for_it() {
     let nodes = nodes(3);
-    let image = Built::new(&[layer(1, 100)]);
+    let image = TestImage::new(&[layer(1, 100)]);
     nodes[1].engine.add(image.clone(), NAME);
-    nodes[0].engine.add(Built::new(&[layer(2, 100)]), "init:1");
+    nodes[0]
+        .engine
+        .add(TestImage::new(&[layer(2, 100)]), "init:1");
     let references = ["init:1", NAME];
     let polls = Duration::from_millis(1_500);
     // First another node gets it, then this one.
     for loader in [2, 0] {
         let mut arrival = Box::pin(nodes[0].images.arrival(&references));
-        nodes[loader].engine.add(Built::new(&[]), "unrelated:1");
+        nodes[loader].engine.add(TestImage::new(&[]), "unrelated:1");
         assert!(tokio::time::timeout(polls, &mut arrival).await.is_err());
         nodes[loader].engine.add(image.clone(), NAME);
         let arrived = tokio::time::timeout(Duration::from_secs(60), arrival).await;
@@ -208,12 +210,12 @@ async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
     let nodes = nodes(5);
     let base = layer(1, 5_300_000);
     let app = layer(2, 70_000);
-    let image = Built::new(&[base.clone(), app.clone(), app.clone()]);
+    let image = TestImage::new(&[base.clone(), app.clone(), app.clone()]);
     nodes[0].engine.add(image.clone(), NAME);
     // This node already has the base layer, under another name.
     nodes[4]
         .engine
-        .add(Built::new(std::slice::from_ref(&base)), "base:1");
+        .add(TestImage::new(std::slice::from_ref(&base)), "base:1");
     let obtained = join_all(nodes[1..].iter().map(Node::obtain)).await;
     for (node, obtained) in nodes[1..].iter().zip(obtained) {
         assert_eq!(obtained, Ok(Some(NAME.to_owned())));
@@ -242,16 +244,16 @@ async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_image_fails_with_advice() {
     let nodes = nodes(2);
-    let refused = nodes[1].obtain().await.unwrap_err().to_string();
+    let error = nodes[1].obtain().await.unwrap_err().to_string();
     assert!(
-        refused.contains("not found; no other node has the image"),
-        "{refused}"
+        error.contains("not found; no other node has the image"),
+        "{error}"
     );
-    assert!(refused.contains("swarmr image load"), "{refused}");
+    assert!(error.contains("swarmr image load"), "{error}");
 }
 
 /// Responds as a malicious node that claims to have everything and sends wrong data.
-async fn malicious_response(request: ImageRequest, image: &Built) -> ImageResponse {
+async fn malicious_response(request: ImageRequest, image: &TestImage) -> ImageResponse {
     match request {
         ImageRequest::Find { .. } => ImageResponse::Found(Box::new(Found {
             image: image.id(),
@@ -281,11 +283,11 @@ async fn malicious_response(request: ImageRequest, image: &Built) -> ImageRespon
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_content_from_a_node_is_rejected() {
     let nodes = nodes(3);
-    let image = Built::new(&[layer(3, 100_000)]);
+    let image = TestImage::new(&[layer(3, 100_000)]);
     nodes[1].engine.add(image.clone(), NAME);
-    let lying = image.clone();
+    let malicious_image = image.clone();
     let router = Router::new().route(IMAGE, Access::Node, move |connection| {
-        let image = lying.clone();
+        let image = malicious_image.clone();
         async move {
             let answer = move |_, request: Bytes| {
                 let image = image.clone();

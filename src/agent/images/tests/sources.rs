@@ -21,8 +21,8 @@ impl Node {
     }
 }
 
-fn build(seed: u8) -> Built {
-    Built::new(&[layer(1, 3_000), layer(seed, 2_000)])
+fn build(seed: u8) -> TestImage {
+    TestImage::new(&[layer(1, 3_000), layer(seed, 2_000)])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,7 +31,8 @@ async fn an_image_is_relayed_by_its_id_between_any_image_stores() {
         let nodes = nodes(3);
         for (bit, node) in nodes.iter().enumerate() {
             node.use_containerd((stores >> bit) & 1 == 1);
-            node.engine.add(Built::new(&[layer(1, 3_000)]), "base:1");
+            node.engine
+                .add(TestImage::new(&[layer(1, 3_000)]), "base:1");
         }
         let id = nodes[0].engine.add(build(2), NAME);
         let pinned = format!("{NAME}@{id}");
@@ -74,13 +75,13 @@ async fn a_transferred_image_keeps_its_registry_digest() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_image_of_another_platform_is_not_transferred() {
     let nodes = nodes(2);
-    let arm = Built::for_architecture("arm64", &[layer(2, 100)]);
+    let arm = TestImage::for_architecture("arm64", &[layer(2, 100)]);
     let id = nodes[0].engine.add(arm, PUBLIC);
     // The registry's image does not stand in for a build either.
-    let refused = nodes[1].obtain_image(PUBLIC).await.unwrap_err().to_string();
+    let error = nodes[1].obtain_image(PUBLIC).await.unwrap_err().to_string();
     assert!(
-        refused.contains("only for linux/arm64, and this node is linux/amd64"),
-        "{refused}"
+        error.contains("only for linux/arm64, and this node is linux/amd64"),
+        "{error}"
     );
     let pinned = format!("public@{}", digest_of(b"an index"));
     nodes[0].engine.mark_pulled(id, &pinned);
@@ -162,10 +163,13 @@ async fn a_build_on_another_node_is_found_under_every_pull_policy() {
     for policy in [Always, IfNotPresent, Never] {
         let nodes = nodes(2);
         // Only the registry has this one.
-        let public = nodes[1].obtain_under(PUBLIC, Some(policy)).await;
+        let public = nodes[1].obtain_with_policy(PUBLIC, Some(policy)).await;
         assert_eq!(public.is_err(), policy == Never);
         nodes[0].engine.add(build(2), NAME);
-        let obtained = nodes[1].obtain_under(NAME, Some(policy)).await.unwrap();
+        let obtained = nodes[1]
+            .obtain_with_policy(NAME, Some(policy))
+            .await
+            .unwrap();
         assert_eq!(obtained.warning, None);
         let copy = nodes[1].engine.find(NAME).await.unwrap().unwrap();
         assert_eq!(copy.layers, build(2).digests());

@@ -9,13 +9,13 @@ use crate::network::gossip_health::{Exclusions, PeerFailure};
 
 /// Returns the listeners of the managers that are in the best state that any of them is in. Gossip
 /// runs in the same process as the API, so it also detects a stopped daemon.
-pub(super) fn backends(assignment: &Assignment, out: &Exclusions) -> Vec<(Ipv4Addr, u16)> {
+pub(super) fn backends(assignment: &Assignment, exclusions: &Exclusions) -> Vec<(Ipv4Addr, u16)> {
     let rank = |address: Ipv4Addr| {
         let manager = assignment.managers.iter().find(|manager| {
             let parsed = manager.addr.parse::<SocketAddr>();
             parsed.is_ok_and(|it| it.ip() == IpAddr::V4(address))
         });
-        match manager.and_then(|it| out.silent.get(&it.node)) {
+        match manager.and_then(|it| exclusions.silent.get(&it.node)) {
             None => 0,
             Some(PeerFailure::Suspected) => 1,
             Some(PeerFailure::Gone) => 2,

@@ -81,7 +81,7 @@ pub(crate) fn restrict_to_host(mut assignment: Assignment, ipv6: bool) -> Assign
     assignment
 }
 
-/// Returns the desired state of the data path. Endpoints that `out` excludes get no connections,
+/// Returns the desired state of the data path. Endpoints that `exclusions` excludes get no connections,
 /// even if the managers still list them as serving.
 pub fn desired_state(
     assignment: &Assignment,
@@ -139,7 +139,7 @@ fn balancing(
             .iter()
             .flat_map(|port| {
                 let service = services.get(&(port.network, port.service));
-                at_addresses(
+                expand_host_ips(
                     port,
                     published(port, &excluded, service.copied(), assignment.node),
                 )
@@ -259,16 +259,16 @@ pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32
     }
     let peers = network.peers.iter();
     let paths = peers.filter_map(|peer| underlay.paths.get(&peer.node));
-    let carried = paths.map(|path| u32::from(*path).saturating_sub(tunnel::OVERLAY_OVERHEAD));
-    let carried = carried.fold(underlay.overlay_mtu, u32::min);
+    let max_payload = paths.map(|path| u32::from(*path).saturating_sub(tunnel::OVERLAY_OVERHEAD));
+    let max_payload = max_payload.fold(underlay.overlay_mtu, u32::min);
     let mtu = if network.encrypted {
-        carried.saturating_sub(tunnel::OVERHEAD)
+        max_payload.saturating_sub(tunnel::OVERHEAD)
     } else {
-        carried
+        max_payload
     };
     // IPv6 requires an MTU of at least 1280.
-    let least = if network.subnet6.is_some() { 1_280 } else { 0 };
-    mtu.max(least)
+    let min_mtu = if network.subnet6.is_some() { 1_280 } else { 0 };
+    mtu.max(min_mtu)
 }
 
 pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
@@ -309,7 +309,7 @@ pub(crate) fn serving_addresses(
 
 fn vips<'a>(
     network: &'a AssignedNetwork,
-    here: NodeId,
+    local_node: NodeId,
     exclusions: &'a Exclusions,
 ) -> impl Iterator<Item = DesiredVip> + 'a {
     network.services.iter().filter_map(move |service| {
@@ -319,20 +319,20 @@ fn vips<'a>(
             backends: backend_selection::select_backends(
                 serving_addresses(service, exclusions),
                 service,
-                here,
+                local_node,
             ),
             sticky: service.sticky,
         })
     })
 }
 
-/// Builds a published port. Addresses in the first set of `shunned` are never used, and those in
+/// Builds a published port. Addresses in the first set of `excluded` are never used, and those in
 /// the second only if no other backend remains.
 fn published(
     port: &PublishedPort,
     excluded: &[BTreeSet<Ipv4Addr>; 2],
     service: Option<&NetworkService>,
-    here: NodeId,
+    local_node: NodeId,
 ) -> DesiredPort {
     let [never, last_resort] = excluded;
     let backends = port.backends.iter().filter(|it| !never.contains(it));
@@ -344,11 +344,11 @@ fn published(
         responsive
     };
     let backends = match service {
-        Some(service) => backend_selection::select_backends(best, service, here),
+        Some(service) => backend_selection::select_backends(best, service, local_node),
         None => best,
     };
     let takes_ipv6: BTreeSet<&Ipv4Addr> = port.backends6.iter().collect();
-    let six = backends.iter().filter(|it| takes_ipv6.contains(it));
+    let ipv6_backends = backends.iter().filter(|it| takes_ipv6.contains(it));
     DesiredPort {
         name: port.service_name.clone(),
         protocol: net_protocol(port.protocol),
@@ -364,7 +364,7 @@ fn published(
         service: service
             .and_then(|service| service.virtual_address)
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
-        backends6: six.copied().collect(),
+        backends6: ipv6_backends.copied().collect(),
         backends,
         sticky: service.is_some_and(|service| service.sticky),
         masquerade: port.masquerade,
@@ -372,13 +372,13 @@ fn published(
 }
 
 /// Expands a port that is bound to specific host addresses into one entry per address.
-fn at_addresses(port: &PublishedPort, want: DesiredPort) -> Vec<DesiredPort> {
+fn expand_host_ips(port: &PublishedPort, desired_port: DesiredPort) -> Vec<DesiredPort> {
     match &port.host_ips[..] {
-        [] => vec![want],
+        [] => vec![desired_port],
         ips => {
             let at = |ip: &IpAddr| DesiredPort {
                 host_ip: Some(*ip),
-                ..want.clone()
+                ..desired_port.clone()
             };
             ips.iter().map(at).collect()
         }

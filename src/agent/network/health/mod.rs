@@ -36,7 +36,7 @@ const FAULT_BYTES_MAX: usize = 1 << 10;
 pub(crate) struct HealthCheck {
     pub(crate) prober: Arc<Prober>,
     pub(crate) proxy: watch::Receiver<Option<ProxyStatus>>,
-    pub(crate) machine: watch::Sender<NodeDescription>,
+    pub(crate) node_description: watch::Sender<NodeDescription>,
 }
 
 impl HealthCheck {
@@ -64,16 +64,16 @@ impl HealthCheck {
             let problems = self.proxy.borrow().clone().unwrap_or_default().problems;
             let problems = problems.into_iter().collect();
             let faults = persistent_faults(&mut first_seen_in_proxy, problems, Instant::now());
-            self.machine.send_if_modified(|machine| {
-                let known = &mut machine.condition.proxy_faults;
+            self.node_description.send_if_modified(|node_description| {
+                let known = &mut node_description.condition.proxy_faults;
                 std::mem::replace(known, faults) != *known
             });
         }
     }
 
     fn publish(&self, faults: Vec<String>) {
-        self.machine.send_if_modified(|machine| {
-            let known = &mut machine.condition.network_faults;
+        self.node_description.send_if_modified(|node_description| {
+            let known = &mut node_description.condition.network_faults;
             for fault in faults.iter().filter(|fault| !known.contains(fault)) {
                 tracing::warn!(%fault, "network fault");
             }
@@ -123,8 +123,8 @@ impl FirewallCheck {
 /// Selects the targets of check number `round`: those that failed the previous check, and the next
 /// `SAMPLE` encrypted and unencrypted ones in rotation.
 fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<PeerTarget> {
-    let again = all.iter().filter(|target| failing.contains(target));
-    let mut chosen: BTreeSet<&PeerTarget> = again.take(FAULTS_MAX).collect();
+    let retried = all.iter().filter(|target| failing.contains(target));
+    let mut chosen: BTreeSet<&PeerTarget> = retried.take(FAULTS_MAX).collect();
     for encrypted in [false, true] {
         let kind: Vec<_> = all.iter().filter(|it| it.encrypted == encrypted).collect();
         let start = round.wrapping_mul(SAMPLE) % kind.len().max(1);

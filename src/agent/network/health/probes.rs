@@ -61,7 +61,7 @@ pub(crate) struct Prober {
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
     pub(crate) gossip: watch::Receiver<Arc<GossipHealth>>,
-    pub(crate) machine: watch::Receiver<NodeDescription>,
+    pub(crate) node_description: watch::Receiver<NodeDescription>,
 }
 
 impl Prober {
@@ -106,9 +106,9 @@ impl Prober {
             to: target.address,
             bytes: PROBE_BYTES,
         });
-        let answered = self.driver.echo(&requests.collect::<Vec<_>>()).await;
-        let results = targets.into_iter().zip(answered.unwrap_or_default());
-        let failed = results.filter(|(_, answered)| !answered);
+        let replied = self.driver.echo(&requests.collect::<Vec<_>>()).await;
+        let results = targets.into_iter().zip(replied.unwrap_or_default());
+        let failed = results.filter(|(_, replied)| !replied);
         let described = failed.map(|(target, _)| {
             let kind = if target.encrypted {
                 "encrypted"
@@ -179,8 +179,8 @@ impl Prober {
 
     /// An address of this node at which the port is published.
     fn local_address_of(&self, port: &PublishedPort) -> Option<IpAddr> {
-        let machine = self.machine.borrow();
-        let own = &machine.host_network.addresses;
+        let node_description = self.node_description.borrow();
+        let own = &node_description.host_network.addresses;
         let is_own = |ip: &IpAddr| ip.is_loopback() || own.iter().any(|it| it.address == *ip);
         match port.host_ips.as_slice() {
             [] => Some(Ipv4Addr::LOCALHOST.into()),

@@ -20,7 +20,7 @@ struct Builder<'a> {
     /// Names are relative to the domain, and the targets of records are complete.
     records: Records,
     aliases: BTreeMap<String, String>,
-    out: &'a Exclusions,
+    exclusions: &'a Exclusions,
 }
 
 /// Returns whether Kubernetes has a Service on the network.
@@ -32,7 +32,7 @@ pub(super) fn has_zone(assignment: &Assignment, network: &AssignedNetwork) -> bo
 pub(super) fn zone(
     assignment: &Assignment,
     network: &AssignedNetwork,
-    out: &Exclusions,
+    exclusions: &Exclusions,
     pointers: &mut BTreeMap<IpAddr, String>,
 ) -> Option<Zone> {
     if !has_zone(assignment, network) {
@@ -41,7 +41,7 @@ pub(super) fn zone(
     let mut builder = Builder {
         records: Records::default(),
         aliases: BTreeMap::new(),
-        out,
+        exclusions,
     };
     for selector in on_network(assignment, network.id) {
         builder.add_selector(selector);
@@ -72,7 +72,7 @@ impl Builder<'_> {
             self.aliases.insert(name, selector.external_name.clone());
             return;
         }
-        let members = serving_members(selector, None, self.out);
+        let members = serving_members(selector, None, self.exclusions);
         let host = |member: &SelectorMember| match member.hostname.as_str() {
             "" => format!("{}.{name}", dashed(member.address)),
             hostname => format!("{hostname}.{name}"),
@@ -85,7 +85,7 @@ impl Builder<'_> {
             if !member.on_host && (!is_known || !member.hostname.is_empty()) {
                 self.records
                     .pointers
-                    .insert(member.address.into(), complete(&host));
+                    .insert(member.address.into(), fully_qualified(&host));
             }
         }
         let addresses: Vec<Ipv4Addr> = members.iter().map(|it| it.address).collect();
@@ -121,7 +121,7 @@ impl Builder<'_> {
         }
         let name = service_name(&service.name, &service.namespace);
         if let Some(name) = name.filter(|_| !service.is_workload) {
-            let serving = serving_addresses(service, self.out);
+            let serving = serving_addresses(service, self.exclusions);
             self.add_addresses(&name, service.virtual_address, &serving);
         }
     }
@@ -130,7 +130,9 @@ impl Builder<'_> {
         self.records
             .add(name, vip.as_ref().map_or(members, std::slice::from_ref));
         if let Some(vip) = vip {
-            self.records.pointers.insert(vip.into(), complete(name));
+            self.records
+                .pointers
+                .insert(vip.into(), fully_qualified(name));
         }
     }
 }
@@ -150,13 +152,13 @@ const fn label_of(namespace: &str) -> &str {
     }
 }
 
-fn complete(name: &str) -> String {
+fn fully_qualified(name: &str) -> String {
     format!("{name}.{CLUSTER_DOMAIN}")
 }
 
 fn served(targets: &BTreeSet<(String, u16)>) -> Vec<Served> {
     let records = targets.iter().map(|(name, port)| Served {
-        target: complete(name),
+        target: fully_qualified(name),
         port: *port,
     });
     records.collect()

@@ -23,8 +23,8 @@ use super::gossip_health::Exclusions;
 /// Kubernetes owns has names only in the cluster's zone, so it adds just its namespace.
 type Groups<'a> = BTreeMap<&'a str, Group<'a>>;
 
-/// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
-pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
+/// Builds the DNS records of each network. Tasks that `exclusions` excludes are omitted from the answers.
+pub(crate) fn of(assignment: &Assignment, exclusions: &Exclusions) -> Vec<DnsNetwork> {
     let networks = assignment.networks.iter();
     let groups: Vec<Groups<'_>> = networks.clone().map(|it| groups(assignment, it)).collect();
     let namespaces: BTreeSet<&str> = groups.iter().flat_map(BTreeMap::keys).copied().collect();
@@ -39,9 +39,9 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
         let mut records = if is_open {
             Records::default()
         } else {
-            Records::of(&groups[&*network.namespace], Naming::All, out)
+            Records::of(&groups[&*network.namespace], Naming::All, exclusions)
         };
-        records.add_standalone(network, out);
+        records.add_standalone(network, exclusions);
         if groups.len() > 1 {
             records = public_records(
                 &network.namespace,
@@ -49,15 +49,15 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
                 is_open,
                 groups,
                 &namespaces,
-                out,
+                exclusions,
             );
             for (namespace, group) in groups {
-                let names = Records::of(group, Naming::All, out).into_scope(network);
+                let names = Records::of(group, Naming::All, exclusions).into_scope(network);
                 scopes.private.insert((*namespace).to_owned(), names);
             }
             scopes.hidden = engine_names(assignment, network);
         }
-        let zone = cluster::zone(assignment, network, out, &mut records.pointers);
+        let zone = cluster::zone(assignment, network, exclusions, &mut records.pointers);
         records.add_ipv6(network);
         DnsNetwork {
             id: network.id.to_string(),
@@ -68,7 +68,7 @@ pub(crate) fn of(assignment: &Assignment, out: &Exclusions) -> Vec<DnsNetwork> {
             names: records.names,
             pointers: records.pointers,
             served: records.served,
-            stacks: stack_names(network, &contested, out),
+            stacks: stack_names(network, &contested, exclusions),
             namespaces: scopes,
             zone,
         }
@@ -112,25 +112,26 @@ fn public_records(
     is_open: bool,
     groups: &Groups<'_>,
     namespaces: &BTreeSet<&str>,
-    out: &Exclusions,
+    exclusions: &Exclusions,
 ) -> Records {
     let groups = groups.iter();
-    let qualified = groups.map(|(it, group)| (*it, Records::of(group, Naming::Qualified, out)));
+    let qualified =
+        groups.map(|(it, group)| (*it, Records::of(group, Naming::Qualified, exclusions)));
     let mut public = Records::default();
     for (namespace, records) in qualified {
         public.merge(records, |name| {
-            claimant(name, namespaces).map_or(!is_open, |it| it == namespace)
+            owning_namespace(name, namespaces).map_or(!is_open, |it| it == namespace)
         });
     }
     public.merge(of_owner, |name| {
-        claimant(name, namespaces).is_none_or(|it| it == owner)
+        owning_namespace(name, namespaces).is_none_or(|it| it == owner)
     });
     public
 }
 
 /// Returns the namespace that a name in lower case identifies, as `web.team`, `team_web` and
 /// `tasks.team_web` do.
-fn claimant<'a>(name: &str, namespaces: &BTreeSet<&'a str>) -> Option<&'a str> {
+fn owning_namespace<'a>(name: &str, namespaces: &BTreeSet<&'a str>) -> Option<&'a str> {
     let by_suffix = name.rsplit_once('.').and_then(|(_, last)| match last {
         DEFAULT => Some(""),
         last => namespaces.get(last).copied(),
@@ -204,7 +205,7 @@ fn contested_names(assignment: &Assignment) -> BTreeSet<String> {
 fn stack_names(
     network: &AssignedNetwork,
     contested: &BTreeSet<String>,
-    out: &Exclusions,
+    exclusions: &Exclusions,
 ) -> BTreeMap<String, StackNames> {
     let mut stacks: BTreeMap<String, Group<'_>> = BTreeMap::new();
     for service in network.services.iter().filter(|_| !contested.is_empty()) {
@@ -217,7 +218,7 @@ fn stack_names(
         }
     }
     let names = stacks.into_iter().map(|(stack, group)| {
-        let records = Records::of(&group, Naming::All, out);
+        let records = Records::of(&group, Naming::All, exclusions);
         (stack, records.into_scope(network))
     });
     names.collect()

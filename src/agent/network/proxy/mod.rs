@@ -89,7 +89,7 @@ impl Submitter {
     pub(crate) fn submit(
         &self,
         assignment: &Assignment,
-        out: &Exclusions,
+        exclusions: &Exclusions,
         in_force: &BTreeSet<NetworkId>,
     ) {
         let mut next = Submitted {
@@ -98,7 +98,7 @@ impl Submitter {
             ..Submitted::default()
         };
         if let Some(driver) = &self.driver {
-            let config = proxy_config(assignment, out, &installed(assignment, in_force));
+            let config = proxy_config(assignment, exclusions, &installed(assignment, in_force));
             next.index = config.is_some().then_some(assignment.trust.as_of);
             next.version = driver.configure(config.map(Arc::new));
         }

@@ -37,18 +37,18 @@ use super::resolver::{default_upstreams, split_name_servers};
 use crate::backoff::Backoff;
 
 /// Deadline for installing a network on this node after an address on it was reserved.
-const INSTALL_WITHIN: Duration = Duration::from_secs(30);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an API request waits for its container to be known to the resolver and the managers.
-const REFRESH_WITHIN: Duration = Duration::from_secs(3);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between scans when no event arrives, in case an event was lost.
-const RESCAN_AFTER: Duration = Duration::from_secs(30);
+const RESCAN_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two scans.
-const SCAN_PAUSE: Duration = Duration::from_millis(10);
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Number of successful reports after which a container that the managers still have not recorded
 /// is treated as rejected. The managers reject a container whose address belongs to another one.
 const REPORTS_MAX: u32 = 6;
 /// How long a rejected container is left out of reports.
-const REJECTED_FOR: Duration = Duration::from_secs(600);
+const REJECTION_TTL: Duration = Duration::from_secs(600);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
 /// The requests that the tracker sends to a manager.
@@ -71,7 +71,7 @@ pub struct Tracker {
     runtime: Arc<dyn Runtime>,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     progress: watch::Receiver<Progress>,
-    machine: watch::Receiver<NodeDescription>,
+    node_description: watch::Receiver<NodeDescription>,
     scan: watch::Sender<Arc<Scan>>,
     /// Counts the requested refreshes.
     requested: watch::Sender<u64>,
@@ -84,12 +84,12 @@ pub struct Tracker {
 }
 
 /// A guard that prevents a reservation from being released while the guard exists.
-struct Pending {
+struct ReservationGuard {
     tracker: Arc<Tracker>,
     id: RequestId,
 }
 
-impl Drop for Pending {
+impl Drop for ReservationGuard {
     fn drop(&mut self) {
         self.tracker.pending().remove(&self.id);
         self.tracker.request_scan();
@@ -107,14 +107,14 @@ impl Tracker {
         runtime: Arc<dyn Runtime>,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
         progress: watch::Receiver<Progress>,
-        machine: watch::Receiver<NodeDescription>,
+        node_description: watch::Receiver<NodeDescription>,
         scan: watch::Sender<Arc<Scan>>,
     ) -> Self {
         Self {
             runtime,
             assignment,
             progress,
-            machine,
+            node_description,
             scan,
             requested: watch::Sender::new(0),
             reported: watch::Sender::new(0),
@@ -132,14 +132,14 @@ impl Tracker {
         let id = request.id;
         let name = request.network.clone();
         self.pending().insert(id);
-        let pending = Pending {
+        let pending = ReservationGuard {
             tracker: self.clone(),
             id,
         };
         registry.reserve(request).await?;
-        let installed = timeout(INSTALL_WITHIN, self.installed(id)).await;
+        let installed = timeout(INSTALL_TIMEOUT, self.installed(id)).await;
         let (assignment, reservation) = installed
-            .unwrap_or_else(|_| Err(anyhow!("it was not installed within {INSTALL_WITHIN:?}")))
+            .unwrap_or_else(|_| Err(anyhow!("it was not installed within {INSTALL_TIMEOUT:?}")))
             .map_err(|why| {
                 AttachError::Unavailable(format!("network {name} is not ready on this node: {why}"))
             })?;
@@ -188,8 +188,8 @@ impl Tracker {
         // A container's name servers cannot be changed after its creation. Add the node's upstream
         // servers as a fallback, in case the container is later disconnected from the overlay.
         if requested.is_empty() && !overlay.internal {
-            let machine = self.machine.borrow();
-            let fallback = default_upstreams(&machine).iter();
+            let node_description = self.node_description.borrow();
+            let fallback = default_upstreams(&node_description).iter();
             servers.extend(
                 fallback
                     .filter(|it| !it.is_loopback())
@@ -209,7 +209,7 @@ impl Tracker {
             drop(progress.wait_for(|it| it.scan >= number).await);
             drop(reported.wait_for(|it| *it >= number).await);
         };
-        if timeout(REFRESH_WITHIN, done).await.is_err() {
+        if timeout(REFRESH_TIMEOUT, done).await.is_err() {
             tracing::debug!("a standalone container is not registered yet");
         }
     }
@@ -268,15 +268,15 @@ impl Tracker {
                 *known = Arc::new(Scan { number, containers });
                 is_new
             });
-            sleep(SCAN_PAUSE).await;
-            let rescan = Instant::now() + RESCAN_AFTER;
-            let matters = |next: &Option<Arc<Assignment>>| {
+            sleep(SCAN_INTERVAL_MIN).await;
+            let rescan = Instant::now() + RESCAN_INTERVAL;
+            let is_relevant = |next: &Option<Arc<Assignment>>| {
                 next.as_ref().is_some_and(|next| {
                     next.attachments != recorded || attachable_networks(next) != networks
                 })
             };
             tokio::select! {
-                Ok(()) = async { assignments.wait_for(matters).await.map(drop) } => {}
+                Ok(()) = async { assignments.wait_for(is_relevant).await.map(drop) } => {}
                 Ok(()) = requested.changed() => {}
                 () = next_event(&mut events) => {}
                 () = sleep_until(rescan) => {}
@@ -349,7 +349,7 @@ impl Tracker {
                 "the managers do not record this container, probably because its address is in \
                  use; disconnect it from the network and connect it again"
             );
-            let entry = (container, Instant::now() + REJECTED_FOR);
+            let entry = (container, Instant::now() + REJECTION_TTL);
             self.rejected.send_modify(|rejected| rejected.push(entry));
         }
         self.request_scan();

@@ -171,8 +171,8 @@ impl MemberRecord {
 
     /// Returns whether the container can serve, or `None` if that is not known yet.
     pub(crate) fn is_ready(&self) -> Option<bool> {
-        let is_doomed = self.exit.is_some() || self.checks.stop_reason.is_some();
-        if !self.runs() || is_doomed || self.awaits_health() {
+        let is_terminating = self.exit.is_some() || self.checks.stop_reason.is_some();
+        if !self.runs() || is_terminating || self.awaits_health() {
             Some(false)
         } else {
             self.checks.ready
@@ -194,7 +194,7 @@ impl MemberRecord {
 
     /// Forgets the current container, so that the one that follows `restarts` others can take its
     /// place.
-    pub(crate) fn vacate(&mut self, restarts: u32) {
+    pub(crate) fn reset_for_restart(&mut self, restarts: u32) {
         self.restarts = restarts;
         self.current = None;
         self.started_at = None;

@@ -85,10 +85,10 @@ impl Attempts {
         }
         match (policy.max_attempts(), policy.window()) {
             (None, _) => true,
-            (Some(most), None) => u64::from(run.restarts) < most,
-            (Some(most), Some(window)) => {
+            (Some(max_attempts), None) => u64::from(run.restarts) < max_attempts,
+            (Some(max_attempts), Some(window)) => {
                 self.recent.retain(|at| run.ended_at - *at < window);
-                let is_allowed = (self.recent.len() as u64) < most;
+                let is_allowed = (self.recent.len() as u64) < max_attempts;
                 if self.recent.len() < RECENT_MAX {
                     self.recent.push(run.ended_at);
                 }

@@ -97,7 +97,7 @@ pub(crate) enum Status {
     Unready,
     Ready,
     /// It runs, but has failed a check and must be stopped.
-    Doomed,
+    MustStop,
     Stopping,
     /// It has exited, and its restart delay has not elapsed.
     BackingOff,
@@ -124,7 +124,7 @@ pub(crate) enum Step {
     Stop(usize, StopKind),
     StopSandbox,
     /// End the task although it should be running, with this error.
-    GiveUp(String),
+    Abort(String),
     Remove,
     /// Wait until something changes. Carries the reason, if it should be reported.
     Wait(Option<String>),
@@ -138,21 +138,21 @@ pub(crate) enum StopKind {
     /// The task ends, and its containers share one grace period.
     InOrder,
     /// The task has lost its lease or its network, so there is no order and there are no hooks.
-    AtOnce,
+    Immediate,
 }
 
 impl Status {
     const fn runs(self) -> bool {
         matches!(
             self,
-            Self::Starting | Self::Unready | Self::Ready | Self::Doomed | Self::Stopping
+            Self::Starting | Self::Unready | Self::Ready | Self::MustStop | Self::Stopping
         )
     }
 }
 
 impl MemberState<'_> {
     /// Returns the reason, with the container's name unless it is the main one.
-    pub(crate) fn explained(&self) -> String {
+    pub(crate) fn qualified_reason(&self) -> String {
         let Self { name, reason, .. } = self;
         match self.role {
             ContainerRole::Main => reason.to_string(),
@@ -166,7 +166,7 @@ impl MemberState<'_> {
     }
 
     /// Returns whether the containers after this one have to wait for it.
-    const fn holds_back(&self) -> bool {
+    const fn blocks_successors(&self) -> bool {
         match self.role {
             ContainerRole::Init => !matches!(self.status, Status::Succeeded),
             ContainerRole::Sidecar => !matches!(self.status, Status::Unready | Status::Ready),
@@ -180,7 +180,7 @@ impl<'a> StepInput<'a> {
     pub(crate) fn is_ending(&self) -> bool {
         let mut application = self.members.iter().filter(|it| it.is_application());
         let has_completed = application.all(|it| it.status == Status::Succeeded);
-        !self.is_wanted()
+        !self.should_run()
             || self.record.has_ended()
             || self.record.stop_reason.is_some()
             || has_completed
@@ -190,12 +190,12 @@ impl<'a> StepInput<'a> {
     pub(crate) fn first_unready(&self) -> Option<&'a MemberState<'a>> {
         let mut active = self.active().map(|(_, member)| member);
         active.find(|it| match it.role {
-            ContainerRole::Init => it.holds_back(),
+            ContainerRole::Init => it.blocks_successors(),
             _ => it.status != Status::Ready,
         })
     }
 
-    fn is_wanted(&self) -> bool {
+    fn should_run(&self) -> bool {
         match self.want {
             Some(DesiredPhase::Ready | DesiredPhase::Running) => true,
             // A task that never received traffic has nothing to drain.
@@ -245,7 +245,7 @@ impl<'a> StepInput<'a> {
     }
 
     /// Returns whether a container that `member` waits for is neither ready nor complete.
-    fn keeps_waiting(&self, member: &MemberState<'_>) -> bool {
+    fn has_unready_dependency(&self, member: &MemberState<'_>) -> bool {
         self.members.iter().any(|other| {
             member.wait_for.iter().any(|name| name == other.name)
                 && !matches!(other.status, Status::Ready | Status::Succeeded)
@@ -253,7 +253,7 @@ impl<'a> StepInput<'a> {
     }
 
     /// Returns the place of an init container among the others, such as `1 of 2`.
-    fn place_of(&self, init: &MemberState<'_>) -> String {
+    fn init_position_text(&self, init: &MemberState<'_>) -> String {
         let inits = || {
             self.members
                 .iter()
@@ -264,7 +264,7 @@ impl<'a> StepInput<'a> {
     }
 
     /// Returns `step` if the engine has the task's networks.
-    fn creating(&self, step: Step) -> Step {
+    fn if_networks_exist(&self, step: Step) -> Step {
         match self.networks {
             NetworksReady::Missing(reason) if self.record.state < TaskState::Running => {
                 Step::Wait(reason.clone())
@@ -274,7 +274,7 @@ impl<'a> StepInput<'a> {
     }
 
     /// Returns `step` if the task's networks are in effect.
-    fn connected(&self, step: Step) -> Step {
+    fn if_networks_ready(&self, step: Step) -> Step {
         match self.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason)
                 if self.record.state < TaskState::Running =>
@@ -286,11 +286,11 @@ impl<'a> StepInput<'a> {
     }
 
     /// Returns `step` if a container may be started.
-    fn starting(&self, step: Step) -> Step {
+    fn if_may_start(&self, step: Step) -> Step {
         if self.want == Some(DesiredPhase::Ready) {
             return Step::Wait(None);
         }
-        self.connected(match self.permit {
+        self.if_networks_ready(match self.permit {
             Permit::Granted => step,
             Permit::Awaited | Permit::Lost => Step::Wait(Some(AWAITING_LEASE.to_owned())),
         })
@@ -313,7 +313,7 @@ fn report_exit(input: &StepInput<'_>, failed: &MemberState<'_>) -> Step {
             ContainerRole::Init => input.record.message.clone().into(),
             _ => "started".into(),
         },
-        err: failed.explained(),
+        err: failed.qualified_reason(),
     })
 }
 
@@ -332,7 +332,7 @@ pub(crate) fn next_step(input: &StepInput<'_>) -> Step {
     let mut members = input.members.iter();
     let runs = input.sandbox == SandboxState::Running || members.any(|it| it.status.runs());
     if input.permit == Permit::Lost && runs {
-        return Step::GiveUp(LEASE_EXPIRED.to_owned());
+        return Step::Abort(LEASE_EXPIRED.to_owned());
     }
     if let Some(step) = progress(input) {
         return step;
@@ -342,23 +342,23 @@ pub(crate) fn next_step(input: &StepInput<'_>) -> Step {
         return if input.is_plain {
             report_exit(input, failed)
         } else {
-            Step::GiveUp(failed.explained())
+            Step::Abort(failed.qualified_reason())
         };
     }
     if input.sandbox == SandboxState::Dead {
-        return Step::GiveUp(SANDBOX_DIED.to_owned());
+        return Step::Abort(SANDBOX_DIED.to_owned());
     }
     let mut members = input.members.iter();
-    if let Some(position) = members.position(|it| it.status == Status::Doomed) {
+    if let Some(position) = members.position(|it| it.status == Status::MustStop) {
         return Step::Stop(position, StopKind::Alone);
     }
     // All images come first, so that they arrive while the task's predecessor is still serving.
     if let Some((position, _)) = input.find(Status::NeedsImage) {
-        return input.creating(Step::Pull(position));
+        return input.if_networks_exist(Step::Pull(position));
     }
     match input.sandbox {
-        SandboxState::Absent => input.creating(Step::CreateSandbox),
-        SandboxState::Created => input.starting(Step::StartSandbox),
+        SandboxState::Absent => input.if_networks_exist(Step::CreateSandbox),
+        SandboxState::Created => input.if_may_start(Step::StartSandbox),
         _ => launch(input).unwrap_or_else(|| serve(input)),
     }
 }
@@ -374,9 +374,13 @@ fn progress(input: &StepInput<'_>) -> Option<Step> {
         return (*state < TaskState::Ready).then(|| report(TaskState::Ready, PREPARED));
     }
     let mut active = input.active().map(|(_, member)| member);
-    let current = match active.find(|it| it.role == ContainerRole::Init && it.holds_back()) {
+    let current = match active.find(|it| it.role == ContainerRole::Init && it.blocks_successors()) {
         _ if input.is_held() => PREPARED.to_owned(),
-        Some(init) => format!("preparing: init {} {}", input.place_of(init), init.name),
+        Some(init) => format!(
+            "preparing: init {} {}",
+            input.init_position_text(init),
+            init.name
+        ),
         None => "preparing".to_owned(),
     };
     let lags =
@@ -391,12 +395,12 @@ fn launch(input: &StepInput<'_>) -> Option<Step> {
     for (position, member) in input.active() {
         let is_unannounced = member.role == ContainerRole::Main && !input.record.was_started();
         let step = match member.status {
-            Status::Absent | Status::Created if input.keeps_waiting(member) => None,
-            Status::Absent => Some(input.creating(Step::Create(position))),
+            Status::Absent | Status::Created if input.has_unready_dependency(member) => None,
+            Status::Absent => Some(input.if_networks_exist(Step::Create(position))),
             Status::Created if is_unannounced => {
-                Some(input.starting(report(TaskState::Starting, "starting")))
+                Some(input.if_may_start(report(TaskState::Starting, "starting")))
             }
-            Status::Created => Some(input.starting(Step::Start(position))),
+            Status::Created => Some(input.if_may_start(Step::Start(position))),
             Status::RestartDue => Some(Step::Restart(position)),
             _ => None,
         };
@@ -405,7 +409,7 @@ fn launch(input: &StepInput<'_>) -> Option<Step> {
             Some(step) => return Some(step),
             None => {}
         }
-        if position >= frontier && member.holds_back() {
+        if position >= frontier && member.blocks_successors() {
             break;
         }
     }
@@ -420,21 +424,21 @@ fn serve(input: &StepInput<'_>) -> Step {
             Step::Wait(Some(format!(
                 "waiting for init container {} to complete ({})",
                 init.name,
-                input.place_of(init)
+                input.init_position_text(init)
             )))
         }
         // From then on, the reason is part of the task's detail instead of its error.
-        Some(member) => Step::Wait((!is_running).then(|| member.explained())),
-        None if !input.listens => input.connected(Step::Listen),
+        Some(member) => Step::Wait((!is_running).then(|| member.qualified_reason())),
+        None if !input.listens => input.if_networks_ready(Step::Listen),
         None if is_running => Step::Wait(None),
-        None => input.connected(report(TaskState::Running, "started")),
+        None => input.if_networks_ready(report(TaskState::Running, "started")),
     }
 }
 
 /// Stops the next container, or returns `None` if none runs.
 fn stop(input: &StepInput<'_>) -> Option<Step> {
     let kind = if input.permit == Permit::Lost || input.sandbox == SandboxState::Dead {
-        StopKind::AtOnce
+        StopKind::Immediate
     } else {
         StopKind::InOrder
     };
@@ -444,7 +448,7 @@ fn stop(input: &StepInput<'_>) -> Option<Step> {
         return (input.sandbox == SandboxState::Running).then_some(Step::StopSandbox);
     };
     let goes_first =
-        |it: &MemberState<'_>| kind == StopKind::AtOnce || it.role != ContainerRole::Sidecar;
+        |it: &MemberState<'_>| kind == StopKind::Immediate || it.role != ContainerRole::Sidecar;
     let mut turn: Vec<_> = running.iter().filter(|(_, it)| goes_first(it)).collect();
     if turn.is_empty() {
         turn.push(last);
@@ -467,7 +471,7 @@ fn end(input: &StepInput<'_>) -> Step {
         // Only their removal frees the containers' writable layers.
         _ if record.has_ended() && record.is_evicted() && input.has_containers => Step::Remove,
         _ if record.has_ended() => Step::Wait(None),
-        _ if !input.is_wanted() => report(TaskState::Shutdown, "shutdown"),
+        _ if !input.should_run() => report(TaskState::Shutdown, "shutdown"),
         (_, None) => report(TaskState::Complete, "finished"),
         (_, Some(stop_reason)) => match input.find(Status::Failed) {
             // Its exit's error includes the reason.

@@ -34,7 +34,7 @@ fn task(state: TaskState, status: Status) -> Task {
 }
 
 impl Task {
-    fn wanted(self, want: impl Into<Option<DesiredPhase>>) -> Self {
+    fn with_desired(self, want: impl Into<Option<DesiredPhase>>) -> Self {
         Self {
             want: want.into(),
             ..self
@@ -132,7 +132,7 @@ fn follows_its_desired_state() {
         (None, Preparing, Created, Step::Remove),
         (None, TaskState::Failed, Absent, Step::Forget),
     ] {
-        let step = task(state, status).wanted(want).step();
+        let step = task(state, status).with_desired(want).step();
         assert_eq!(step, expected, "{want:?} {state:?} {status:?}");
     }
 }
@@ -162,12 +162,12 @@ fn strict_task_runs_only_with_a_lease() {
     );
     assert_eq!(
         step(Permit::Lost, task(Running, Ready)),
-        Step::GiveUp(LEASE_EXPIRED.to_owned())
+        Step::Abort(LEASE_EXPIRED.to_owned())
     );
 }
 
 #[test]
-fn task_that_was_given_up_stops_and_fails_with_the_error_of_its_exit() {
+fn aborted_task_stops_and_fails_with_its_exit_error() {
     let mut task = task(Running, Ready);
     task.record.stop_reason = Some(LEASE_EXPIRED.to_owned());
     assert_eq!(task.step(), STOP, "a renewed lease does not save it");
@@ -228,8 +228,8 @@ fn init_container_completes_before_the_next() {
         failure(FIRST, "init container first: why")
     );
     assert_eq!(
-        at(Created).wanted(DesiredPhase::Ready).step(),
+        at(Created).with_desired(DesiredPhase::Ready).step(),
         report(Preparing, PREPARED)
     );
-    assert_eq!(at(Ready).wanted(Stopped).step(), STOP);
+    assert_eq!(at(Ready).with_desired(Stopped).step(), STOP);
 }

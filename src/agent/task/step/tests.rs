@@ -1,9 +1,9 @@
 use ContainerRole::{Init, Main, Peer, Sidecar};
 use Status::{
-    Absent, BackingOff, Blocked, Created, Doomed, Failed, NeedsImage, Ready, RestartDue, Starting,
-    Stopping, Succeeded, Unready,
+    Absent, BackingOff, Blocked, Created, Failed, MustStop, NeedsImage, Ready, RestartDue,
+    Starting, Stopping, Succeeded, Unready,
 };
-use Step::{Create, GiveUp, Pull, Restart, Start, Stop, Wait};
+use Step::{Abort, Create, Pull, Restart, Start, Stop, Wait};
 use proptest::prelude::*;
 use swarmr_spec::Timestamp;
 
@@ -76,7 +76,7 @@ impl Pod {
     }
 
     /// Applies reports, and returns the first other step.
-    fn act(&mut self) -> Step {
+    fn next_action(&mut self) -> Step {
         for _ in 0..10 {
             match self.step() {
                 Step::Report(update) => {
@@ -105,7 +105,7 @@ fn a_peer_starts_only_once_what_it_waits_for_is_ready() {
     let step = |main, waits_for: &[&str]| {
         let mut pod = Pod::new(TaskState::Starting, [Ready, Succeeded, Ready, main, Absent]);
         pod.peer_waits_for = waits_for.iter().map(|name| (*name).to_owned()).collect();
-        pod.act()
+        pod.next_action()
     };
     assert_eq!(step(Starting, &[]), Create(4));
     for main in [Starting, Unready, BackingOff] {
@@ -120,19 +120,19 @@ fn images_and_the_sandbox_are_prepared_but_nothing_starts_for_a_held_task() {
     let mut pod = new_pod([Absent, Absent, Absent, Absent, NeedsImage]);
     pod.want = Some(DesiredPhase::Ready);
     pod.sandbox = SandboxState::Absent;
-    assert_eq!(pod.act(), Pull(4));
+    assert_eq!(pod.next_action(), Pull(4));
     pod.statuses[4] = Absent;
-    assert_eq!(pod.act(), Step::CreateSandbox);
+    assert_eq!(pod.next_action(), Step::CreateSandbox);
     pod.sandbox = SandboxState::Created;
-    assert_eq!(pod.act(), Wait(None));
+    assert_eq!(pod.next_action(), Wait(None));
     pod.want = Some(DesiredPhase::Running);
     pod.networks = NetworksReady::Behind(Some("policy".to_owned()));
-    assert_eq!(pod.act(), waits_for("policy"));
+    assert_eq!(pod.next_action(), waits_for("policy"));
     pod.networks = NetworksReady::Ready;
     pod.permit = Permit::Awaited;
-    assert_eq!(pod.act(), waits_for(AWAITING_LEASE));
+    assert_eq!(pod.next_action(), waits_for(AWAITING_LEASE));
     pod.permit = Permit::Granted;
-    assert_eq!(pod.act(), Step::StartSandbox);
+    assert_eq!(pod.next_action(), Step::StartSandbox);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn init_containers_and_sidecars_hold_back_those_after_them() {
         (3, Unready, Wait(None), Running),
     ] {
         pod.statuses[position] = status;
-        let seen = (pod.act(), pod.record.state);
+        let seen = (pod.next_action(), pod.record.state);
         assert_eq!(seen, (step, state), "{:?}", pod.statuses);
     }
 }
@@ -169,7 +169,7 @@ fn init_containers_and_sidecars_hold_back_those_after_them() {
 #[test]
 fn the_message_names_the_init_container() {
     let mut pod = new_pod([Ready, Unready, Absent, Absent, Absent]);
-    pod.act();
+    pod.next_action();
     assert_eq!(pod.record.message, "preparing: init 1 of 1 setup");
 }
 
@@ -177,7 +177,7 @@ fn the_message_names_the_init_container() {
 fn a_ready_task_runs_once_its_ports_are_open() {
     let mut pod = new_pod(ALL_READY);
     pod.listens = false;
-    assert_eq!(pod.act(), Step::Listen);
+    assert_eq!(pod.next_action(), Step::Listen);
     assert_eq!(pod.record.state, TaskState::Starting);
 }
 
@@ -185,7 +185,7 @@ fn a_ready_task_runs_once_its_ports_are_open() {
 fn an_init_container_is_not_repeated_after_its_container_was_pruned() {
     let mut pod = new_pod([Ready, NeedsImage, Ready, Ready, Ready]);
     assert_eq!(
-        (pod.act(), pod.record.state),
+        (pod.next_action(), pod.record.state),
         (Wait(None), TaskState::Running)
     );
 }
@@ -201,10 +201,10 @@ fn a_restart_waits_for_no_other_container_and_no_network() {
         (Created, Start(3)),
     ] {
         pod.statuses[3] = status;
-        assert_eq!(pod.act(), step);
+        assert_eq!(pod.next_action(), step);
     }
-    pod.statuses[4] = Doomed;
-    assert_eq!(pod.act(), Stop(4, StopKind::Alone));
+    pod.statuses[4] = MustStop;
+    assert_eq!(pod.next_action(), Stop(4, StopKind::Alone));
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn the_application_stops_first_then_sidecars_in_reverse_then_the_sandbox() {
     let mut pod = Pod::new(TaskState::Running, ALL_READY);
     pod.want = Some(DesiredPhase::Removed);
     let stop = |position| Stop(position, StopKind::InOrder);
-    assert_eq!(pod.act(), stop(3));
+    assert_eq!(pod.next_action(), stop(3));
     for (position, status, step) in [
         (3, Stopping, stop(4)),
         (4, Stopping, Wait(None)),
@@ -223,28 +223,31 @@ fn the_application_stops_first_then_sidecars_in_reverse_then_the_sandbox() {
         (0, BackingOff, Step::StopSandbox),
     ] {
         pod.statuses[position] = status;
-        assert_eq!((pod.act(), pod.record.state), (step, TaskState::Running));
+        assert_eq!(
+            (pod.next_action(), pod.record.state),
+            (step, TaskState::Running)
+        );
     }
     pod.sandbox = SandboxState::Dead;
-    let seen = (pod.act(), pod.record.state);
+    let seen = (pod.next_action(), pod.record.state);
     assert_eq!(seen, (Step::Remove, TaskState::Shutdown));
     pod.want = None;
     pod.sandbox = SandboxState::Absent;
-    assert_eq!(pod.act(), Step::Forget);
+    assert_eq!(pod.next_action(), Step::Forget);
 }
 
 #[test]
 fn a_task_completes_when_main_and_all_peers_have() {
     let mut pod = Pod::new(TaskState::Running, ALL_READY);
     pod.statuses[3] = Succeeded;
-    assert_eq!(pod.act(), Wait(None));
+    assert_eq!(pod.next_action(), Wait(None));
     pod.statuses[4] = Succeeded;
-    assert_eq!(pod.act(), Stop(2, StopKind::InOrder));
+    assert_eq!(pod.next_action(), Stop(2, StopKind::InOrder));
     pod.statuses[0] = BackingOff;
     pod.statuses[2] = BackingOff;
     pod.sandbox = SandboxState::Dead;
     assert_eq!(
-        (pod.act(), pod.record.state),
+        (pod.next_action(), pod.record.state),
         (Wait(None), TaskState::Complete)
     );
 }
@@ -252,12 +255,12 @@ fn a_task_completes_when_main_and_all_peers_have() {
 #[test]
 fn a_failure_ends_the_task_with_its_first_cause() {
     let mut pod = Pod::new(TaskState::Running, [Ready, Succeeded, Ready, Ready, Failed]);
-    assert_eq!(pod.act(), GiveUp("container peer: why".to_owned()));
+    assert_eq!(pod.next_action(), Abort("container peer: why".to_owned()));
     pod.record.stop_reason = Some("container peer: why".to_owned());
-    assert_eq!(pod.act(), Stop(3, StopKind::InOrder));
+    assert_eq!(pod.next_action(), Stop(3, StopKind::InOrder));
     pod.statuses = [Failed; 5];
     pod.sandbox = SandboxState::Dead;
-    pod.act();
+    pod.next_action();
     let seen = (pod.record.state, pod.record.err.as_str());
     assert_eq!(seen, (TaskState::Failed, "container peer: why"));
 }
@@ -271,10 +274,10 @@ fn without_a_lease_or_a_sandbox_everything_stops_at_once() {
         let mut pod = Pod::new(TaskState::Running, ALL_READY);
         pod.permit = permit;
         pod.sandbox = sandbox;
-        assert_eq!(pod.act(), GiveUp(cause.to_owned()));
+        assert_eq!(pod.next_action(), Abort(cause.to_owned()));
         pod.record.stop_reason = Some(cause.to_owned());
         for position in [0, 2, 3, 4] {
-            assert_eq!(pod.act(), Stop(position, StopKind::AtOnce));
+            assert_eq!(pod.next_action(), Stop(position, StopKind::Immediate));
             pod.statuses[position] = Stopping;
         }
     }
@@ -284,7 +287,7 @@ fn any_pod() -> impl Strategy<Value = Pod> {
     use DesiredPhase as Want;
     use proptest::sample::select;
     let statuses = select(vec![
-        NeedsImage, Blocked, Absent, Created, Starting, Unready, Ready, Doomed, Stopping,
+        NeedsImage, Blocked, Absent, Created, Starting, Unready, Ready, MustStop, Stopping,
         BackingOff, RestartDue, Succeeded, Failed,
     ]);
     let wants = vec![
@@ -316,7 +319,7 @@ fn any_pod() -> impl Strategy<Value = Pod> {
 proptest! {
     #[test]
     fn nothing_starts_unless_allowed_and_nothing_runs_after_the_end(mut pod in any_pod()) {
-        let step = pod.act();
+        let step = pod.next_action();
         if matches!(step, Start(_) | Step::StartSandbox) {
             prop_assert_eq!(pod.permit, Permit::Granted);
             prop_assert!(matches!(pod.want, Some(DesiredPhase::Running | DesiredPhase::Draining)));

@@ -126,12 +126,12 @@ impl Environment {
     /// Replaces each `$(NAME)` that names a variable, and `$$` with `$`.
     pub(crate) fn expand(&mut self, text: &str) -> Result<Text, FileError> {
         let mut expanded = Text::default();
-        for piece in pieces(text) {
-            let found = match piece {
-                Piece::Reference(reference) => self.variables.get(name_in(reference)),
-                Piece::Plain(_) => None,
+        for segment in segments(text) {
+            let found = match segment {
+                Segment::Reference(reference) => self.variables.get(name_in(reference)),
+                Segment::Plain(_) => None,
             };
-            let (Piece::Plain(written) | Piece::Reference(written)) = piece;
+            let (Segment::Plain(written) | Segment::Reference(written)) = segment;
             let value = found.map_or(written, |it| it.value.as_str());
             expanded.value.push_str(value);
             expanded.is_secret |= found.is_some_and(|it| it.is_secret);
@@ -143,8 +143,8 @@ impl Environment {
 
     /// Expands a `subPathExpr`. An empty value would mount another directory than the intended one.
     pub(crate) fn expand_path(&mut self, path: &str) -> Result<Text, FileError> {
-        for piece in pieces(path) {
-            if let Piece::Reference(reference) = piece
+        for segment in segments(path) {
+            if let Segment::Reference(reference) = segment
                 && let name = name_in(reference)
                 && (self.variables.get(name)).is_none_or(|it| it.value.is_empty())
             {
@@ -156,12 +156,13 @@ impl Environment {
     }
 
     /// Sets the container's variables, expands its command, and labels what must stay hidden.
-    pub(crate) fn apply(&mut self, want: &mut DesiredContainer) -> Result<(), FileError> {
-        let spec = &mut want.spec;
+    pub(crate) fn apply(&mut self, desired: &mut DesiredContainer) -> Result<(), FileError> {
+        let spec = &mut desired.spec;
         for word in spec.command.iter_mut().chain(&mut spec.args) {
             let expanded = self.expand(word)?;
             if expanded.is_secret {
-                want.labels
+                desired
+                    .labels
                     .insert(LABEL_SECRET_ARGS.to_owned(), String::new());
             }
             *word = expanded.value;
@@ -172,7 +173,7 @@ impl Environment {
         let secret = all.filter_map(|(name, it)| it.is_secret.then_some(name.as_str()));
         let secret = Vec::from_iter(secret).join(",");
         if !secret.is_empty() {
-            want.labels.insert(LABEL_SECRET_ENV.to_owned(), secret);
+            desired.labels.insert(LABEL_SECRET_ENV.to_owned(), secret);
         }
         Ok(())
     }
@@ -194,7 +195,7 @@ fn api_variables(host: &str, port: u16) -> [(&'static str, String); 8] {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Piece<'a> {
+enum Segment<'a> {
     Plain(&'a str),
     /// `$(NAME)`
     Reference(&'a str),
@@ -204,28 +205,28 @@ fn name_in(reference: &str) -> &str {
     &reference[2..reference.len() - 1]
 }
 
-fn pieces(mut rest: &str) -> impl Iterator<Item = Piece<'_>> {
+fn segments(mut rest: &str) -> impl Iterator<Item = Segment<'_>> {
     // Remembering this keeps a text with many unclosed references linear.
     let mut may_close = true;
     std::iter::from_fn(move || {
-        let (piece, length) = match rest.as_bytes() {
+        let (segment, length) = match rest.as_bytes() {
             [] => return None,
-            [b'$', b'$', ..] => (Piece::Plain("$"), 2),
+            [b'$', b'$', ..] => (Segment::Plain("$"), 2),
             [b'$', b'(', ..] if may_close => match rest.find(')') {
-                Some(end) => (Piece::Reference(&rest[..=end]), end + 1),
+                Some(end) => (Segment::Reference(&rest[..=end]), end + 1),
                 None => {
                     may_close = false;
-                    (Piece::Plain("$("), 2)
+                    (Segment::Plain("$("), 2)
                 }
             },
-            [b'$', ..] => (Piece::Plain("$"), 1),
+            [b'$', ..] => (Segment::Plain("$"), 1),
             _ => {
                 let end = rest.find('$').unwrap_or(rest.len());
-                (Piece::Plain(&rest[..end]), end)
+                (Segment::Plain(&rest[..end]), end)
             }
         };
         rest = &rest[length..];
-        Some(piece)
+        Some(segment)
     })
 }
 

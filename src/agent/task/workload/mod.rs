@@ -45,7 +45,7 @@ impl PodIdentity {
         &self,
         field: &PodField,
         workload: &Workload,
-        machine: &NodeDescription,
+        node_description: &NodeDescription,
     ) -> Result<Vec<u8>, FileError> {
         let pod = &self.assigned;
         let value_of = |map: &Labels, key: &str| map.get(key).cloned().unwrap_or_default();
@@ -66,9 +66,9 @@ impl PodIdentity {
             PodField::Labels => lines(&pod.labels),
             PodField::Annotations => lines(&pod.annotations),
             PodField::NodeCpu { divisor_milli } => {
-                share(machine.nano_cpus / 1_000_000, *divisor_milli)
+                share(node_description.nano_cpus / 1_000_000, *divisor_milli)
             }
-            PodField::NodeMemory { divisor } => share(machine.memory_bytes, *divisor),
+            PodField::NodeMemory { divisor } => share(node_description.memory_bytes, *divisor),
             PodField::Text(text) => text.clone(),
             PodField::ClusterCa => pod.cluster_ca.to_string(),
             PodField::Token => {
@@ -83,25 +83,25 @@ impl PodIdentity {
     }
 
     /// Sets the names and the resolver of the container that owns the pod's network.
-    pub(crate) fn configure_network(&self, workload: &Workload, want: &mut DesiredContainer) {
+    pub(crate) fn configure_network(&self, workload: &Workload, desired: &mut DesiredContainer) {
         let zone = format!("{}.svc.{CLUSTER_DOMAIN}", self.assigned.namespace);
-        let is_on_host = want.networking == Networking::Host;
+        let is_on_host = desired.networking == Networking::Host;
         if is_on_host {
             // They only keep other pods with these ports off the node.
-            want.host_ports.clear();
-        } else if want.host_config.uts_mode != "host" {
-            want.spec.hostname.clone_from(&self.assigned.hostname);
+            desired.host_ports.clear();
+        } else if desired.host_config.uts_mode != "host" {
+            desired.spec.hostname.clone_from(&self.assigned.hostname);
             if !workload.subdomain.is_empty() {
-                want.domain_name = format!("{}.{zone}", workload.subdomain);
+                desired.domain_name = format!("{}.{zone}", workload.subdomain);
             }
         }
         if !workload.cluster_dns {
             return;
         }
         if let Some(resolver) = self.resolver.filter(|_| is_on_host) {
-            want.name_servers.insert(0, resolver.to_string());
+            desired.name_servers.insert(0, resolver.to_string());
         }
-        add_cluster_search(want.spec.dns_config.get_or_insert_default(), zone);
+        add_cluster_search(desired.spec.dns_config.get_or_insert_default(), zone);
     }
 }
 

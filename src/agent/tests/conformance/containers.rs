@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use swarmr_runtime::{EventKind, LABEL_CLUSTER, Phase, PullPolicy, RuntimeError};
 use swarmr_spec::ClusterId;
 
-use super::subject::Subject;
+use super::subject::EngineUnderTest;
 use crate::engine;
 use crate::fixture::WAIT;
 
@@ -22,7 +22,7 @@ conformance!(
     events_report_starts_exits_and_removals,
 );
 
-async fn an_engine_describes_itself(subject: &Subject) {
+async fn an_engine_describes_itself(subject: &EngineUnderTest) {
     let description = subject.runtime.describe().await.unwrap();
     assert_eq!(description.os, "linux");
     assert!(description.nano_cpus >= 1_000_000_000);
@@ -33,16 +33,21 @@ async fn an_engine_describes_itself(subject: &Subject) {
     assert!(description.plugins.contains(&bridge));
 }
 
-async fn a_container_is_created_started_stopped_and_removed(subject: &Subject) {
-    let (_, want) = subject.want(subject.serve);
-    let id = subject.runtime.create(&want).await.unwrap();
+async fn a_container_is_created_started_stopped_and_removed(subject: &EngineUnderTest) {
+    let (_, desired) = subject.want(subject.serve);
+    let id = subject.runtime.create(&desired).await.unwrap();
     assert_eq!(subject.phase(&id).await, Phase::Created);
     subject.runtime.start(&id).await.unwrap();
-    let running = subject.runtime.inspect(&want.name).await.unwrap().unwrap();
+    let running = subject
+        .runtime
+        .inspect(&desired.name)
+        .await
+        .unwrap()
+        .unwrap();
     assert!(matches!(running.phase, Phase::Running(_)), "{running:?}");
-    assert_eq!((&running.id, &running.name), (&id, &want.name));
+    assert_eq!((&running.id, &running.name), (&id, &desired.name));
     assert!(running.pid > 0);
-    for (name, value) in &want.labels {
+    for (name, value) in &desired.labels {
         assert_eq!(running.labels.get(name), Some(value));
     }
     subject
@@ -57,7 +62,7 @@ async fn a_container_is_created_started_stopped_and_removed(subject: &Subject) {
     assert_eq!(subject.runtime.inspect(&id).await.unwrap(), None);
 }
 
-async fn repeated_operations_are_idempotent(subject: &Subject) {
+async fn repeated_operations_are_idempotent(subject: &EngineUnderTest) {
     let (_, _, id) = subject.started(subject.serve).await;
     subject.runtime.start(&id).await.unwrap();
     subject.remove(&id).await;
@@ -69,15 +74,15 @@ async fn repeated_operations_are_idempotent(subject: &Subject) {
     subject.remove(&id).await;
 }
 
-async fn duplicate_container_name_is_rejected(subject: &Subject) {
-    let (_, want) = subject.want(subject.serve);
-    let id = subject.runtime.create(&want).await.unwrap();
-    let again = subject.runtime.create(&want).await.unwrap_err();
+async fn duplicate_container_name_is_rejected(subject: &EngineUnderTest) {
+    let (_, desired) = subject.want(subject.serve);
+    let id = subject.runtime.create(&desired).await.unwrap();
+    let again = subject.runtime.create(&desired).await.unwrap_err();
     assert!(matches!(again, RuntimeError::NameInUse(_)), "{again:?}");
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn exit_code_is_reported(subject: &Subject) {
+async fn exit_code_is_reported(subject: &EngineUnderTest) {
     let (_, _, id) = subject.started(subject.broken).await;
     let code = WAIT
         .eventually("it ends", async || match subject.phase(&id).await {
@@ -89,8 +94,8 @@ async fn exit_code_is_reported(subject: &Subject) {
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn container_ignoring_its_stop_signal_is_killed(subject: &Subject) {
-    let (_, _, id) = subject.started(subject.stubborn).await;
+async fn container_ignoring_its_stop_signal_is_killed(subject: &EngineUnderTest) {
+    let (_, _, id) = subject.started(subject.ignores_sigterm).await;
     subject
         .runtime
         .stop(&id, Duration::from_millis(10))
@@ -104,7 +109,7 @@ async fn container_ignoring_its_stop_signal_is_killed(subject: &Subject) {
     subject.runtime.remove(&id).await.unwrap();
 }
 
-async fn missing_objects_are_reported_as_absent(subject: &Subject) {
+async fn missing_objects_are_reported_as_absent(subject: &EngineUnderTest) {
     let runtime = &subject.runtime;
     assert_eq!(runtime.inspect("nobody").await.unwrap(), None);
     let absent = RuntimeError::NoSuchContainer(String::new());
@@ -117,10 +122,10 @@ async fn missing_objects_are_reported_as_absent(subject: &Subject) {
         let error = result.unwrap_err();
         assert_eq!(std::mem::discriminant(&error), kind, "{error:?}");
     }
-    let (_, want) = subject.want(subject.missing);
-    let create = runtime.create(&want).await.unwrap_err();
+    let (_, desired) = subject.want(subject.missing);
+    let create = runtime.create(&desired).await.unwrap_err();
     assert!(matches!(create, RuntimeError::NoSuchImage(_)), "{create:?}");
-    let image = &want.spec.image;
+    let image = &desired.spec.image;
     // The fake registry lacks the image; the real engine cannot reach its registry.
     let pull = runtime
         .pull(image, PullPolicy::Missing, None)
@@ -140,13 +145,14 @@ async fn missing_objects_are_reported_as_absent(subject: &Subject) {
         .unwrap();
 }
 
-async fn only_containers_of_the_cluster_are_listed(subject: &Subject) {
+async fn only_containers_of_the_cluster_are_listed(subject: &EngineUnderTest) {
     let (task, _, id) = subject.started(subject.serve).await;
-    let (_, mut want) = subject.want(subject.serve);
+    let (_, mut desired) = subject.want(subject.serve);
     let other = ClusterId::from_bits(rand::random());
-    want.labels
+    desired
+        .labels
         .insert(LABEL_CLUSTER.to_owned(), other.to_string());
-    let foreign = subject.runtime.create(&want).await.unwrap();
+    let foreign = subject.runtime.create(&desired).await.unwrap();
     let listed = subject.runtime.list(subject.cluster).await.unwrap();
     assert_eq!(listed.len(), 1);
     assert_eq!((&listed[0].id, listed[0].task), (&id, Some(task)));
@@ -158,7 +164,7 @@ async fn only_containers_of_the_cluster_are_listed(subject: &Subject) {
     subject.runtime.remove(&foreign).await.unwrap();
 }
 
-async fn events_report_starts_exits_and_removals(subject: &Subject) {
+async fn events_report_starts_exits_and_removals(subject: &EngineUnderTest) {
     let mut events = subject.runtime.watch(subject.cluster).await.unwrap();
     let (task, _, id) = subject.started(subject.serve).await;
     subject.remove(&id).await;
@@ -191,7 +197,7 @@ mod real {
         use nix::sys::stat::{Mode, SFlag, makedev, mknod};
         use swarmr_spec::device::DeviceMapping;
 
-        let subject = Subject::docker().await;
+        let subject = EngineUnderTest::docker().await;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fake0");
         let mode = Mode::from_bits_truncate(0o666);
@@ -205,10 +211,10 @@ mod real {
             engine::TOOLS,
             &["/bin/sh", "-c", "test -c /dev/given && echo x > /dev/given"][..],
         );
-        for (devices, wanted) in [(vec![given], 0), (Vec::new(), 1)] {
-            let (_, mut want) = subject.want(workload);
-            want.devices = devices;
-            let id = subject.runtime.create(&want).await.unwrap();
+        for (devices, expected) in [(vec![given], 0), (Vec::new(), 1)] {
+            let (_, mut desired) = subject.want(workload);
+            desired.devices = devices;
+            let id = subject.runtime.create(&desired).await.unwrap();
             subject.runtime.start(&id).await.unwrap();
             let code = WAIT
                 .eventually("it ends", async || match subject.phase(&id).await {
@@ -216,14 +222,14 @@ mod real {
                     _ => None,
                 })
                 .await;
-            assert_eq!(code, wanted);
+            assert_eq!(code, expected);
             subject.runtime.remove(&id).await.unwrap();
         }
     }
 
     #[tokio::test]
     async fn no_new_privileges_is_applied_on_docker() {
-        let subject = Subject::docker().await;
+        let subject = EngineUnderTest::docker().await;
         let workload = (
             engine::TOOLS,
             &[
@@ -234,11 +240,14 @@ mod real {
                 "/proc/self/status",
             ][..],
         );
-        for (given_up, wanted) in [(true, 0), (false, 1)] {
-            let (_, mut want) = subject.want(workload);
-            let privileges = serde_json::json!({"NoNewPrivileges": given_up});
-            want.spec.other.insert("Privileges".to_owned(), privileges);
-            let id = subject.runtime.create(&want).await.unwrap();
+        for (no_new_privileges, expected) in [(true, 0), (false, 1)] {
+            let (_, mut desired) = subject.want(workload);
+            let privileges = serde_json::json!({"NoNewPrivileges": no_new_privileges});
+            desired
+                .spec
+                .other
+                .insert("Privileges".to_owned(), privileges);
+            let id = subject.runtime.create(&desired).await.unwrap();
             subject.runtime.start(&id).await.unwrap();
             let code = WAIT
                 .eventually("it ends", async || match subject.phase(&id).await {
@@ -246,7 +255,7 @@ mod real {
                     _ => None,
                 })
                 .await;
-            assert_eq!(code, wanted);
+            assert_eq!(code, expected);
             subject.runtime.remove(&id).await.unwrap();
         }
     }

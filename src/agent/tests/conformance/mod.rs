@@ -9,7 +9,7 @@ macro_rules! conformance {
             $(
                 #[tokio::test]
                 async fn $case() {
-                    super::$case(&Subject::fake()).await;
+                    super::$case(&EngineUnderTest::fake()).await;
                 }
             )+
         }
@@ -20,7 +20,7 @@ macro_rules! conformance {
             $(
                 #[tokio::test]
                 async fn $case() {
-                    super::$case(&Subject::docker().await).await;
+                    super::$case(&EngineUnderTest::docker().await).await;
                 }
             )+
         }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use swarmr_runtime::container::{ContainerNetwork, Networking};
 use swarmr_runtime::{DesiredEngineNetwork, RuntimeError};
 
-use super::subject::Subject;
+use super::subject::EngineUnderTest;
 
 conformance!(
     container_gets_its_requested_addresses,
@@ -15,10 +15,10 @@ conformance!(
     container_cannot_start_on_a_missing_network,
 );
 
-async fn container_gets_its_requested_addresses(subject: &Subject) {
+async fn container_gets_its_requested_addresses(subject: &EngineUnderTest) {
     let first = subject.network();
     let second = subject.network();
-    let (_, mut want) = subject.want(subject.serve);
+    let (_, mut desired) = subject.want(subject.serve);
     let mut expected = std::collections::BTreeMap::new();
     let mut networks = Vec::new();
     for network in [&first, &second] {
@@ -32,9 +32,9 @@ async fn container_gets_its_requested_addresses(subject: &Subject) {
             internal: false,
         });
     }
-    want.networking = Networking::Overlays(networks);
-    want.name_servers = vec![first.gateway.to_string()];
-    let id = subject.runtime.create(&want).await.unwrap();
+    desired.networking = Networking::Overlays(networks);
+    desired.name_servers = vec![first.gateway.to_string()];
+    let id = subject.runtime.create(&desired).await.unwrap();
     subject.runtime.start(&id).await.unwrap();
     let view = subject.runtime.inspect(&id).await.unwrap().unwrap();
     assert_eq!(view.addresses, expected);
@@ -44,7 +44,7 @@ async fn container_gets_its_requested_addresses(subject: &Subject) {
     }
 }
 
-async fn network_is_created_once_and_removed_when_unused(subject: &Subject) {
+async fn network_is_created_once_and_removed_when_unused(subject: &EngineUnderTest) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     subject.runtime.ensure_network(&network).await.unwrap();
@@ -58,14 +58,14 @@ async fn network_is_created_once_and_removed_when_unused(subject: &Subject) {
         (&listed[0].name, listed[0].network),
         (&network.name, Some(network.network))
     );
-    let (_, mut want) = subject.want(subject.serve);
-    want.networking = Networking::Overlays(vec![ContainerNetwork {
+    let (_, mut desired) = subject.want(subject.serve);
+    desired.networking = Networking::Overlays(vec![ContainerNetwork {
         engine_name: network.name.clone(),
         address: network.subnet.host(9).unwrap(),
         address6: None,
         internal: false,
     }]);
-    let id = subject.runtime.create(&want).await.unwrap();
+    let id = subject.runtime.create(&desired).await.unwrap();
     subject.runtime.start(&id).await.unwrap();
     let used = subject
         .runtime
@@ -84,7 +84,7 @@ async fn network_is_created_once_and_removed_when_unused(subject: &Subject) {
     assert!(listed.is_empty());
 }
 
-async fn network_is_recreated_when_settings_change(subject: &Subject) {
+async fn network_is_recreated_when_settings_change(subject: &EngineUnderTest) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     let moved = DesiredEngineNetwork {
@@ -99,20 +99,20 @@ async fn network_is_recreated_when_settings_change(subject: &Subject) {
         .unwrap();
     assert_eq!(listed.len(), 1);
     // The old gateway address is now available to a container.
-    let (_, mut want) = subject.want(subject.serve);
-    want.networking = Networking::Overlays(vec![ContainerNetwork {
+    let (_, mut desired) = subject.want(subject.serve);
+    desired.networking = Networking::Overlays(vec![ContainerNetwork {
         engine_name: moved.name.clone(),
         address: moved.subnet.host(3).unwrap(),
         address6: None,
         internal: false,
     }]);
-    let id = subject.runtime.create(&want).await.unwrap();
+    let id = subject.runtime.create(&desired).await.unwrap();
     subject.runtime.start(&id).await.unwrap();
     subject.remove(&id).await;
     subject.runtime.remove_network(&moved.name).await.unwrap();
 }
 
-async fn subnet_conflict_names_the_other_network(subject: &Subject) {
+async fn subnet_conflict_names_the_other_network(subject: &EngineUnderTest) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
     let other = DesiredEngineNetwork {
@@ -129,16 +129,16 @@ async fn subnet_conflict_names_the_other_network(subject: &Subject) {
     subject.runtime.remove_network(&network.name).await.unwrap();
 }
 
-async fn container_cannot_start_on_a_missing_network(subject: &Subject) {
-    let (_, mut want) = subject.want(subject.serve);
-    want.networking = Networking::Overlays(vec![ContainerNetwork {
+async fn container_cannot_start_on_a_missing_network(subject: &EngineUnderTest) {
+    let (_, mut desired) = subject.want(subject.serve);
+    desired.networking = Networking::Overlays(vec![ContainerNetwork {
         engine_name: "swarmr-nowhere".to_owned(),
         address: Ipv4Addr::new(10, 0, 0, 9),
         address6: None,
         internal: false,
     }]);
     // Engines differ in whether the create or the start fails.
-    let error = match subject.runtime.create(&want).await {
+    let error = match subject.runtime.create(&desired).await {
         Ok(id) => {
             let error = subject.runtime.start(&id).await.unwrap_err();
             subject.runtime.remove(&id).await.unwrap();

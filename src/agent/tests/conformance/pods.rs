@@ -7,7 +7,7 @@ use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe, ProbeProtocol};
 use swarmr_runtime::{Phase, RuntimeError, SANDBOX_IMAGE, SANDBOX_PROGRAM};
 use swarmr_state::objects::task::ContainerStatus;
 
-use super::subject::Subject;
+use super::subject::EngineUnderTest;
 
 conformance!(
     a_container_joins_a_running_sandbox,
@@ -26,21 +26,21 @@ fn command(words: &[&str], timeout: Duration) -> Exec {
 
 const LONG: Duration = Duration::from_secs(60);
 
-async fn a_container_joins_a_running_sandbox(subject: &Subject) {
+async fn a_container_joins_a_running_sandbox(subject: &EngineUnderTest) {
     let runtime = &subject.runtime;
     for _ in 0..2 {
         runtime.ensure_sandbox_image().await.unwrap();
     }
-    let (_, mut want) = subject.want((SANDBOX_IMAGE, &[SANDBOX_PROGRAM]));
-    want.spec.stop_signal = "SIGKILL".to_owned();
-    let sandbox = runtime.create(&want).await.unwrap();
-    let (_, mut want) = subject.want(subject.serve);
-    want.networking = Networking::Container(sandbox.clone());
-    want.spec.hostname = "own".to_owned();
-    let refused = runtime.create(&want).await.unwrap_err();
-    assert!(refused.to_string().contains("conflicting"), "{refused}");
-    want.spec.hostname.clear();
-    let member = runtime.create(&want).await.unwrap();
+    let (_, mut desired) = subject.want((SANDBOX_IMAGE, &[SANDBOX_PROGRAM]));
+    desired.spec.stop_signal = "SIGKILL".to_owned();
+    let sandbox = runtime.create(&desired).await.unwrap();
+    let (_, mut desired) = subject.want(subject.serve);
+    desired.networking = Networking::Container(sandbox.clone());
+    desired.spec.hostname = "own".to_owned();
+    let error = runtime.create(&desired).await.unwrap_err();
+    assert!(error.to_string().contains("conflicting"), "{error}");
+    desired.spec.hostname.clear();
+    let member = runtime.create(&desired).await.unwrap();
     let early = runtime.start(&member).await.unwrap_err();
     assert!(matches!(early, RuntimeError::Refused(_)), "{early:?}");
     for id in [&sandbox, &member] {
@@ -52,7 +52,7 @@ async fn a_container_joins_a_running_sandbox(subject: &Subject) {
     }
 }
 
-async fn a_command_reports_its_exit_or_times_out(subject: &Subject) {
+async fn a_command_reports_its_exit_or_times_out(subject: &EngineUnderTest) {
     let (_, _, id) = subject.started(subject.serve).await;
     let exited = |code, output: &str| ExecOutcome::Exited {
         code,
@@ -69,7 +69,7 @@ async fn a_command_reports_its_exit_or_times_out(subject: &Subject) {
     subject.remove(&id).await;
 }
 
-async fn a_paused_container_runs_no_commands(subject: &Subject) {
+async fn a_paused_container_runs_no_commands(subject: &EngineUnderTest) {
     let (_, _, id) = subject.started(subject.serve).await;
     for paused in [true, false] {
         subject.runtime.set_paused(&id, paused).await.unwrap();
@@ -81,9 +81,9 @@ async fn a_paused_container_runs_no_commands(subject: &Subject) {
     subject.remove(&id).await;
 }
 
-async fn a_stopped_container_fails_its_probe(subject: &Subject) {
-    let (_, want) = subject.want(subject.serve);
-    let id = subject.runtime.create(&want).await.unwrap();
+async fn a_stopped_container_fails_its_probe(subject: &EngineUnderTest) {
+    let (_, desired) = subject.want(subject.serve);
+    let id = subject.runtime.create(&desired).await.unwrap();
     let container = ContainerStatus {
         id: id.as_str().into(),
         ..ContainerStatus::default()

@@ -17,26 +17,26 @@ use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, TaskId};
 use crate::engine;
 
 /// An engine under test, and the images that produce each container behaviour on it.
-pub(super) struct Subject {
+pub(super) struct EngineUnderTest {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) cluster: ClusterId,
     /// Image and arguments.
-    pub(super) serve: Kind,
-    pub(super) broken: Kind,
-    pub(super) stubborn: Kind,
-    pub(super) missing: Kind,
+    pub(super) serve: ImageAndArgs,
+    pub(super) broken: ImageAndArgs,
+    pub(super) ignores_sigterm: ImageAndArgs,
+    pub(super) missing: ImageAndArgs,
 }
 
-type Kind = (&'static str, &'static [&'static str]);
+type ImageAndArgs = (&'static str, &'static [&'static str]);
 
-impl Subject {
+impl EngineUnderTest {
     pub(super) fn fake() -> Self {
         Self {
             runtime: Arc::new(FakeRuntime::default()),
             cluster: ClusterId::from_bits(rand::random()),
             serve: ("serve:1", &[]),
             broken: ("broken:1", &[]),
-            stubborn: ("stubborn:1", &[]),
+            ignores_sigterm: ("stubborn:1", &[]),
             missing: ("missing:1", &[]),
         }
     }
@@ -49,12 +49,12 @@ impl Subject {
             serve: (engine::SERVE, &[]),
             broken: (engine::TOOLS, &["/bin/false"]),
             // Without a signal handler, a container's PID 1 ignores SIGTERM.
-            stubborn: (engine::TOOLS, &["/bin/sleep", "1000"]),
+            ignores_sigterm: (engine::TOOLS, &["/bin/sleep", "1000"]),
             missing: ("localhost:1/nowhere/nothing:1", &[]),
         }
     }
 
-    pub(super) fn want(&self, kind: Kind) -> (TaskId, DesiredContainer) {
+    pub(super) fn want(&self, kind: ImageAndArgs) -> (TaskId, DesiredContainer) {
         let task = TaskId::from_bits(rand::random());
         let (image, args) = kind;
         let want = DesiredContainer {
@@ -106,7 +106,7 @@ impl Subject {
         }
     }
 
-    pub(super) async fn started(&self, kind: Kind) -> (TaskId, DesiredContainer, String) {
+    pub(super) async fn started(&self, kind: ImageAndArgs) -> (TaskId, DesiredContainer, String) {
         let (task, want) = self.want(kind);
         let id = self.runtime.create(&want).await.unwrap();
         self.runtime.start(&id).await.unwrap();

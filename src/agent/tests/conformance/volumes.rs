@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::parse;
 
-use super::subject::Subject;
+use super::subject::EngineUnderTest;
 
 conformance!(
     a_volume_is_created_once_and_removed,
@@ -17,7 +17,7 @@ fn fresh_name() -> String {
     format!("data-{:x}", rand::random::<u64>())
 }
 
-async fn a_volume_is_created_once_and_removed(subject: &Subject) {
+async fn a_volume_is_created_once_and_removed(subject: &EngineUnderTest) {
     let runtime = &subject.runtime;
     let name = fresh_name();
     let mut desired = EngineVolume::local(&name);
@@ -39,7 +39,7 @@ async fn a_volume_is_created_once_and_removed(subject: &Subject) {
     }
 }
 
-async fn a_mount_creates_its_volume_and_holds_it(subject: &Subject) {
+async fn a_mount_creates_its_volume_and_holds_it(subject: &EngineUnderTest) {
     let runtime = &subject.runtime;
     let name = fresh_name();
     let mut events = runtime.watch_volumes().await.unwrap();

@@ -12,10 +12,10 @@ use swarmr_state::objects::task::TaskState;
 use tokio::time::{Instant, sleep};
 
 use super::Node;
-use crate::fixture::{WAIT, reaches, report_of};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 #[tokio::test]
-async fn the_format_level_is_reported_before_the_engine_responds() {
+async fn cluster_version_is_reported_before_the_engine_responds() {
     let node = Node::new();
     let agent = Agent::start(
         node.fixture.config(node.dir.path()),
@@ -53,10 +53,10 @@ async fn hung_engine_call_blocks_only_its_task() {
     .unwrap();
     agent.assign(node.fixture.assignment());
     for task in running {
-        reaches(&agent, task, TaskState::Running).await;
+        wait_for_state(&agent, task, TaskState::Running).await;
     }
     for task in hanging {
-        let rejected = reaches(&agent, task, TaskState::Rejected).await;
+        let rejected = wait_for_state(&agent, task, TaskState::Rejected).await;
         assert!(
             rejected.err.contains("create container timed out"),
             "{}",
@@ -71,7 +71,7 @@ async fn tasks_survive_an_engine_outage_that_keeps_containers() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let before = reaches(&agent, task, TaskState::Running).await;
+    let before = wait_for_state(&agent, task, TaskState::Running).await;
     let mut engine = agent.engine();
     node.engine.go_down(true);
     engine.wait_for(|engine| !engine.up).await.unwrap();
@@ -85,7 +85,7 @@ async fn tasks_survive_an_engine_outage_that_keeps_containers() {
     let service = node.fixture.service("web:1", &[]);
     let later = node.fixture.task(service, &[]);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, later, TaskState::Running).await;
+    wait_for_state(&agent, later, TaskState::Running).await;
     assert_eq!(report_of(&agent, task), Some(before));
     agent.close().await;
 }
@@ -95,13 +95,13 @@ async fn containers_that_die_with_the_engine_fail_on_reconnect() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.go_down(false);
     let mut engine = agent.engine();
     engine.wait_for(|engine| !engine.up).await.unwrap();
     assert_eq!(report_of(&agent, task).unwrap().state, TaskState::Running);
     node.engine.come_back();
-    let failed = reaches(&agent, task, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, task, TaskState::Failed).await;
     assert_eq!(failed.err, "task: non-zero exit (137)");
     agent.close().await;
 }
@@ -119,7 +119,7 @@ async fn task_reports_an_absent_engine_and_runs_when_it_appears() {
         .await;
     assert_eq!(waiting.state, TaskState::Accepted);
     node.engine.come_back();
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
 }
 
@@ -128,7 +128,7 @@ async fn refused_stop_backs_off_and_keeps_its_error() {
     let (mut node, task) = Node::with_task("unkillable:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
     let stops = || {
@@ -156,7 +156,7 @@ async fn engine_outage_does_not_use_up_the_stop_grace_period() {
     let (mut node, task) = Node::with_task("stubborn:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.go_down(true);
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
@@ -170,7 +170,7 @@ async fn engine_outage_does_not_use_up_the_stop_grace_period() {
     })
     .await;
     let signalled = Instant::now();
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     assert!(signalled.elapsed() > Duration::from_secs(9));
     agent.close().await;
 }

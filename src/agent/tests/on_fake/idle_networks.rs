@@ -5,7 +5,7 @@ use swarmr_state::assignment::{AssignedNetwork, Assignment};
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{WAIT, reaches};
+use crate::fixture::{WAIT, wait_for_state};
 
 /// Runs a task, and then takes the task and its network out of the assignment.
 async fn with_idle_network(name: &str) -> (Node, Agent, AssignedNetwork) {
@@ -13,8 +13,8 @@ async fn with_idle_network(name: &str) -> (Node, Agent, AssignedNetwork) {
     name.clone_into(&mut node.fixture.networks[0].name);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
-    node.fixture.forget(task);
+    wait_for_state(&agent, task, TaskState::Running).await;
+    node.fixture.remove_task(task);
     let network = node.fixture.networks.remove(0);
     let assignment = Assignment {
         former_networks: vec![network.id],
@@ -43,7 +43,7 @@ async fn an_idle_network_stays_installed_for_the_next_task() {
     let service = node.fixture.service("web:2", &[]);
     let task = node.fixture.task(service, &[id]);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.driver.applied().unwrap().overlay.networks.len(), 1);
     agent.close().await;
 }

@@ -8,7 +8,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{WAIT, reaches, report_of};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 /// Creates a node with one task that has init containers.
 fn with_inits(inits: &[(&str, &str, &[&str])]) -> (Node, TaskId) {
@@ -36,12 +36,12 @@ async fn init_containers_run_one_after_the_other_and_leave_nothing() {
     })
     .await;
     node.engine.exit(task, 0);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     let containers = node.engine.containers();
     assert_eq!(containers.len(), 1, "{containers:?}");
     assert!(!containers[0].name.contains("init"), "{containers:?}");
     assert_eq!(node.engine.created(), 3);
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     agent.assign(node.fixture.assignment());
     WAIT.eventually("nothing is left", async || {
         node.engine.containers().is_empty().then_some(())
@@ -55,10 +55,10 @@ async fn an_init_container_that_fails_fails_its_task() {
     let (mut node, task) = with_inits(&[("check", "broken:1", &[]), ("two", "once:1", &[])]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let failed = reaches(&agent, task, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, task, TaskState::Failed).await;
     assert_eq!(failed.err, "init container check: task: non-zero exit (1)");
     assert_eq!(node.engine.created(), 1);
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     agent.assign(node.fixture.assignment());
     WAIT.eventually("nothing is left", async || {
         node.engine.containers().is_empty().then_some(())
@@ -82,21 +82,21 @@ async fn restarted_agent_resumes_after_completed_init_containers() {
     let mut agent = node.start();
     agent.assign(assignment.clone());
     // Each init container exits while no agent is running, and the agent's state on disk is lost.
-    for (place, suffix) in [".init-1", ".init-2"].into_iter().enumerate() {
+    for (position, suffix) in [".init-1", ".init-2"].into_iter().enumerate() {
         runs(&node.engine, suffix).await;
         agent.close().await;
         node.dir = tempfile::tempdir().unwrap();
         node.engine.exit(task, 0);
         agent = node.start();
         agent.assign(node.fixture.assignment());
-        assert!(node.engine.created() <= place as u64 + 2);
+        assert!(node.engine.created() <= position as u64 + 2);
     }
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
     node.dir = tempfile::tempdir().unwrap();
     agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.created(), 3, "each container was created once");
     assert_eq!(node.engine.containers().len(), 1);
     agent.close().await;
@@ -116,6 +116,6 @@ async fn a_held_task_starts_no_init_container() {
     assert_eq!(node.engine.created(), 1);
     node.fixture.want(task, DesiredPhase::Running);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
 }

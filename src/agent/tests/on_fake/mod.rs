@@ -21,7 +21,7 @@ use swarmr_spec::TaskId;
 use swarmr_state::assignment::{DesiredPhase, Stamp};
 use swarmr_state::objects::task::TaskState;
 
-use crate::fixture::{Fixture, WAIT, reaches, report_of};
+use crate::fixture::{Fixture, WAIT, report_of, wait_for_state};
 
 struct Node {
     fixture: Fixture,
@@ -63,7 +63,7 @@ async fn a_task_is_created_on_its_networks_and_runs() {
         agent.assign(node.fixture.assignment()),
         AssignOutcome::Newest
     );
-    let report = reaches(&agent, task, TaskState::Running).await;
+    let report = wait_for_state(&agent, task, TaskState::Running).await;
     let container = report.container.unwrap();
     let containers = node.engine.containers();
     assert_eq!(containers.len(), 1);
@@ -92,7 +92,7 @@ async fn process_usage_is_not_fabricated() {
     let (mut node, task) = Node::with_task(&format!("process-{me}:1"));
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let report = reaches(&agent, task, TaskState::Running).await;
+    let report = wait_for_state(&agent, task, TaskState::Running).await;
     let container = report.container.unwrap();
     assert_eq!(container.pid, i64::from(me));
     // Counters come from a container's cgroups, and this process is in none of them.
@@ -118,7 +118,7 @@ async fn states_are_reported_or_superseded_in_order() {
 }
 
 #[tokio::test]
-async fn tables_are_applied_before_a_task_is_reported_running() {
+async fn data_path_is_applied_before_a_task_is_reported_running() {
     let (mut node, task) = Node::with_task("web:1");
     node.driver.set_failing(true);
     let agent = node.start();
@@ -133,7 +133,7 @@ async fn tables_are_applied_before_a_task_is_reported_running() {
     assert_eq!(node.engine.running(), 0);
     assert_eq!(*agent.applied().borrow(), Stamp::default());
     node.driver.set_failing(false);
-    let running = reaches(&agent, task, TaskState::Running).await;
+    let running = wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(running.err, "");
     assert_eq!(*agent.applied().borrow(), assignment.stamp);
     agent.close().await;
@@ -146,7 +146,7 @@ async fn task_stops_only_after_local_traffic_is_withdrawn() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.driver.set_busy(true);
     let before = node.driver.applies();
     node.fixture.want(task, DesiredPhase::Stopped);
@@ -157,7 +157,7 @@ async fn task_stops_only_after_local_traffic_is_withdrawn() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(node.engine.running(), 1);
     node.driver.set_busy(false);
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     assert!(node.driver.applies() > before);
     agent.close().await;
 }
@@ -176,7 +176,7 @@ async fn an_older_assignment_and_another_nodes_are_ignored() {
         agent.assign(Fixture::new().assignment()),
         AssignOutcome::NotOurs
     );
-    reaches(&agent, task, TaskState::Ready).await;
+    wait_for_state(&agent, task, TaskState::Ready).await;
     assert_eq!(node.engine.running(), 0);
     agent.close().await;
 }
@@ -187,20 +187,20 @@ async fn prepared_task_starts_when_desired_running() {
     node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Ready).await;
+    wait_for_state(&agent, task, TaskState::Ready).await;
     node.fixture.want(task, DesiredPhase::Running);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.created(), 1);
     agent.close().await;
 }
 
 #[tokio::test]
-async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotten() {
+async fn stopped_task_keeps_its_container_until_unassigned() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.fixture.want(task, DesiredPhase::Draining);
     agent.assign(node.fixture.assignment());
     let mut applied = agent.applied();
@@ -208,9 +208,9 @@ async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotte
     assert_eq!(node.engine.running(), 1);
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     assert_eq!(node.engine.containers().len(), 1);
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     agent.assign(node.fixture.assignment());
     WAIT.eventually("the container is removed", async || {
         node.engine.containers().is_empty().then_some(())
@@ -228,10 +228,10 @@ async fn removed_task_reports_shutdown_and_loses_its_container() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.fixture.want(task, DesiredPhase::Removed);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     WAIT.eventually("the container is removed", async || {
         node.engine.containers().is_empty().then_some(())
     })
@@ -244,9 +244,9 @@ async fn a_network_that_leaves_the_assignment_is_removed_after_its_last_containe
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.networks().len(), 1);
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     node.fixture.networks.clear();
     agent.assign(node.fixture.assignment());
     WAIT.eventually("the network is removed", async || {
@@ -284,7 +284,7 @@ async fn immediate_exit_fails_and_missing_image_rejects_the_task() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     for (task, (image, state, err)) in tasks.into_iter().zip(states) {
-        let report = reaches(&agent, task, state).await;
+        let report = wait_for_state(&agent, task, state).await;
         assert!(report.err.contains(err), "{image}: {}", report.err);
     }
     agent.close().await;
@@ -301,17 +301,17 @@ async fn invalid_container_spec_is_rejected_with_the_reason() {
     let task = node.fixture.task(service, &[]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let rejected = reaches(&agent, task, TaskState::Rejected).await;
+    let rejected = wait_for_state(&agent, task, TaskState::Rejected).await;
     assert!(rejected.err.contains(".Task.Nope"), "{}", rejected.err);
     agent.close().await;
 }
 
 #[tokio::test]
-async fn a_dead_container_is_out_of_this_nodes_tables_before_any_manager_knows() {
+async fn dead_container_leaves_local_load_balancing_before_managers_know() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.fixture.set_serving(task);
     agent.assign(node.fixture.assignment());
     let backends = || {
@@ -357,7 +357,7 @@ async fn a_node_that_leaves_keeps_nothing_of_the_cluster() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
     remove_everything(
         Arc::new(node.engine.clone()),
@@ -392,7 +392,7 @@ async fn hundreds_of_tasks_start_and_are_removed() {
     .await;
     assert_eq!(node.engine.created(), 200);
     for task in tasks {
-        node.fixture.forget(task);
+        node.fixture.remove_task(task);
     }
     agent.assign(node.fixture.assignment());
     WAIT.eventually("all are gone", async || {

@@ -9,7 +9,7 @@ use swarmr_spec::TaskId;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
-use crate::fixture::{WAIT, reaches, report_of};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 #[tokio::test]
 async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_it_is_not() {
@@ -19,22 +19,22 @@ async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_
     let task = node.fixture.task(service, &[network]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Starting).await;
+    wait_for_state(&agent, task, TaskState::Starting).await;
     WAIT.eventually("it is started", async || {
         (node.engine.running() == 1).then_some(())
     })
     .await;
     node.engine.set_health(task, Health::Healthy);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.set_health(task, Health::Unhealthy);
-    let failed = reaches(&agent, task, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, task, TaskState::Failed).await;
     assert!(failed.err.contains("unhealthy container"), "{}", failed.err);
     assert_eq!(node.engine.running(), 0);
     agent.close().await;
 }
 
 /// Creates a node with a task that publishes container port 80.
-fn publishing() -> (Node, TaskId) {
+fn node_with_published_port() -> (Node, TaskId) {
     let mut node = Node::new();
     let service = node.fixture.service("web:1", &[]);
     node.fixture.publish(service, 80);
@@ -45,47 +45,47 @@ fn publishing() -> (Node, TaskId) {
 
 #[tokio::test]
 async fn task_reports_what_it_waits_for_and_runs_once_listening() {
-    let (mut node, task) = publishing();
+    let (mut node, task) = node_with_published_port();
     node.engine.listen([8080]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waits = "waiting for the application to listen on its published port 80";
+    let reason = "waiting for the application to listen on its published port 80";
     WAIT.eventually("the task reports what it is waiting for", async || {
         let report = report_of(&agent, task)?;
-        (report.state == TaskState::Starting && report.err == waits).then_some(())
+        (report.state == TaskState::Starting && report.err == reason).then_some(())
     })
     .await;
     node.engine.listen([80, 8080]);
-    let report = reaches(&agent, task, TaskState::Running).await;
+    let report = wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(report.err, "");
     agent.close().await;
 }
 
 #[tokio::test]
 async fn ipv6_listening_is_reported() {
-    for six in [true, false] {
-        let (mut node, task) = publishing();
-        if six {
+    for over_ipv6 in [true, false] {
+        let (mut node, task) = node_with_published_port();
+        if over_ipv6 {
             node.engine.listen([80])
         } else {
             node.engine.listen_over_ipv4([80])
         }
         let agent = node.start();
         agent.assign(node.fixture.assignment());
-        let report = reaches(&agent, task, TaskState::Running).await;
-        assert_eq!(report.container.unwrap().takes_ipv6, six);
+        let report = wait_for_state(&agent, task, TaskState::Running).await;
+        assert_eq!(report.container.unwrap().takes_ipv6, over_ipv6);
         agent.close().await;
         // The result survives an agent restart.
         let agent = node.start();
-        let report = reaches(&agent, task, TaskState::Running).await;
-        assert_eq!(report.container.unwrap().takes_ipv6, six);
+        let report = wait_for_state(&agent, task, TaskState::Running).await;
+        assert_eq!(report.container.unwrap().takes_ipv6, over_ipv6);
         agent.close().await;
     }
 }
 
 #[tokio::test]
 async fn task_that_exits_before_listening_is_never_reported_running() {
-    let (mut node, task) = publishing();
+    let (mut node, task) = node_with_published_port();
     node.engine.end_before_listening(task);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
@@ -99,13 +99,13 @@ async fn task_that_exits_before_listening_is_never_reported_running() {
 
 #[tokio::test]
 async fn task_that_never_listens_is_eventually_reported_running() {
-    let (mut node, task) = publishing();
+    let (mut node, task) = node_with_published_port();
     node.engine.listen([]);
     let mut config = node.fixture.config(node.dir.path());
     config.deadlines.listen = Duration::from_millis(100);
     let engine = Arc::new(node.engine.clone());
     let agent = Agent::start(config, engine, Arc::new(node.driver.clone())).unwrap();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
 }

@@ -7,7 +7,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{PreparationDelay, TaskState};
 
 use super::Node;
-use crate::fixture::{reaches, report_of};
+use crate::fixture::{report_of, wait_for_state};
 
 #[tokio::test]
 async fn nothing_is_prepared_during_the_restart_delay() {
@@ -16,18 +16,18 @@ async fn nothing_is_prepared_during_the_restart_delay() {
     node.fixture.tasks[0].delay = Some(PreparationDelay::UntilImageArrives);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, delayed, TaskState::Accepted).await;
+    wait_for_state(&agent, delayed, TaskState::Accepted).await;
     let service = node.fixture.service("web:1", &[]);
     let later = node.fixture.task(service, &[]);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, later, TaskState::Running).await;
+    wait_for_state(&agent, later, TaskState::Running).await;
     assert_eq!(
         report_of(&agent, delayed).unwrap().state,
         TaskState::Accepted
     );
     node.fixture.tasks[0].delay = None;
     agent.assign(node.fixture.assignment());
-    reaches(&agent, delayed, TaskState::Rejected).await;
+    wait_for_state(&agent, delayed, TaskState::Rejected).await;
     agent.close().await;
 }
 
@@ -45,13 +45,13 @@ async fn containers_that_the_engines_shutdown_stops_have_failed() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     for task in [service, job] {
-        reaches(&agent, task, TaskState::Running).await;
+        wait_for_state(&agent, task, TaskState::Running).await;
     }
     node.engine.shut_down();
     agent.engine().wait_for(|engine| !engine.up).await.unwrap();
     node.engine.come_back();
     for task in [service, job] {
-        let failed = reaches(&agent, task, TaskState::Failed).await;
+        let failed = wait_for_state(&agent, task, TaskState::Failed).await;
         assert!(failed.err.contains("container engine"), "{}", failed.err);
     }
     agent.close().await;
@@ -64,7 +64,7 @@ async fn without_an_agent_a_job_fails_only_if_the_host_was_known_to_shut_down() 
         let agent = node.start();
         agent.assign(node.fixture.assignment());
         for task in [service, job] {
-            reaches(&agent, task, TaskState::Running).await;
+            wait_for_state(&agent, task, TaskState::Running).await;
         }
         if host_shuts_down {
             agent.note_host_shutdown(SystemClock.now());
@@ -76,8 +76,8 @@ async fn without_an_agent_a_job_fails_only_if_the_host_was_known_to_shut_down() 
         node.engine.shut_down();
         node.engine.come_back();
         let agent = node.start();
-        reaches(&agent, service, TaskState::Failed).await;
-        reaches(&agent, job, end).await;
+        wait_for_state(&agent, service, TaskState::Failed).await;
+        wait_for_state(&agent, job, end).await;
         agent.close().await;
     }
 }

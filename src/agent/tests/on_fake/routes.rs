@@ -18,7 +18,7 @@ use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
 use super::Node;
-use crate::fixture::{WAIT, reaches, report_of};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 const KEY: &str = "the route's private key";
 
@@ -128,12 +128,12 @@ async fn confirmations_and_stops_wait_for_the_proxy_to_drain_but_starts_do_not()
     let (mut node, old) = Node::with_task("web:1");
     let (agent, proxy) = start(&node, FakeVault(0xff));
     agent.assign(routed(&mut node));
-    reaches(&agent, old, TaskState::Running).await;
+    wait_for_state(&agent, old, TaskState::Running).await;
     node.fixture.want(old, DesiredPhase::Stopped);
     let new = add_task(&mut node);
     let second = routed(&mut node);
     agent.assign(second.clone());
-    reaches(&agent, new, TaskState::Running).await;
+    wait_for_state(&agent, new, TaskState::Running).await;
     // The clock is paused, so everything that can happen within this time does.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert!(*agent.applied().borrow() < second.stamp);
@@ -142,7 +142,7 @@ async fn confirmations_and_stops_wait_for_the_proxy_to_drain_but_starts_do_not()
     proxy.status.send_modify(|status| status.drained = version);
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     assert_eq!(*agent.applied().borrow(), second.stamp);
-    reaches(&agent, old, TaskState::Shutdown).await;
+    wait_for_state(&agent, old, TaskState::Shutdown).await;
     agent.close().await;
 }
 
@@ -205,13 +205,13 @@ async fn a_task_runs_once_it_listens_on_the_port_of_its_route() {
     spec.swarmr.get_or_insert_default().routes = vec!["shop.test=3000".parse().unwrap()];
     let agent = node.start();
     agent.assign(assignment);
-    let waits = "waiting for the application to listen on its route's port 3000";
+    let reason = "waiting for the application to listen on its route's port 3000";
     WAIT.eventually("the task reports what it is waiting for", async || {
         let report = report_of(&agent, task)?;
-        (report.state == TaskState::Starting && report.err == waits).then_some(())
+        (report.state == TaskState::Starting && report.err == reason).then_some(())
     })
     .await;
     node.engine.listen([3000]);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     agent.close().await;
 }

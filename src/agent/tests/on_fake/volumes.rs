@@ -11,9 +11,9 @@ use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::AssignedTransfer;
 
 use super::Node;
-use crate::fixture::{WAIT, reaches};
+use crate::fixture::{WAIT, wait_for_state};
 
-async fn lists(agent: &Agent, expected: &[(&str, bool)]) {
+async fn wait_for_volumes(agent: &Agent, expected: &[(&str, bool)]) {
     WAIT.eventually("the volumes are listed", async || {
         let volumes = agent.describe().volumes?;
         let listed = volumes.iter().map(|it| (it.name.as_str(), it.shared));
@@ -38,11 +38,11 @@ async fn named_volumes_are_reported_and_survive_an_engine_outage() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(agent.describe().volumes, None);
     node.engine.come_back();
-    lists(&agent, &[("nfs", true)]).await;
+    wait_for_volumes(&agent, &[("nfs", true)]).await;
 
     let data = EngineVolume::local("data");
     node.engine.create_volume(&data).await.unwrap();
-    lists(&agent, &[("data", false), ("nfs", true)]).await;
+    wait_for_volumes(&agent, &[("data", false), ("nfs", true)]).await;
     let before = agent.describe().volumes;
     for _ in 0..2 {
         node.engine.go_down(true);
@@ -65,8 +65,8 @@ async fn a_volume_is_removed_with_the_containers_of_ended_tasks_only() {
     let task = node.fixture.task(service, &[]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Running).await;
-    lists(&agent, &[("data", false)]).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
+    wait_for_volumes(&agent, &[("data", false)]).await;
     let path = agent.volumes().await.unwrap().remove(0).mountpoint;
     std::fs::write(format!("{path}/file"), [1; 5_000]).unwrap();
     let held = agent.volumes().await.unwrap().remove(0);
@@ -74,14 +74,14 @@ async fn a_volume_is_removed_with_the_containers_of_ended_tasks_only() {
         (held.size, held.containers[0].task),
         (Some(5_000), Some(task))
     );
-    let refusal = agent.remove_volume("data").await.unwrap_err();
-    assert!(refusal.to_string().contains("is in use by container"));
+    let error = agent.remove_volume("data").await.unwrap_err();
+    assert!(error.to_string().contains("is in use by container"));
 
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     agent.remove_volume("data").await.unwrap();
-    lists(&agent, &[]).await;
+    wait_for_volumes(&agent, &[]).await;
 }
 
 #[tokio::test]

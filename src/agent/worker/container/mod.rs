@@ -31,7 +31,7 @@ pub enum ContainerError {
 /// Returns the configuration of the container that runs after `stage` init containers.
 pub(crate) fn desired_container(
     config: &TaskConfig,
-    machine: &NodeDescription,
+    node_description: &NodeDescription,
     stage: u32,
 ) -> Result<DesiredContainer, ContainerError> {
     let template = &config.spec.task_template;
@@ -42,39 +42,45 @@ pub(crate) fn desired_container(
         spec.hostname = config.spec.hostname_template().into_owned();
     }
     let own = (template.resources.clone().unwrap_or_default(), host_config);
-    let mut want = unconnected(config, machine, &spec, config.container_name(stage), own)?;
-    want.spec.env.extend(environment(&config.resources));
-    (want.devices, want.device_requests) = devices::given(config);
-    want.networking = networking(config);
-    want.local_networks = local_endpoints(config);
-    want.name_servers = name_servers(config, &want.spec);
+    let mut desired = base_container(
+        config,
+        node_description,
+        &spec,
+        config.container_name(stage),
+        own,
+    )?;
+    desired.spec.env.extend(environment(&config.resources));
+    (desired.devices, desired.device_requests) = devices::given(config);
+    desired.networking = networking(config);
+    desired.local_networks = local_endpoints(config);
+    desired.name_servers = name_servers(config, &desired.spec);
     // Init containers receive no traffic.
     if config.init_at(stage).is_none() {
-        want.host_ports = host_ports(config);
+        desired.host_ports = host_ports(config);
     }
     if let Some((pod, workload)) = config.pod.as_ref().zip(config.spec.workload()) {
-        pod.configure_network(workload, &mut want);
+        pod.configure_network(workload, &mut desired);
     }
-    Ok(want)
+    Ok(desired)
 }
 
 /// Returns the configuration of any container of a task, without the task's networks and devices.
-pub(super) fn unconnected(
+pub(super) fn base_container(
     config: &TaskConfig,
-    machine: &NodeDescription,
+    node_description: &NodeDescription,
     spec: &ContainerSpec,
     name: String,
     (resources, host_config): (ResourceRequirements, HostConfig),
 ) -> Result<DesiredContainer, ContainerError> {
     let template = &config.spec.task_template;
     let mut spec = match config.spec.workload() {
-        Some(_) => with_volume_names(spec, &fields(config, machine))?,
-        None => expanded(spec, &fields(config, machine))?,
+        Some(_) => with_volume_names(spec, &fields(config, node_description))?,
+        None => expand_templates(spec, &fields(config, node_description))?,
     };
-    refuse_unsupported(template.runtime.as_deref())?;
+    check_runtime_supported(template.runtime.as_deref())?;
     let mut limits = resources.limits.unwrap_or_default();
     if config.spec.semantics().clamps_limits {
-        clamp_limits(&mut limits, machine);
+        clamp_limits(&mut limits, node_description);
     }
     spec.mounts.iter_mut().for_each(drop_misplaced_options);
     if !config.namespace.is_empty() {
@@ -88,7 +94,7 @@ pub(super) fn unconnected(
         spec.oom_score_adj = oom::permitted(oom::score(
             &config.spec,
             reserved_bytes,
-            machine.memory_bytes,
+            node_description.memory_bytes,
         ));
     }
     let own_log_driver = template
@@ -149,12 +155,12 @@ const MIN_SOFT_LIMIT_BYTES: i64 = 6 << 20;
 const MIN_NANO_CPUS: i64 = 10_000_000;
 
 /// Adjusts the limits to values that the engine accepts, because Kubernetes accepts any.
-fn clamp_limits(limits: &mut Resources, machine: &NodeDescription) {
+fn clamp_limits(limits: &mut Resources, node_description: &NodeDescription) {
     if limits.nano_cpus > 0 {
-        let most = Some(machine.nano_cpus).filter(|cpus| *cpus > 0);
+        let host_cpus = Some(node_description.nano_cpus).filter(|cpus| *cpus > 0);
         limits.nano_cpus = limits
             .nano_cpus
-            .min(most.unwrap_or(i64::MAX))
+            .min(host_cpus.unwrap_or(i64::MAX))
             .max(MIN_NANO_CPUS);
     }
     if limits.memory_bytes > 0 {
@@ -174,7 +180,7 @@ fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
     reservations
 }
 
-fn refuse_unsupported(runtime: Option<&str>) -> Result<(), ContainerError> {
+fn check_runtime_supported(runtime: Option<&str>) -> Result<(), ContainerError> {
     match runtime {
         None | Some("" | "container") => Ok(()),
         Some(_) => Err(ContainerError::Unsupported {
@@ -184,15 +190,15 @@ fn refuse_unsupported(runtime: Option<&str>) -> Result<(), ContainerError> {
 }
 
 /// Returns the values of a task's template placeholders.
-pub(crate) fn fields(config: &TaskConfig, machine: &NodeDescription) -> TemplateFields {
+pub(crate) fn fields(config: &TaskConfig, node_description: &NodeDescription) -> TemplateFields {
     TemplateFields {
         service_id: config.service.to_string(),
         service_name: config.spec.name.clone(),
         service_labels: config.spec.labels.clone(),
         node_id: config.node.to_string(),
         node_hostname: config.hostname.clone(),
-        node_os: machine.os.clone(),
-        node_architecture: machine.architecture.clone(),
+        node_os: node_description.os.clone(),
+        node_architecture: node_description.architecture.clone(),
         task_id: config.task.to_string(),
         task_name: config.task_name(),
         task_slot: config.slot.to_string(),
@@ -211,10 +217,13 @@ fn with_volume_names(
     Ok(spec)
 }
 
-fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSpec, TemplateError> {
+fn expand_templates(
+    spec: &ContainerSpec,
+    fields: &TemplateFields,
+) -> Result<ContainerSpec, TemplateError> {
     let mut spec = spec.clone();
     let mut bytes = 0;
-    let mut fill_in = |text: &mut String| {
+    let mut expand_in_place = |text: &mut String| {
         *text = expand(text, fields)?;
         bytes += text.len();
         if bytes > EXPANDED_BYTES_MAX {
@@ -223,21 +232,21 @@ fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSp
             Ok(())
         }
     };
-    fill_in(&mut spec.hostname)?;
+    expand_in_place(&mut spec.hostname)?;
     for entry in &mut spec.env {
         if let Some(equals) = entry.find('=') {
             let mut value = entry.split_off(equals + 1);
-            fill_in(&mut value)?;
+            expand_in_place(&mut value)?;
             entry.push_str(&value);
         }
     }
     for mount in &mut spec.mounts {
-        fill_in(&mut mount.source)?;
-        fill_in(&mut mount.target)?;
+        expand_in_place(&mut mount.source)?;
+        expand_in_place(&mut mount.target)?;
         mount
             .volume_templates()
             .into_iter()
-            .try_for_each(&mut fill_in)?;
+            .try_for_each(&mut expand_in_place)?;
     }
     Ok(spec)
 }

@@ -55,7 +55,7 @@ fn a_reservation_that_the_engine_would_refuse_is_adjusted() {
 
 #[test]
 fn kubernetes_limits_are_clamped_to_what_the_engine_accepts() {
-    let machine = NodeDescription {
+    let node_description = NodeDescription {
         nano_cpus: 2_000_000_000,
         ..NodeDescription::default()
     };
@@ -69,7 +69,7 @@ fn kubernetes_limits_are_clamped_to_what_the_engine_accepts() {
             memory_bytes,
             ..Resources::default()
         };
-        clamp_limits(&mut limits, &machine);
+        clamp_limits(&mut limits, &node_description);
         assert_eq!((limits.nano_cpus, limits.memory_bytes), expected);
     }
 }
@@ -96,23 +96,25 @@ fn network(third: u8) -> TaskNetwork {
     }
 }
 
-fn made(config: &TaskConfig) -> DesiredContainer {
+fn build_container(config: &TaskConfig) -> DesiredContainer {
     desired_container(config, &NodeDescription::default(), u32::MAX).unwrap()
 }
 
 #[test]
 fn excessive_placeholder_expansion_is_rejected() {
-    let much = "x".repeat(500 << 10);
+    let large_value = "x".repeat(500 << 10);
     let variable = "A={{.Service.Labels.much}}".to_owned();
-    for (count, is_made) in [(2, true), (20, false)] {
+    for (count, is_accepted) in [(2, true), (20, false)] {
         let mut config = config(ContainerSpec {
             env: vec![variable.clone(); count],
             ..ContainerSpec::default()
         });
         let service = Arc::make_mut(&mut config.spec);
-        service.labels.insert("much".to_owned(), much.clone());
-        let want = desired_container(&config, &NodeDescription::default(), u32::MAX);
-        assert_eq!(want.is_ok(), is_made, "{count}");
+        service
+            .labels
+            .insert("much".to_owned(), large_value.clone());
+        let desired = desired_container(&config, &NodeDescription::default(), u32::MAX);
+        assert_eq!(desired.is_ok(), is_accepted, "{count}");
     }
 }
 
@@ -124,11 +126,11 @@ fn placeholders_are_replaced_in_hostname_environment_and_mounts() {
         "Mounts": [{"Source": "data-{{.Task.Slot}}", "Target": "/{{.Service.Name}}"}],
     }))
     .unwrap();
-    let want = made(&config(spec));
-    assert_eq!(want.spec.hostname, "web-5");
-    assert_eq!(want.spec.env, ["NODE=h1"]);
-    assert_eq!(want.spec.mounts[0].source, "data-5");
-    assert_eq!(want.spec.mounts[0].target, "/web");
+    let desired = build_container(&config(spec));
+    assert_eq!(desired.spec.hostname, "web-5");
+    assert_eq!(desired.spec.env, ["NODE=h1"]);
+    assert_eq!(desired.spec.mounts[0].source, "data-5");
+    assert_eq!(desired.spec.mounts[0].target, "/web");
 }
 
 #[test]
@@ -139,7 +141,10 @@ fn cdi_names_reach_the_engine_without_being_scheduled() {
         spec: Arc::new(serde_json::from_value(spec).unwrap()),
         ..config(ContainerSpec::default())
     };
-    assert_eq!(serde_json::json!(made(&config).device_requests), requests);
+    assert_eq!(
+        serde_json::json!(build_container(&config).device_requests),
+        requests
+    );
 }
 
 #[test]
@@ -154,7 +159,7 @@ fn raw_sockets_are_dropped_outside_the_default_namespace_unless_added() {
             ..ContainerSpec::default()
         });
         config.namespace = namespace.to_owned();
-        let drops = made(&config).spec.capability_drop == ["CAP_NET_RAW"];
+        let drops = build_container(&config).spec.capability_drop == ["CAP_NET_RAW"];
         assert_eq!(drops, dropped, "{namespace} {added}");
     }
 }
@@ -164,7 +169,7 @@ fn a_task_of_an_ordered_service_is_named_after_its_slot() {
     let mut config = config(ContainerSpec::default());
     let spec = serde_json::json!({"Name": "team_db", "Swarmr": {"Ordered": {}}});
     config.spec = Arc::new(serde_json::from_value(spec).unwrap());
-    assert_eq!(made(&config).spec.hostname, "team-db-5");
+    assert_eq!(build_container(&config).spec.hostname, "team-db-5");
 }
 
 #[test]
@@ -179,7 +184,7 @@ fn our_labels_cannot_be_forged() {
         spec.labels.insert(name.to_owned(), value.to_owned());
     }
     let config = config(spec);
-    let labels = made(&config).labels;
+    let labels = build_container(&config).labels;
     assert_eq!(labels["tier"], "front");
     assert_eq!(labels[LABEL_CLUSTER], config.cluster.to_string());
     assert_eq!(labels[LABEL_TASK], config.task.to_string());
@@ -198,10 +203,13 @@ fn the_nodes_resolver_comes_before_the_users_name_servers() {
         }))
         .unwrap(),
     );
-    assert_eq!(made(&config).name_servers, ["192.0.2.53", "192.0.2.54"]);
+    assert_eq!(
+        build_container(&config).name_servers,
+        ["192.0.2.53", "192.0.2.54"]
+    );
     config.networks = vec![network(1), network(2)];
     assert_eq!(
-        made(&config).name_servers,
+        build_container(&config).name_servers,
         ["10.0.1.3", "192.0.2.53", "192.0.2.54"]
     );
 }
@@ -209,13 +217,16 @@ fn the_nodes_resolver_comes_before_the_users_name_servers() {
 #[test]
 fn task_without_an_overlay_uses_the_bridge_or_its_requested_network() {
     let mut config = config(ContainerSpec::default());
-    assert_eq!(made(&config).networking, Networking::EngineDefault);
+    assert_eq!(
+        build_container(&config).networking,
+        Networking::EngineDefault
+    );
     for (target, networking) in [("host", Networking::Host), ("none", Networking::None)] {
         Arc::make_mut(&mut config.spec).task_template.networks = vec![NetworkAttachmentConfig {
             target: target.to_owned(),
             ..NetworkAttachmentConfig::default()
         }];
-        assert_eq!(made(&config).networking, networking);
+        assert_eq!(build_container(&config).networking, networking);
     }
 }
 
@@ -223,6 +234,6 @@ fn task_without_an_overlay_uses_the_bridge_or_its_requested_network() {
 fn unsupported_settings_are_rejected_by_name() {
     let mut config = config(ContainerSpec::default());
     Arc::make_mut(&mut config.spec).task_template.runtime = Some("plugin".to_owned());
-    let refused = desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
-    assert!(refused.to_string().contains("runtime"), "{refused}");
+    let error = desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
+    assert!(error.to_string().contains("runtime"), "{error}");
 }

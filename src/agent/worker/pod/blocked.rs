@@ -15,7 +15,7 @@ use crate::worker::VOLUME_RETRY;
 /// Delay before a creation that has failed is repeated.
 const CREATE_RETRY: Duration = Duration::from_secs(10);
 /// How long a failed pull is reported as an error, before it is reported as a back-off.
-const PULL_ERROR_SHOWN: Duration = Duration::from_secs(5);
+const PULL_ERROR_DURATION: Duration = Duration::from_secs(5);
 
 /// It stays during the next attempt, so that another failure changes no report.
 pub(super) struct Blocked {
@@ -66,7 +66,7 @@ impl Blocked {
             Cause::Source | Cause::Configuration => "CreateContainerConfigError",
             Cause::Volume => "ContainerCreating",
             Cause::Engine => "CreateContainerError",
-            Cause::Pull if self.since.elapsed() < PULL_ERROR_SHOWN => "ErrImagePull",
+            Cause::Pull if self.since.elapsed() < PULL_ERROR_DURATION => "ErrImagePull",
             Cause::Pull => "ImagePullBackOff",
             Cause::NeverPull => "ErrImageNeverPull",
         }
@@ -75,23 +75,23 @@ impl Blocked {
 
 impl PodWorker {
     /// Handles an error that is final for a Swarm task. A Kubernetes pod stays, and tries again.
-    pub(super) fn refuse(&mut self, position: usize, cause: Cause, reason: String) {
+    pub(super) fn fail_or_block(&mut self, position: usize, cause: Cause, reason: String) {
         match self.config.spec.workload() {
             Some(_) => self.block(position, cause, reason),
             None => self.base.fail(reason),
         }
     }
 
-    pub(super) fn refuse_image(&mut self, position: usize, reason: String) {
+    pub(super) fn fail_or_block_on_image(&mut self, position: usize, reason: String) {
         let member = &self.members[position];
         if member.options.pull_policy != Some(PullPolicy::Never) {
-            return self.refuse(position, Cause::Pull, reason);
+            return self.fail_or_block(position, Cause::Pull, reason);
         }
         let reason = format!(
             "Container image {:?} is not present with pull policy of Never: {reason}",
             member.spec.image
         );
-        self.refuse(position, Cause::NeverPull, reason);
+        self.fail_or_block(position, Cause::NeverPull, reason);
     }
 
     pub(super) fn block(&mut self, position: usize, cause: Cause, reason: String) {
@@ -120,9 +120,9 @@ impl PodWorker {
             let changed = self.checked.clone();
             let timer = tokio::spawn(async move {
                 let backoff = async {
-                    sleep_until(since + PULL_ERROR_SHOWN.min(delay)).await;
+                    sleep_until(since + PULL_ERROR_DURATION.min(delay)).await;
                     changed.notify_one();
-                    sleep(delay.saturating_sub(PULL_ERROR_SHOWN)).await;
+                    sleep(delay.saturating_sub(PULL_ERROR_DURATION)).await;
                 };
                 let arrival = async {
                     match images {

@@ -19,13 +19,13 @@ use crate::backoff::Backoff;
 use crate::task::pod::has_secrets;
 use crate::task::pod::record::{Checks, Instance};
 use crate::task::workload::environment::Environment;
-use crate::worker::limit::Limit;
+use crate::worker::limit::ConcurrencyLimit;
 
 /// Deadline for one `postStart` hook.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The first pause between readiness probes. It doubles up to the period, so that a container that
 /// starts quickly does not wait a whole period for its traffic.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(250);
 /// Minimum interval between updates of a reason alone, because a command's output may differ in
 /// every run.
 const REASON_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ const REASON_INTERVAL: Duration = Duration::from_secs(5);
 /// A running container, and everything that is needed to probe it.
 pub(super) struct Target {
     runtime: Arc<dyn Runtime>,
-    limit: Arc<Limit>,
+    limit: Arc<ConcurrencyLimit>,
     spec: Arc<ServiceSpec>,
     options: ContainerOptions,
     container: ContainerStatus,
@@ -144,13 +144,13 @@ impl Checker {
     async fn run(&self, runs_hooks: bool) -> Result<(), CheckFailure> {
         let options = &self.target.options;
         if runs_hooks && !options.post_start.is_empty() {
-            self.explain("waiting for its postStart hook".to_owned());
+            self.report_reason("waiting for its postStart hook".to_owned());
             let ran = self.target.run_hooks(&options.post_start, HOOK_TIMEOUT);
             ran.await.map_err(CheckFailure::PostStart)?;
         }
         let has_started = self.checks.borrow().has_started;
         if let Some(probe) = options.startup_probe.as_ref().filter(|_| !has_started) {
-            self.explain("waiting for its startup probe".to_owned());
+            self.report_reason("waiting for its startup probe".to_owned());
             self.watch_startup(probe).await?;
         }
         self.update(|checks| checks.has_started = true);
@@ -158,13 +158,13 @@ impl Checker {
     }
 
     async fn watch_startup(&self, probe: &Probe) -> Result<(), CheckFailure> {
-        let mut rounds = Rounds::new(probe, self.first_round(probe));
-        while let Err(why) = rounds.next(&self.target, true).await {
+        let mut schedule = ProbeSchedule::new(probe, self.first_probe_at(probe));
+        while let Err(why) = schedule.next(&self.target, true).await {
             let why = CheckFailure::Startup(why);
-            if rounds.failures >= probe.failure_threshold() {
+            if schedule.failures >= probe.failure_threshold() {
                 return Err(why);
             }
-            self.set_unready(why.to_string(), &mut rounds);
+            self.set_unready(why.to_string(), &mut schedule);
         }
         Ok(())
     }
@@ -173,10 +173,10 @@ impl Checker {
         let Some(probe) = &self.target.options.liveness_probe else {
             return Ok(());
         };
-        let mut rounds = Rounds::new(probe, self.started + probe.initial_delay().to_std());
+        let mut schedule = ProbeSchedule::new(probe, self.started + probe.initial_delay().to_std());
         loop {
-            if let Err(why) = rounds.next(&self.target, true).await
-                && rounds.failures >= probe.failure_threshold()
+            if let Err(why) = schedule.next(&self.target, true).await
+                && schedule.failures >= probe.failure_threshold()
             {
                 return Err(CheckFailure::Liveness(why));
             }
@@ -189,23 +189,23 @@ impl Checker {
             set_ready();
             return Ok(());
         };
-        let mut rounds = Rounds::new(probe, self.first_round(probe));
+        let mut schedule = ProbeSchedule::new(probe, self.first_probe_at(probe));
         let ready = self.checks.borrow().ready;
         if ready == Some(false) {
-            self.explain("waiting for its readiness probe".to_owned());
-            rounds.hurry();
+            self.report_reason("waiting for its readiness probe".to_owned());
+            schedule.fast_retry();
         }
         loop {
-            let result = rounds.next(&self.target, false).await;
+            let result = schedule.next(&self.target, false).await;
             let ready = self.checks.borrow().ready;
             match result {
-                Ok(()) if ready.is_none() || rounds.successes >= probe.success_threshold() => {
+                Ok(()) if ready.is_none() || schedule.successes >= probe.success_threshold() => {
                     set_ready();
                 }
                 Err(why)
-                    if ready == Some(false) || rounds.failures >= probe.failure_threshold() =>
+                    if ready == Some(false) || schedule.failures >= probe.failure_threshold() =>
                 {
-                    self.set_unready(format!("readiness probe failed: {why}"), &mut rounds);
+                    self.set_unready(format!("readiness probe failed: {why}"), &mut schedule);
                 }
                 _ => {}
             }
@@ -214,24 +214,24 @@ impl Checker {
 
     /// Returns when a probe first runs. The age of a container that was adopted without a record is
     /// unknown, so it gets no initial delay.
-    fn first_round(&self, probe: &Probe) -> Instant {
+    fn first_probe_at(&self, probe: &Probe) -> Instant {
         match self.checks.borrow().ready {
             None => self.started,
             Some(_) => self.started + probe.initial_delay().to_std(),
         }
     }
 
-    fn set_unready(&self, reason: String, rounds: &mut Rounds<'_>) {
-        let is_due = rounds
-            .explained_at
+    fn set_unready(&self, reason: String, schedule: &mut ProbeSchedule<'_>) {
+        let is_due = schedule
+            .reason_reported_at
             .is_none_or(|at| at.elapsed() >= REASON_INTERVAL);
         if is_due || self.checks.borrow().ready != Some(false) {
-            rounds.explained_at = Some(Instant::now());
+            schedule.reason_reported_at = Some(Instant::now());
             self.update(|checks| (checks.ready, checks.reason) = (Some(false), reason));
         }
     }
 
-    fn explain(&self, reason: String) {
+    fn report_reason(&self, reason: String) {
         self.update(|checks| checks.reason = reason);
     }
 
@@ -248,31 +248,31 @@ impl Checker {
 }
 
 /// The schedule of one probe, and its consecutive results.
-struct Rounds<'a> {
+struct ProbeSchedule<'a> {
     probe: &'a Probe,
     due: Instant,
     /// Shortens the pauses until the first success.
-    hurry: Option<Backoff>,
+    fast_retry: Option<Backoff>,
     successes: u32,
     failures: u32,
-    explained_at: Option<Instant>,
+    reason_reported_at: Option<Instant>,
 }
 
-impl<'a> Rounds<'a> {
+impl<'a> ProbeSchedule<'a> {
     const fn new(probe: &'a Probe, due: Instant) -> Self {
         Self {
             probe,
             due,
-            hurry: None,
+            fast_retry: None,
             successes: 0,
             failures: 0,
-            explained_at: None,
+            reason_reported_at: None,
         }
     }
 
-    fn hurry(&mut self) {
+    fn fast_retry(&mut self) {
         let period = self.probe.period().to_std();
-        self.hurry = Some(Backoff::new(FIRST_PAUSE.min(period), period));
+        self.fast_retry = Some(Backoff::new(INITIAL_PROBE_DELAY.min(period), period));
     }
 
     /// Waits for the next result that counts. With `is_fatal`, failures of a paused container do
@@ -283,8 +283,8 @@ impl<'a> Rounds<'a> {
             let began = Instant::now();
             let period = self.probe.period().to_std();
             let result = target.limit.run(target.probe(self.probe)).await;
-            self.hurry = self.hurry.take().filter(|_| result.is_err());
-            self.due = began + self.hurry.as_mut().map_or(period, Backoff::pause);
+            self.fast_retry = self.fast_retry.take().filter(|_| result.is_err());
+            self.due = began + self.fast_retry.as_mut().map_or(period, Backoff::pause);
             match result {
                 Ok(()) => {
                     self.successes = self.successes.saturating_add(1);

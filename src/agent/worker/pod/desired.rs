@@ -16,7 +16,7 @@ use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::{SANDBOX, TaskConfig};
 use crate::task::pod::{Member, Sandbox, fs_group, is_held};
-use crate::worker::container::{ContainerError, desired_container, labels, oom, unconnected};
+use crate::worker::container::{ContainerError, base_container, desired_container, labels, oom};
 
 /// An unprivileged user that is within the smallest range of remapped IDs.
 const SANDBOX_USER: &str = "65535:65535";
@@ -25,34 +25,40 @@ const SANDBOX_USER: &str = "65535:65535";
 /// joins the namespaces of that container.
 pub(super) fn desired_member(
     config: &TaskConfig,
-    machine: &NodeDescription,
+    node_description: &NodeDescription,
     member: &Member,
     sandbox: Option<&str>,
 ) -> Result<DesiredContainer, ContainerError> {
-    let mut want = match member.stage {
-        Some(stage) => desired_container(config, machine, stage)?,
+    let mut desired = match member.stage {
+        Some(stage) => desired_container(config, node_description, stage)?,
         None => {
             let own = (member.resources.clone(), member.host_config.clone());
-            unconnected(config, machine, &member.spec, config.task_name(), own)?
+            base_container(
+                config,
+                node_description,
+                &member.spec,
+                config.task_name(),
+                own,
+            )?
         }
     };
     let group = fs_group(&config.spec).map(|group| group.to_string());
-    let group = group.filter(|group| !want.spec.groups.contains(group));
-    want.spec.groups.extend(group);
+    let group = group.filter(|group| !desired.spec.groups.contains(group));
+    desired.spec.groups.extend(group);
     let is_kubernetes = config.spec.is_workload();
-    want.stdin_once = member.options.stdin_once;
-    want.completes = is_kubernetes && completes(&config.spec, member.role);
+    desired.stdin_once = member.options.stdin_once;
+    desired.completes = is_kubernetes && completes(&config.spec, member.role);
     if member.role == ContainerRole::Init || is_kubernetes {
         // Only its exit and its probes count, also if its image has a health check.
-        let check = want.spec.healthcheck.get_or_insert_default();
+        let check = desired.spec.healthcheck.get_or_insert_default();
         check.test = vec!["NONE".to_owned()];
     }
     if let Some(sandbox) = sandbox {
         let name = member.name.clone();
-        want.labels.insert(LABEL_CONTAINER.to_owned(), name);
-        join(&mut want, sandbox, uses_host_ipc(config));
+        desired.labels.insert(LABEL_CONTAINER.to_owned(), name);
+        join(&mut desired, sandbox, uses_host_ipc(config));
     }
-    Ok(want)
+    Ok(desired)
 }
 
 /// Returns whether a container is expected to exit by itself.
@@ -66,17 +72,17 @@ fn completes(spec: &ServiceSpec, role: ContainerRole) -> bool {
     }
 }
 
-fn join(want: &mut DesiredContainer, sandbox: &str, uses_host_ipc: bool) {
-    want.networking = Networking::Container(sandbox.to_owned());
-    want.local_networks.clear();
-    want.name_servers.clear();
-    want.host_ports.clear();
-    want.spec.hostname.clear();
-    want.domain_name.clear();
-    want.spec.hosts.clear();
-    want.spec.dns_config = None;
-    want.spec.sysctls.retain(|name, _| !is_shared(name));
-    want.host_config.ipc_mode = if uses_host_ipc {
+fn join(desired: &mut DesiredContainer, sandbox: &str, uses_host_ipc: bool) {
+    desired.networking = Networking::Container(sandbox.to_owned());
+    desired.local_networks.clear();
+    desired.name_servers.clear();
+    desired.host_ports.clear();
+    desired.spec.hostname.clear();
+    desired.domain_name.clear();
+    desired.spec.hosts.clear();
+    desired.spec.dns_config = None;
+    desired.spec.sysctls.retain(|name, _| !is_shared(name));
+    desired.host_config.ipc_mode = if uses_host_ipc {
         "host".to_owned()
     } else {
         format!("container:{sandbox}")
@@ -97,11 +103,11 @@ fn is_shared(sysctl: &str) -> bool {
 
 pub(super) fn desired_sandbox(
     config: &TaskConfig,
-    machine: &NodeDescription,
+    node_description: &NodeDescription,
     members: &[Member],
     kind: Sandbox,
 ) -> Result<DesiredContainer, ContainerError> {
-    let main = desired_container(config, machine, u32::MAX)?;
+    let main = desired_container(config, node_description, u32::MAX)?;
     let spec = ContainerSpec {
         image: SANDBOX_IMAGE.to_owned(),
         command: vec![SANDBOX_PROGRAM.to_owned()],
@@ -113,12 +119,12 @@ pub(super) fn desired_sandbox(
         stop_signal: "SIGKILL".to_owned(),
         stop_grace_period: Some(Nanos::from_secs(1)),
         oom_score_adj: oom::permitted(oom::SANDBOX),
-        mounts: held_volumes(config, machine, members)?,
+        mounts: held_volumes(config, node_description, members)?,
         ..ContainerSpec::default()
     };
     let mut labels = labels(config, &spec, &config.task_name());
     labels.insert(LABEL_SANDBOX.to_owned(), kind.label().to_owned());
-    let mut want = DesiredContainer {
+    let mut desired = DesiredContainer {
         name: config.task_name() + SANDBOX,
         labels,
         spec,
@@ -145,26 +151,26 @@ pub(super) fn desired_sandbox(
         completes: false,
     };
     if kind == Sandbox::Namespaces {
-        want.networking = main.networking;
-        want.local_networks = main.local_networks;
-        want.name_servers = main.name_servers;
-        want.host_ports = main.host_ports;
-        want.spec.hostname = main.spec.hostname;
-        want.domain_name = main.domain_name;
-        want.spec.hosts = main.spec.hosts;
-        want.spec.dns_config = main.spec.dns_config;
-        want.spec.sysctls = main.spec.sysctls;
-        want.spec.sysctls.retain(|name, _| is_shared(name));
-        want.host_config.shm_size = main.host_config.shm_size;
-        want.host_config.uts_mode = main.host_config.uts_mode;
+        desired.networking = main.networking;
+        desired.local_networks = main.local_networks;
+        desired.name_servers = main.name_servers;
+        desired.host_ports = main.host_ports;
+        desired.spec.hostname = main.spec.hostname;
+        desired.domain_name = main.domain_name;
+        desired.spec.hosts = main.spec.hosts;
+        desired.spec.dns_config = main.spec.dns_config;
+        desired.spec.sysctls = main.spec.sysctls;
+        desired.spec.sysctls.retain(|name, _| is_shared(name));
+        desired.host_config.shm_size = main.host_config.shm_size;
+        desired.host_config.uts_mode = main.host_config.uts_mode;
         let ipc_mode = if uses_host_ipc(config) {
             "host"
         } else {
             "shareable"
         };
-        want.host_config.ipc_mode = ipc_mode.to_owned();
+        desired.host_config.ipc_mode = ipc_mode.to_owned();
     }
-    Ok(want)
+    Ok(desired)
 }
 
 /// Returns the path at which the sandbox mounts a volume that it holds.
@@ -175,13 +181,13 @@ pub(super) fn held_path(volume: &str) -> String {
 /// Returns the sandbox's mounts. They create missing volumes as the containers' own mounts would.
 fn held_volumes(
     config: &TaskConfig,
-    machine: &NodeDescription,
+    node_description: &NodeDescription,
     members: &[Member],
 ) -> Result<Vec<Mount>, ContainerError> {
     let mut held: Vec<Mount> = Vec::new();
     for member in members {
-        let want = desired_member(config, machine, member, None)?;
-        for mut mount in want.spec.mounts {
+        let desired = desired_member(config, node_description, member, None)?;
+        for mut mount in desired.spec.mounts {
             if is_held(&config.spec, &mount) && !held.iter().any(|it| it.source == mount.source) {
                 mount.remove_option(MountOption::VolumeSubpath);
                 mount.target = held_path(&mount.source);

@@ -7,7 +7,7 @@ use swarmr_state::objects::node::NodeDescription;
 
 use super::blocked::Cause;
 use super::desired::{desired_member, desired_sandbox};
-use super::{Live, PodWorker};
+use super::{MemberRuntime, PodWorker};
 use crate::task::files::{FileError, container_files};
 use crate::task::pod::record::{ExitKind, Instance};
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
@@ -22,7 +22,7 @@ const UNSTARTABLE: i64 = 128;
 
 /// Why a container cannot be created or started now.
 #[derive(Debug)]
-pub(super) enum Obstacle {
+pub(super) enum LaunchError {
     /// Another assignment may remove the cause.
     Awaited(String),
     /// A named volume must not be used now.
@@ -31,10 +31,10 @@ pub(super) enum Obstacle {
     NoImage(String),
     Fatal(String),
     /// The task should no longer run.
-    Unwanted,
+    Cancelled,
 }
 
-impl From<FileError> for Obstacle {
+impl From<FileError> for LaunchError {
     fn from(error: FileError) -> Self {
         match error {
             FileError::Awaited { .. } | FileError::Missing { .. } | FileError::Unresolved(_) => {
@@ -45,13 +45,13 @@ impl From<FileError> for Obstacle {
     }
 }
 
-impl From<ContainerError> for Obstacle {
+impl From<ContainerError> for LaunchError {
     fn from(error: ContainerError) -> Self {
         Self::Fatal(error.to_string())
     }
 }
 
-impl From<RuntimeError> for Obstacle {
+impl From<RuntimeError> for LaunchError {
     fn from(error: RuntimeError) -> Self {
         Self::Engine(error)
     }
@@ -68,7 +68,7 @@ impl PodWorker {
         {
             Ok(Some(image)) => image,
             Ok(None) => return,
-            Err(error) => return self.refuse_image(position, error.to_string()),
+            Err(error) => return self.fail_or_block_on_image(position, error.to_string()),
         };
         let all = self.members.iter().zip(&mut self.pod.members);
         for ((member, record), live) in all.zip(&mut self.live) {
@@ -83,18 +83,19 @@ impl PodWorker {
 
     pub(super) async fn create_sandbox(&mut self) {
         let Some(kind) = self.sandbox else { return };
-        let want = match desired_sandbox(&self.config, &self.machine(), &self.members, kind) {
-            Ok(want) => want,
-            Err(error) => return self.base.fail(error.to_string()),
-        };
-        if !self.base.volumes_are_ready(&want).await {
+        let desired =
+            match desired_sandbox(&self.config, &self.node_description(), &self.members, kind) {
+                Ok(desired) => desired,
+                Err(error) => return self.base.fail(error.to_string()),
+            };
+        if !self.base.volumes_are_ready(&desired).await {
             return;
         }
         // The engine may have another image under that name, which an operator could have loaded.
         if let Err(error) = self.base.shared.runtime.ensure_sandbox_image().await {
             return self.base.create_failed(error).await;
         }
-        match self.base.submit(&self.config, want).await {
+        match self.base.submit(&self.config, desired).await {
             Creation::Created(id) => self.pod.sandbox = Some(Instance::created(id)),
             Creation::Existing(view) => {
                 self.adopt(view);
@@ -116,12 +117,12 @@ impl PodWorker {
     }
 
     pub(super) async fn create(&mut self, position: usize) {
-        let want = match self.prepare(position).await {
-            Ok(want) => want,
-            Err(obstacle) => return self.handle(position, obstacle).await,
+        let desired = match self.prepare(position).await {
+            Ok(desired) => desired,
+            Err(launch_error) => return self.handle(position, launch_error).await,
         };
-        let name = want.name.clone();
-        match self.base.submit(&self.config, want).await {
+        let name = desired.name.clone();
+        match self.base.submit(&self.config, desired).await {
             Creation::Created(id) => {
                 self.pod.members[position].current = Some(Instance::created(id));
                 self.live[position].blocked = None;
@@ -135,8 +136,8 @@ impl PodWorker {
                 self.adopt(view);
                 self.base.needs_inspection = true;
             }
-            Creation::NoImage(error) => self.lacks_image(position, error.to_string()),
-            Creation::Refused(error) => self.refuse(position, Cause::Engine, error),
+            Creation::NoImage(error) => self.handle_missing_image(position, error.to_string()),
+            Creation::Refused(error) => self.fail_or_block(position, Cause::Engine, error),
             Creation::Failed => {
                 self.unadopted.push(name);
                 self.base.needs_inspection = true;
@@ -145,96 +146,100 @@ impl PodWorker {
     }
 
     /// Returns a container's complete configuration, and prepares everything that it mounts.
-    async fn prepare(&mut self, position: usize) -> Result<DesiredContainer, Obstacle> {
+    async fn prepare(&mut self, position: usize) -> Result<DesiredContainer, LaunchError> {
         let config = self.config.clone();
-        let machine = self.machine();
+        let node_description = self.node_description();
         let member = &self.members[position];
         let record = &self.pod.members[position];
         let sandbox = self.pod.sandbox.as_ref();
         let sandbox = sandbox.filter(|_| self.pod.shares_namespaces);
         let sandbox = sandbox.map(|it| it.id.as_str());
-        let mut want = desired_member(&config, &machine, member, sandbox)?;
-        want.name = member.container_name(&config, record.restarts);
+        let mut desired = desired_member(&config, &node_description, member, sandbox)?;
+        desired.name = member.container_name(&config, record.restarts);
         if !self.is_plain {
-            want.labels.extend([
+            desired.labels.extend([
                 (LABEL_POSITION.to_owned(), position.to_string()),
                 (LABEL_RESTARTS.to_owned(), record.restarts.to_string()),
             ]);
         }
         if let Some(image) = &record.image {
-            want.spec.image.clone_from(image);
+            desired.spec.image.clone_from(image);
         }
         let values = Values {
             config: &config,
-            fields: &fields(&config, &machine),
-            machine: &machine,
+            fields: &fields(&config, &node_description),
+            node_description: &node_description,
         };
-        values.set_variables(&member.options.env_from, &mut want)?;
+        values.set_variables(&member.options.env_from, &mut desired)?;
         let mut environment = None;
         if config.spec.semantics().expands_variables {
             let variables = Environment::of(&values, &member.options.variables)?;
-            environment.insert(variables).apply(&mut want)?;
-            self.set_user(position, &mut want).await?;
-            self.create_host_paths(&mut want.spec.mounts).await?;
+            environment.insert(variables).apply(&mut desired)?;
+            self.set_user(position, &mut desired).await?;
+            self.create_host_paths(&mut desired.spec.mounts).await?;
         }
         let volumes = self.base.shared.volumes.clone();
-        let checked = volumes.check_mounts(&want.spec.mounts).await;
-        checked.map_err(|error| Obstacle::Volume(error.to_string()))?;
-        let files = container_files(&config, &want.spec, values.fields)?;
+        let checked = volumes.check_mounts(&desired.spec.mounts).await;
+        checked.map_err(|error| LaunchError::Volume(error.to_string()))?;
+        let files = container_files(&config, &desired.spec, values.fields)?;
         // The engine mounts the subpaths of a plain task.
         if !self.is_plain {
-            self.mount_volumes(position, &mut want, environment).await?;
+            self.mount_volumes(position, &mut desired, environment)
+                .await?;
         }
         if !files.is_empty() {
             let confinement = self.confinement().await?;
-            let confinement = confinement.in_mode(&want.host_config.userns_mode);
+            let confinement = confinement.in_mode(&desired.host_config.userns_mode);
             let memory = &self.base.shared.memory;
             let mounts = if self.is_plain {
                 memory.put(config.task, &files, confinement)
             } else {
                 memory.put_member(config.task, position, &files, confinement)
             };
-            want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
+            desired
+                .spec
+                .mounts
+                .extend(mounts.map_err(FileError::memory)?);
         }
-        Ok(want)
+        Ok(desired)
     }
 
     /// Completes and checks the user of a Kubernetes container, which depends on its image.
     async fn set_user(
         &mut self,
         position: usize,
-        want: &mut DesiredContainer,
-    ) -> Result<(), Obstacle> {
-        let spec = &mut want.spec;
+        desired: &mut DesiredContainer,
+    ) -> Result<(), LaunchError> {
+        let spec = &mut desired.spec;
         let image = self.base.shared.runtime.inspect_image(&spec.image).await?;
-        let absent = || Obstacle::NoImage(format!("No such image: {}", spec.image));
+        let absent = || LaunchError::NoImage(format!("No such image: {}", spec.image));
         let image = image.ok_or_else(absent)?;
         let must_not_be_root = self.members[position].options.run_as_non_root;
         let user = effective_user(&spec.user, image.user.as_deref(), must_not_be_root);
-        spec.user = user.map_err(|error| Obstacle::Fatal(error.to_string()))?;
+        spec.user = user.map_err(|error| LaunchError::Fatal(error.to_string()))?;
         self.pod.members[position].image_id = image.id;
         Ok(())
     }
 
-    fn lacks_image(&mut self, position: usize, error: String) {
+    fn handle_missing_image(&mut self, position: usize, error: String) {
         let live = &mut self.live[position];
         live.needs_image = true;
         if live.has_pulled {
-            self.refuse_image(position, error);
+            self.fail_or_block_on_image(position, error);
         }
     }
 
-    async fn handle(&mut self, position: usize, obstacle: Obstacle) {
-        match obstacle {
-            Obstacle::Awaited(reason) => self.block(position, Cause::Source, reason),
-            Obstacle::Volume(reason) => self.block(position, Cause::Volume, reason),
-            Obstacle::Engine(RuntimeError::Refused(error)) => {
-                self.refuse(position, Cause::Engine, error);
+    async fn handle(&mut self, position: usize, launch_error: LaunchError) {
+        match launch_error {
+            LaunchError::Awaited(reason) => self.block(position, Cause::Source, reason),
+            LaunchError::Volume(reason) => self.block(position, Cause::Volume, reason),
+            LaunchError::Engine(RuntimeError::Refused(error)) => {
+                self.fail_or_block(position, Cause::Engine, error);
             }
-            Obstacle::Engine(error) => self.base.create_failed(error).await,
-            Obstacle::NoImage(error) => self.lacks_image(position, error),
-            Obstacle::Fatal(error) => self.refuse(position, Cause::Configuration, error),
-            Obstacle::Unwanted => {}
+            LaunchError::Engine(error) => self.base.create_failed(error).await,
+            LaunchError::NoImage(error) => self.handle_missing_image(position, error),
+            LaunchError::Fatal(error) => self.fail_or_block(position, Cause::Configuration, error),
+            LaunchError::Cancelled => {}
         }
     }
 
@@ -243,11 +248,11 @@ impl PodWorker {
             return;
         };
         // Creating the container may have copied the image's files and their owners into a volume.
-        if let Err(obstacle) = self.set_groups(position).await {
-            return self.handle(position, obstacle).await;
+        if let Err(launch_error) = self.set_groups(position).await {
+            return self.handle(position, launch_error).await;
         }
         self.live[position].blocked = None;
-        self.live[position].owes_hooks = true;
+        self.live[position].post_start_pending = true;
         if let Err(error) = self.start_guarded(&current.id).await {
             let error = error.to_string();
             if self.is_plain {
@@ -295,10 +300,10 @@ impl PodWorker {
         let member = &mut self.pod.members[position];
         let dead = member.as_previous();
         let older = std::mem::replace(&mut member.previous, dead);
-        member.vacate(member.restarts.saturating_add(1));
-        self.live[position] = Live {
+        member.reset_for_restart(member.restarts.saturating_add(1));
+        self.live[position] = MemberRuntime {
             needs_image: self.members[position].options.pull_policy == Some(PullPolicy::Always),
-            ..Live::default()
+            ..MemberRuntime::default()
         };
         self.base
             .leftovers
@@ -312,7 +317,7 @@ impl PodWorker {
         }
     }
 
-    pub(super) fn machine(&self) -> NodeDescription {
-        self.base.shared.machine.borrow().clone()
+    pub(super) fn node_description(&self) -> NodeDescription {
+        self.base.shared.node_description.borrow().clone()
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct PodWorker {
     sandbox: Option<Sandbox>,
     pod: PodRecord,
     /// In the order of `members`.
-    live: Vec<Live>,
+    live: Vec<MemberRuntime>,
     /// The containers that existed when this worker started, or that a failed call may have created,
     /// until they have been inspected.
     unadopted: Vec<String>,
@@ -74,14 +74,14 @@ pub(super) struct PodWorker {
 
 /// The state of one position in a pod that does not outlive the worker.
 #[derive(Default)]
-struct Live {
+struct MemberRuntime {
     needs_image: bool,
     has_pulled: bool,
     failed_pulls: u64,
     blocked: Option<Blocked>,
     /// This worker has started the container, and has yet to run its `postStart` hooks. No other
     /// worker runs them, so they never run twice.
-    owes_hooks: bool,
+    post_start_pending: bool,
     monitor: Option<Monitor>,
     running_since: Option<Instant>,
     restart_at: Option<Instant>,
@@ -114,9 +114,9 @@ impl PodWorker {
         let checks_images = base.shared.images.is_some()
             || config.spec.is_workload()
             || (config.want == DesiredPhase::Ready && (!is_plain || members.len() > 1));
-        let live = pod.members.iter().map(|member| Live {
+        let live = pod.members.iter().map(|member| MemberRuntime {
             needs_image: checks_images && member.restarts == 0,
-            ..Live::default()
+            ..MemberRuntime::default()
         });
         let live = live.collect();
         if base.record.stop_reason.is_some() {
@@ -147,7 +147,7 @@ impl PodWorker {
     /// Runs until the task is no longer assigned and its containers are removed.
     pub(super) async fn run(mut self) -> TaskId {
         loop {
-            self.base.take_nudges();
+            self.base.consume_engine_events();
             let want = self.follow_assignment();
             self.follow_eviction();
             self.collect_checks();
@@ -172,7 +172,7 @@ impl PodWorker {
             }
             tracing::trace!(task = %self.base.task, ?next, "step");
             match next {
-                Step::Forget if self.base.forget().await => return self.base.task,
+                Step::Forget if self.base.clean_up().await => return self.base.task,
                 next => self.take(next, want, is_ending).await,
             }
         }
@@ -180,7 +180,7 @@ impl PodWorker {
 
     /// Takes over the newest configuration, and returns the desired state.
     fn follow_assignment(&mut self) -> Option<DesiredPhase> {
-        let DesiredTask::Assigned(config) = self.base.wanted.borrow_and_update().clone() else {
+        let DesiredTask::Assigned(config) = self.base.desired.borrow_and_update().clone() else {
             return None;
         };
         if !Arc::ptr_eq(&config, &self.assigned) {
@@ -215,7 +215,7 @@ impl PodWorker {
         if let Some(error) =
             error.filter(|_| base.record.stop_reason.is_none() && !base.record.has_ended())
         {
-            base.give_up(&error);
+            base.abort_task(&error);
         }
     }
 
@@ -268,7 +268,7 @@ impl PodWorker {
             Step::Listen => self.listen().await,
             Step::Stop(position, kind) => self.stop(position, kind, want.is_none()).await,
             Step::StopSandbox => self.stop_sandbox().await,
-            Step::GiveUp(stop_reason) => self.base.give_up(&stop_reason),
+            Step::Abort(stop_reason) => self.base.abort_task(&stop_reason),
             Step::Remove => self.remove().await,
             Step::Wait(reason) => {
                 // A stop that keeps failing must back off, and keep its error.
@@ -277,7 +277,7 @@ impl PodWorker {
                     self.base.backoff.reset();
                 }
                 if !(is_stopping && is_ending) {
-                    self.base.explain(reason.unwrap_or_default());
+                    self.base.report_reason(reason.unwrap_or_default());
                 }
                 self.changed(is_ending).await;
             }
@@ -293,13 +293,13 @@ impl PodWorker {
             || !self.config.spec.semantics().waits_for_ports
             || current.is_some_and(|it| it.phase == Phase::Running(Health::Healthy));
         // The ports are read even without a wait, to learn whether they accept IPv6.
-        let within = if is_checked || self.has_adopted {
+        let timeout = if is_checked || self.has_adopted {
             Duration::ZERO
         } else {
-            self.base.shared.listen_within
+            self.base.shared.listen_timeout
         };
         let port_wait = PortWait {
-            published: within,
+            published: timeout,
             waits_for_routes: !self.has_adopted && self.config.spec.semantics().waits_for_ports,
         };
         self.base.listen(&self.config, port_wait).await;

@@ -9,12 +9,12 @@ use swarmr_spec::container::Mount;
 use swarmr_spec::mount_options::MountOption;
 
 use super::PodWorker;
-use super::launch::Obstacle;
+use super::launch::LaunchError;
 use super::volumes::AnyError;
 
 /// A mount whose target is inside a read-only task volume, where the engine cannot create it.
 #[derive(Debug, PartialEq, Eq)]
-struct Nested {
+struct NestedMount {
     /// The task volume's directory on the host.
     root: PathBuf,
     path: PathBuf,
@@ -24,7 +24,10 @@ struct Nested {
 
 impl PodWorker {
     /// Creates the missing sources of host paths that ask for it, which older engines cannot.
-    pub(super) async fn create_host_paths(&mut self, mounts: &mut [Mount]) -> Result<(), Obstacle> {
+    pub(super) async fn create_host_paths(
+        &mut self,
+        mounts: &mut [Mount],
+    ) -> Result<(), LaunchError> {
         for mount in mounts {
             let creates = mount.remove_option(MountOption::CreateMountpoint);
             if creates != Some(true.into()) || self.base.shared.storage.is_none() {
@@ -50,7 +53,7 @@ impl PodWorker {
         &mut self,
         mounts: &[Mount],
         task_volumes: &[&str],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), LaunchError> {
         for mount in mounts {
             if let Some(nested) = nested(mount, mounts, task_volumes) {
                 let action = format!("create the mount point {}", mount.target);
@@ -61,21 +64,21 @@ impl PodWorker {
     }
 }
 
-fn nested(inner: &Mount, mounts: &[Mount], task_volumes: &[&str]) -> Option<Nested> {
+fn nested(inner: &Mount, mounts: &[Mount], task_volumes: &[&str]) -> Option<NestedMount> {
     let around = mounts.iter().filter_map(|outer| {
         let path = Path::new(&inner.target).strip_prefix(&outer.target).ok()?;
         path.file_name().map(|_| (outer, path))
     });
     let (outer, path) = around.min_by_key(|(_, path)| path.components().count())?;
     let is_bind = inner.kind.as_deref() == Some("bind");
-    (outer.read_only && task_volumes.contains(&outer.target.as_str())).then(|| Nested {
+    (outer.read_only && task_volumes.contains(&outer.target.as_str())).then(|| NestedMount {
         root: outer.source.clone().into(),
         path: path.to_owned(),
         source: is_bind.then(|| inner.source.clone().into()),
     })
 }
 
-impl Nested {
+impl NestedMount {
     /// Blocks. Another container may write to the volume, so no link is followed out of it.
     fn create(&self) -> Result<(), AnyError> {
         let open =

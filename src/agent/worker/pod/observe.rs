@@ -10,7 +10,7 @@ use swarmr_state::assignment::DesiredPhase;
 use tokio::time::Instant;
 
 use super::checks::Monitor;
-use super::{Live, PodWorker};
+use super::{MemberRuntime, PodWorker};
 use crate::task::config::stage_of;
 use crate::task::pod::record::{Checks, Exit, ExitKind, Instance, MemberRecord};
 use crate::task::pod::restart::Run;
@@ -34,7 +34,7 @@ impl PodWorker {
             self.update_plain_record();
         }
         if self.pod.running().next().is_some() {
-            self.base.running_in = self.base.engine_epoch();
+            self.base.running_epoch = self.base.engine_epoch();
         }
         if let Err(error) = self.guard(None).await {
             tracing::warn!(task = %self.base.task, %error, "cannot register the containers for fencing in the data plane: only the daemon enforces it");
@@ -54,12 +54,12 @@ impl PodWorker {
         found.into_iter().for_each(|view| self.adopt(view));
         if let Some(sandbox) = self.pod.sandbox.clone() {
             let view = runtime.inspect(&sandbox.id).await?;
-            self.pod.sandbox = self.seen(sandbox, view);
+            self.pod.sandbox = self.observe_instance(sandbox, view);
         }
         for position in 0..self.members.len() {
             if let Some(known) = self.pod.members[position].current.clone() {
                 let view = runtime.inspect(&known.id).await?;
-                self.see(position, known, view).await?;
+                self.observe_member(position, known, view).await?;
             }
         }
         self.unadopted.clear();
@@ -96,7 +96,7 @@ impl PodWorker {
                     let older = member.previous.take().map(|it| it.id.to_string());
                     self.base.leftovers.extend(older);
                 }
-                member.vacate(restarts);
+                member.reset_for_restart(restarts);
                 member.current = Some(Instance::created(view.id));
             }
             Phase::Exited { code, .. } if restarts + 1 == member.restarts => {
@@ -118,7 +118,11 @@ impl PodWorker {
     }
 
     /// Returns what has become of a container, or `None` if it was removed before it ever ran.
-    fn seen(&mut self, known: Instance, view: Option<ContainerView>) -> Option<Instance> {
+    fn observe_instance(
+        &mut self,
+        known: Instance,
+        view: Option<ContainerView>,
+    ) -> Option<Instance> {
         let (pid, phase) = match (view, known.phase) {
             (Some(view), _) => {
                 self.address = self.address.or(view.addresses.into_values().next());
@@ -139,7 +143,7 @@ impl PodWorker {
         Some(Instance { id, pid, phase })
     }
 
-    async fn see(
+    async fn observe_member(
         &mut self,
         position: usize,
         mut known: Instance,
@@ -148,19 +152,19 @@ impl PodWorker {
         let had_exited = self.pod.members[position].exit.is_some();
         let had_run = known.runs();
         let was_removed = view.is_none();
-        if was_removed && self.live[position].owes_hooks {
+        if was_removed && self.live[position].post_start_pending {
             // It was started and removed between two inspections.
             known.phase = Phase::Running(Health::Unchecked);
         }
         let current = self
-            .seen(known.clone(), view)
+            .observe_instance(known.clone(), view)
             .or(had_exited.then_some(known));
         match &current {
             _ if had_exited => self.resume_backoff(position),
             Some(current) if current.runs() && self.is_plain => {
-                self.see_running_plain(position, current)
+                self.observe_running_plain(position, current)
             }
-            Some(current) if current.runs() => self.see_running(position, current, had_run),
+            Some(current) if current.runs() => self.observe_running(position, current, had_run),
             Some(Instance {
                 id,
                 phase: phase @ Phase::Exited { code, .. },
@@ -199,18 +203,18 @@ impl PodWorker {
     }
 
     /// A plain task has no probes or hooks, so only the engine's health check counts.
-    fn see_running_plain(&mut self, position: usize, current: &Instance) {
+    fn observe_running_plain(&mut self, position: usize, current: &Instance) {
         let checks = &mut self.pod.members[position].checks;
         checks.has_started = true;
         checks.ready = Some(true);
-        self.live[position].owes_hooks = false;
+        self.live[position].post_start_pending = false;
         let is_unhealthy = current.phase == Phase::Running(Health::Unhealthy);
         if is_unhealthy && !self.is_stopped() && self.base.record.stop_reason.is_none() {
-            self.base.give_up(UNHEALTHY);
+            self.base.abort_task(UNHEALTHY);
         }
     }
 
-    fn see_running(&mut self, position: usize, current: &Instance, had_run: bool) {
+    fn observe_running(&mut self, position: usize, current: &Instance, had_run: bool) {
         let member = &mut self.pod.members[position];
         let live = &mut self.live[position];
         if current.phase == Phase::Running(Health::Unhealthy) {
@@ -225,7 +229,7 @@ impl PodWorker {
         let now = self.base.shared.clock.now();
         let age = (now - *member.started_at.get_or_insert(now)).to_std();
         live.running_since = Instant::now().checked_sub(age).or(Some(Instant::now()));
-        let runs_hooks = std::mem::take(&mut live.owes_hooks);
+        let runs_hooks = std::mem::take(&mut live.post_start_pending);
         if runs_hooks {
             member.checks.ready = Some(false);
             self.pod.listens = false;
@@ -270,10 +274,10 @@ impl PodWorker {
             at,
             restart_at: delay.map(|delay| at + delay),
         });
-        *live = Live {
+        *live = MemberRuntime {
             restart_at: delay.map(|delay| Instant::now() + delay.to_std()),
             is_stopping: live.is_stopping,
-            ..Live::default()
+            ..MemberRuntime::default()
         };
         if self.members[position].role == ContainerRole::Init {
             // The images of the next containers were unused so far, and may have been pruned.

@@ -93,8 +93,8 @@ impl PodWorker {
             statuses.put(self.base.task, record);
         }
         if runs || record.was_started() {
-            let is_doomed = record.has_ended() || record.stop_reason.is_some();
-            statuses.set_dead(self.base.task, !runs || is_doomed);
+            let is_terminating = record.has_ended() || record.stop_reason.is_some();
+            statuses.set_dead(self.base.task, !runs || is_terminating);
         }
     }
 }

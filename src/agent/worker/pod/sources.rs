@@ -11,7 +11,7 @@ use swarmr_spec::extension::TaskVolume;
 use tokio::time::Instant;
 
 use super::PodWorker;
-use super::launch::Obstacle;
+use super::launch::LaunchError;
 use crate::task::files::FileError;
 use crate::task::values::Values;
 use crate::worker::container::{desired_container, fields};
@@ -43,7 +43,7 @@ impl PodWorker {
             return;
         }
         self.refresh_at = None;
-        let mut results = vec![self.keep_payloads().await];
+        let mut results = vec![self.retain_payloads().await];
         let config = self.config.clone();
         for volume in config
             .spec
@@ -56,10 +56,12 @@ impl PodWorker {
         for result in results {
             let error = match result {
                 // A directory keeps its files while a new version is not available.
-                Ok(()) | Err(Obstacle::Awaited(_) | Obstacle::Unwanted) => continue,
-                Err(Obstacle::Engine(error)) => error.to_string(),
+                Ok(()) | Err(LaunchError::Awaited(_) | LaunchError::Cancelled) => continue,
+                Err(LaunchError::Engine(error)) => error.to_string(),
                 Err(
-                    Obstacle::Fatal(error) | Obstacle::NoImage(error) | Obstacle::Volume(error),
+                    LaunchError::Fatal(error)
+                    | LaunchError::NoImage(error)
+                    | LaunchError::Volume(error),
                 ) => error,
             };
             tracing::warn!(task = %config.task, error, "cannot update the task's secrets and configs; retrying");
@@ -67,7 +69,7 @@ impl PodWorker {
         }
     }
 
-    async fn keep_payloads(&mut self) -> Result<(), Obstacle> {
+    async fn retain_payloads(&mut self) -> Result<(), LaunchError> {
         if !self.pod.shares_namespaces || self.config.files.is_empty() {
             return Ok(());
         }
@@ -79,7 +81,7 @@ impl PodWorker {
             }
         }
         let confinement = self.confinement().await?;
-        let kept = memory.keep_payloads(task, &self.config.files, confinement);
+        let kept = memory.retain_payloads(task, &self.config.files, confinement);
         Ok(kept.map_err(FileError::memory)?)
     }
 
@@ -87,16 +89,16 @@ impl PodWorker {
     pub(super) async fn publish_directory(
         &mut self,
         volume: &TaskVolume,
-    ) -> Result<Option<PathBuf>, Obstacle> {
+    ) -> Result<Option<PathBuf>, LaunchError> {
         let confinement = self.shared_confinement().await?;
         let config = &self.config;
-        let machine = self.machine();
+        let node_description = self.node_description();
         let values = Values {
             config,
-            fields: &fields(config, &machine),
-            machine: &machine,
+            fields: &fields(config, &node_description),
+            node_description: &node_description,
         };
-        let main = desired_container(config, &machine, u32::MAX)?;
+        let main = desired_container(config, &node_description, u32::MAX)?;
         let memory = &self.base.shared.memory;
         let name = format!("directory-{}", volume.name);
         let files = match values.directory(volume, &main.spec) {

@@ -10,7 +10,7 @@ use swarmr_state::objects::task::{ContainerPhase, ContainerReport, ContainerStat
 use tokio::time::Instant;
 
 use super::blocked::Blocked;
-use super::{Live, PodWorker};
+use super::{MemberRuntime, PodWorker};
 use crate::task::pod::Member;
 use crate::task::pod::record::MemberRecord;
 use crate::task::step::{MemberState, SandboxState, Status, StepInput};
@@ -58,7 +58,7 @@ impl PodWorker {
         let reason = match input.first_unready() {
             _ if is_ending => "the task is stopping or has stopped".to_owned(),
             Some(_) if may_be_ready => return None,
-            Some(member) => member.explained(),
+            Some(member) => member.qualified_reason(),
             None if self.pod.listens => String::new(),
             None if self.has_adopted => return None,
             None => match self.base.readiness.waiting_reason() {
@@ -111,8 +111,8 @@ impl PodWorker {
                 // is numbered by the clock, as are all changes. The status table keeps the numbers
                 // rising if the clock is set back.
                 let is_first = !std::mem::replace(&mut self.has_published_detail, true);
-                let is_news = is_first || status != before;
-                if let Some(detail) = status.detail.as_mut().filter(|_| is_news) {
+                let is_changed = is_first || status != before;
+                if let Some(detail) = status.detail.as_mut().filter(|_| is_changed) {
                     let microseconds = self.base.shared.clock.now().0 / 1_000;
                     detail.sequence = u64::try_from(microseconds).unwrap_or(0);
                 }
@@ -132,13 +132,13 @@ impl PodWorker {
     }
 }
 
-fn status(record: &MemberRecord, live: &Live) -> Status {
-    let is_doomed = record.exit.is_some() || record.checks.stop_reason.is_some();
+fn status(record: &MemberRecord, live: &MemberRuntime) -> Status {
+    let is_terminating = record.exit.is_some() || record.checks.stop_reason.is_some();
     match &record.exit {
         // It counts as running until the call returns, so that its result is never taken for that
         // of a later container.
         _ if live.is_stopping => Status::Stopping,
-        _ if record.runs() && is_doomed => Status::Doomed,
+        _ if record.runs() && is_terminating => Status::MustStop,
         Some(exit) if exit.restart_at.is_some() => match live.restart_at {
             Some(_) => Status::BackingOff,
             None => Status::RestartDue,
@@ -164,7 +164,7 @@ fn reason<'a>(
     role: ContainerRole,
     status: Status,
     record: &'a MemberRecord,
-    live: &'a Live,
+    live: &'a MemberRuntime,
 ) -> Cow<'a, str> {
     if let Some(exit) = &record.exit {
         let how = exit.error.as_deref().unwrap_or("completed");
@@ -180,7 +180,7 @@ fn reason<'a>(
     Cow::Borrowed(match status {
         Status::NeedsImage => "waiting for its image",
         Status::Absent | Status::Created => "waiting to be started",
-        Status::Doomed | Status::Stopping => checks.stop_reason.as_deref().unwrap_or("stopping"),
+        Status::MustStop | Status::Stopping => checks.stop_reason.as_deref().unwrap_or("stopping"),
         _ if role == ContainerRole::Init => "waiting for it to complete",
         Status::Ready => "",
         _ if !checks.reason.is_empty() => &checks.reason,
@@ -194,7 +194,7 @@ fn reason<'a>(
 fn code(
     phase: ContainerPhase,
     record: &MemberRecord,
-    live: &Live,
+    live: &MemberRuntime,
     waiting: &'static str,
 ) -> &'static str {
     match (phase, &record.exit) {

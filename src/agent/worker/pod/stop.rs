@@ -39,7 +39,7 @@ impl PodWorker {
         let since = since.unwrap_or_else(Instant::now);
         let left = move || grace.saturating_sub(since.elapsed());
         let live = &mut self.live[position];
-        let hooks = if kind == StopKind::AtOnce || live.has_run_pre_stop {
+        let hooks = if kind == StopKind::Immediate || live.has_run_pre_stop {
             Vec::new()
         } else {
             self.members[position].options.pre_stop.clone()

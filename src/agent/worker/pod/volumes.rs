@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use super::PodWorker;
 use super::desired::{desired_member, held_path};
-use super::launch::Obstacle;
+use super::launch::LaunchError;
 use crate::task::pod::fs_group;
 use crate::task::workload::environment::{Environment, Text};
-use crate::worker::image::unwanted;
+use crate::worker::image::wait_until_cancelled;
 use crate::worker::memory::bind_mount;
 use crate::worker::storage::Scratch;
 
@@ -51,15 +51,15 @@ impl PodWorker {
     pub(super) async fn mount_volumes(
         &mut self,
         position: usize,
-        want: &mut DesiredContainer,
+        desired: &mut DesiredContainer,
         mut environment: Option<Environment>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), LaunchError> {
         let is_kubernetes = environment.is_some();
         let mut expand = |path: &str| match &mut environment {
             Some(environment) => environment.expand_path(path),
             None => Ok(Text::plain(path)),
         };
-        let mounts = &mut want.spec.mounts;
+        let mounts = &mut desired.spec.mounts;
         for (index, mount) in mounts.iter_mut().enumerate() {
             let Some(path) = mount.sub_path().filter(|_| mount.is_named_volume()) else {
                 continue;
@@ -75,7 +75,7 @@ impl PodWorker {
         let requested = self.members[position].options.volume_mounts.clone();
         for mount in &requested {
             let mut volumes = config.spec.task_volumes().iter();
-            let unknown = || Obstacle::Fatal(format!("the task has no volume {}", mount.name));
+            let unknown = || LaunchError::Fatal(format!("the task has no volume {}", mount.name));
             let volume = volumes
                 .find(|it| it.name == mount.name)
                 .ok_or_else(unknown)?;
@@ -109,7 +109,7 @@ impl PodWorker {
     }
 
     /// Gives the named volumes that a container can write to the task's group.
-    pub(super) async fn set_groups(&mut self, position: usize) -> Result<(), Obstacle> {
+    pub(super) async fn set_groups(&mut self, position: usize) -> Result<(), LaunchError> {
         let group = fs_group(&self.config.spec);
         let Some(group) = group.filter(|_| self.base.shared.storage.is_some()) else {
             return Ok(());
@@ -141,15 +141,15 @@ impl PodWorker {
     }
 
     /// Returns the named volumes that a container can write.
-    fn written_volumes(&self, position: usize) -> Result<Vec<String>, Obstacle> {
+    fn written_volumes(&self, position: usize) -> Result<Vec<String>, LaunchError> {
         let member = &self.members[position];
-        let want = desired_member(&self.config, &self.machine(), member, None)?;
-        let mounts = want.spec.mounts.into_iter();
+        let desired = desired_member(&self.config, &self.node_description(), member, None)?;
+        let mounts = desired.spec.mounts.into_iter();
         let written = mounts.filter(|mount| mount.is_named_volume() && !mount.read_only);
         Ok(written.map(|mount| mount.source).collect())
     }
 
-    async fn scratch(&mut self, volume: &TaskVolume) -> Result<Option<PathBuf>, Obstacle> {
+    async fn scratch(&mut self, volume: &TaskVolume) -> Result<Option<PathBuf>, LaunchError> {
         let Some(storage) = self.base.shared.storage.clone() else {
             return Ok(None);
         };
@@ -163,12 +163,13 @@ impl PodWorker {
         };
         let failed = |error| format!("cannot create scratch volume {}: {error}", volume.name);
         let created = storage.scratch(self.base.task, scratch).map_err(failed);
-        created.map(Some).map_err(Obstacle::Fatal)
+        created.map(Some).map_err(LaunchError::Fatal)
     }
 
-    async fn held(&self, name: &str) -> Result<HeldVolume, Obstacle> {
+    async fn held(&self, name: &str) -> Result<HeldVolume, LaunchError> {
         let volume = self.base.shared.runtime.inspect_volume(name).await?;
-        let volume = volume.ok_or_else(|| Obstacle::Fatal(format!("volume {name} was removed")))?;
+        let volume =
+            volume.ok_or_else(|| LaunchError::Fatal(format!("volume {name} was removed")))?;
         let pid = self.pod.sandbox.as_ref().map_or(0, |sandbox| sandbox.pid);
         let in_sandbox = format!("/proc/{pid}/root{}", held_path(name));
         Ok(HeldVolume {
@@ -184,7 +185,7 @@ impl PodWorker {
         volume: HeldVolume,
         (name, sub_path): (&str, &Text),
         creates: bool,
-    ) -> Result<Option<PathBuf>, Obstacle> {
+    ) -> Result<Option<PathBuf>, LaunchError> {
         let Some(storage) = self.base.shared.storage.clone() else {
             return Ok(None);
         };
@@ -196,7 +197,9 @@ impl PodWorker {
             Ok(storage.bind(task, &format!("{position}-{index}"), &source)?)
         });
         match bound.await {
-            Err(Obstacle::Fatal(error)) => Err(Obstacle::Fatal(sub_path.mount_error(name, error))),
+            Err(LaunchError::Fatal(error)) => {
+                Err(LaunchError::Fatal(sub_path.mount_error(name, error)))
+            }
             bound => bound.map(Some),
         }
     }
@@ -206,11 +209,11 @@ impl PodWorker {
         &mut self,
         action: &str,
         work: impl FnOnce() -> Result<T, AnyError> + Send + 'static,
-    ) -> Result<T, Obstacle> {
+    ) -> Result<T, LaunchError> {
         let result = tokio::select! {
             result = timeout(DEADLINE, spawn_blocking(work)) => result,
-            () = unwanted(&mut self.base.wanted, self.base.record.was_started()) => {
-                return Err(Obstacle::Unwanted);
+            () = wait_until_cancelled(&mut self.base.desired, self.base.record.was_started()) => {
+                return Err(LaunchError::Cancelled);
             }
         };
         let error = match result {
@@ -219,6 +222,6 @@ impl PodWorker {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("it took more than {DEADLINE:?}"),
         };
-        Err(Obstacle::Fatal(format!("cannot {action}: {error}")))
+        Err(LaunchError::Fatal(format!("cannot {action}: {error}")))
     }
 }

@@ -27,7 +27,7 @@ const MAX_CONNECTIONS: usize = 1280;
 /// Maximum number of accepted connections that wait for the API server.
 const QUEUE: usize = 16;
 /// Delay after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The temporary file name of a new socket, until its owner and mode are set.
 const STAGING: &str = "new";
 
@@ -261,7 +261,7 @@ async fn accept(listener: UnixListener, task: Arc<str>, server: mpsc::Sender<Tas
             }
             Err(error) => {
                 tracing::warn!(%task, %error, "cannot accept a connection on a task's socket");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }

@@ -27,11 +27,11 @@ pub(crate) fn publish(
 ) -> io::Result<()> {
     let mut keep = BTreeSet::new();
     for file in files {
-        keep.insert(first_name(&file.path)?);
+        keep.insert(first_component(&file.path)?);
     }
     let names = keep.clone();
     create_directory(root, confinement)?;
-    if !holds(&root.join(DATA), files) {
+    if !has_same_files(&root.join(DATA), files) {
         let version = format!("..{:016x}", rand::random::<u64>());
         create_directory(&root.join(&version), confinement)?;
         for file in files {
@@ -69,7 +69,7 @@ pub(crate) fn is_published(root: &Path) -> bool {
 
 /// Returns the first component of a file's path, after checking that the path stays in the
 /// directory.
-fn first_name(path: &str) -> io::Result<OsString> {
+fn first_component(path: &str) -> io::Result<OsString> {
     let components = || Path::new(path).components();
     let is_plain = components().all(|it| matches!(it, Component::Normal(_)));
     match components().next() {
@@ -78,11 +78,11 @@ fn first_name(path: &str) -> io::Result<OsString> {
     }
 }
 
-fn holds(directory: &Path, files: &[ContainerFile]) -> bool {
-    let is_there = |file: &ContainerFile| {
+fn has_same_files(directory: &Path, files: &[ContainerFile]) -> bool {
+    let is_current = |file: &ContainerFile| {
         fs::read(directory.join(&file.path)).is_ok_and(|data| data == *file.data.expose())
     };
-    count_files(directory).is_ok_and(|count| count == files.len()) && files.iter().all(is_there)
+    count_files(directory).is_ok_and(|count| count == files.len()) && files.iter().all(is_current)
 }
 
 fn count_files(directory: &Path) -> io::Result<usize> {

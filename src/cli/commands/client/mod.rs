@@ -180,7 +180,7 @@ async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
     clients.sort_by(|left, right| natural::compare(&left.name, &right.name));
     let now = context.now();
     let rows: Vec<Data> = clients.iter().map(|client| row(client, now)).collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)
 }
 
 fn row(client: &Client, now: Timestamp) -> Data {
@@ -244,7 +244,7 @@ mod tests {
     fn lifetimes_may_be_days() {
         assert_eq!(lifetime("2d").unwrap(), Nanos::from_secs(48 * 3600));
         assert_eq!(lifetime("1h30m").unwrap(), Nanos::from_secs(5400));
-        for (wrong, reason) in [
+        for (invalid, reason) in [
             ("", "invalid duration"),
             ("0", "a positive duration"),
             ("0d", "a positive duration"),
@@ -252,21 +252,21 @@ mod tests {
             ("d", "invalid duration"),
             ("soon", "invalid duration"),
         ] {
-            let error = lifetime(wrong).unwrap_err().to_string();
-            assert!(error.contains(reason), "{wrong}: {error}");
+            let error = lifetime(invalid).unwrap_err().to_string();
+            assert!(error.contains(reason), "{invalid}: {error}");
         }
     }
 
     #[test]
     fn default_port_is_added_to_addresses() {
-        for (address, whole) in [
+        for (address, expected) in [
             ("a.example", "a.example:2376"),
             ("a.example:1", "a.example:1"),
             ("fd00::1", "[fd00::1]:2376"),
             ("[fd00::1]", "[fd00::1]:2376"),
             ("[fd00::1]:1", "[fd00::1]:1"),
         ] {
-            assert_eq!(with_port(address, 2376), whole);
+            assert_eq!(with_port(address, 2376), expected);
         }
     }
 }

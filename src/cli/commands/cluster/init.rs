@@ -14,7 +14,7 @@ use crate::connect::context::Context;
 use crate::connect::docker_context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
-use crate::host::check::Expected;
+use crate::host::check::Requirements;
 use crate::host::launch;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
@@ -107,7 +107,7 @@ pub(crate) struct AddressFlags {
 
 pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> Result<(), Failure> {
     let request = request(&args)?;
-    let expected = Expected {
+    let expected = Requirements {
         listen_addr: args.addresses.listen_addr.clone(),
         data_path_port: request.data_path_port,
         address_pools: args.machine.address_pools(&args.default_addr_pool),
@@ -217,14 +217,14 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCli {
         #[command(flatten)]
         args: InitArgs,
     }
 
     fn parsed(words: &str) -> InitArgs {
         let words = std::iter::once("init").chain(words.split_whitespace());
-        Only::try_parse_from(words).unwrap().args
+        TestCli::try_parse_from(words).unwrap().args
     }
 
     #[test]
@@ -268,8 +268,8 @@ mod tests {
             serde_json::to_value(spec.swarmr).unwrap()
         };
         let chosen = own("--managers 3 --replace-manager-after 5m");
-        let wanted = json!({"Autopilot": {"Managers": 3, "ReplaceAfter": 300_000_000_000_i64}});
-        assert_eq!(chosen, wanted);
+        let expected = json!({"Autopilot": {"Managers": 3, "ReplaceAfter": 300_000_000_000_i64}});
+        assert_eq!(chosen, expected);
         assert_eq!(own("--managers 0"), json!({}));
     }
 
@@ -293,7 +293,7 @@ mod tests {
             ("--managers 4", "invalid value '4'"),
         ] {
             let words = std::iter::once("init").chain(words.split_whitespace());
-            let error = Only::try_parse_from(words)
+            let error = TestCli::try_parse_from(words)
                 .map(drop)
                 .unwrap_err()
                 .to_string();

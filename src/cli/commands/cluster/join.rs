@@ -12,7 +12,7 @@ use crate::connect::context::Context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::connect::{docker_context, input};
-use crate::host::check::Expected;
+use crate::host::check::Requirements;
 use crate::host::launch;
 use crate::output::failure::Failure;
 
@@ -49,10 +49,10 @@ pub(crate) async fn run(context: &Context, global: &Global, args: JoinArgs) -> R
         join_token: token(&args)?,
         availability: args.addresses.availability,
     };
-    let expected = Expected {
+    let expected = Requirements {
         listen_addr: args.addresses.listen_addr.clone(),
         data_path_port: args.machine.data_path_port(0),
-        ..Expected::default()
+        ..Requirements::default()
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
     context
@@ -120,8 +120,8 @@ mod tests {
             ("[::1]", "[::1]:2377"),
             ("fd00::1", "[fd00::1]:2377"),
         ];
-        for (remote, want) in table {
-            assert_eq!(with_port(remote), want);
+        for (remote, expected) in table {
+            assert_eq!(with_port(remote), expected);
         }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) async fn unlock(context: &Context) -> Result<(), Failure> {
 
 async fn read_key() -> Result<String, Failure> {
     let failed = |error| Failure::error(format!("standard input: {error}"));
-    let text = if terminal::is_input() {
+    let text = if terminal::stdin_is_terminal() {
         let typed = terminal::prompt_hidden("Please enter unlock key: ").await;
         let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
         typed.map_err(failed)?.ok_or_else(interrupted)?

@@ -19,8 +19,8 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
     let report: StatusReport = context.get(&["swarmr", "v1", "status"], &[]).await?;
-    let here = report.node.as_str();
-    let others = report.managers.iter().filter(|node| node.id != here);
+    let local_node = report.node.as_str();
+    let others = report.managers.iter().filter(|node| node.id != local_node);
     let others = others.filter(|node| report.role == "manager" && !node.addr.is_empty());
     let others: Vec<String> = others
         .map(|node| match node.hostname.as_str() {

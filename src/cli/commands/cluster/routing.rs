@@ -89,14 +89,14 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCli {
         #[command(flatten)]
         flags: RoutingFlags,
     }
 
     fn apply(spec: &mut ClusterSpec, line: &str) {
-        let only = Only::try_parse_from(format!("update {line}").split(' ')).unwrap();
-        only.flags.apply(spec).unwrap();
+        let cli = TestCli::try_parse_from(format!("update {line}").split(' ')).unwrap();
+        cli.flags.apply(spec).unwrap();
     }
 
     #[test]
@@ -133,6 +133,6 @@ mod tests {
         apply(&mut spec, "--domain= --access-log=false --trusted-proxy=");
         apply(&mut spec, "--acme-directory= --acme-email= --acme-root=");
         assert_eq!(*spec.routing(), ports);
-        assert!(Only::try_parse_from(["update", "--http-port", "0"]).is_err());
+        assert!(TestCli::try_parse_from(["update", "--http-port", "0"]).is_err());
     }
 }

@@ -202,14 +202,14 @@ impl SettingFlags {
         if self.managers.is_none() && self.replace_manager_after.is_none() {
             return Ok(());
         }
-        let own = spec.swarmr.get_or_insert_default();
+        let extension = spec.swarmr.get_or_insert_default();
         match self.managers {
             None => {}
-            Some(0) => own.autopilot = None,
-            Some(managers) => own.autopilot.get_or_insert_default().managers = managers,
+            Some(0) => extension.autopilot = None,
+            Some(managers) => extension.autopilot.get_or_insert_default().managers = managers,
         }
         if let Some(length) = self.replace_manager_after {
-            let autopilot = own.autopilot.as_mut().ok_or_else(|| {
+            let autopilot = extension.autopilot.as_mut().ok_or_else(|| {
                 Failure::usage("--replace-manager-after requires autopilot, which is disabled")
                     .next("Enable it with --managers.")
             })?;
@@ -250,21 +250,21 @@ impl SettingFlags {
         if self.api_port.is_none() && self.api_name.is_empty() && self.operator_mount.is_empty() {
             return Ok(());
         }
-        let own = spec.swarmr.get_or_insert_default();
+        let extension = spec.swarmr.get_or_insert_default();
         match self.api_port {
             None => {}
-            Some(0) => own.remote_api = None,
-            Some(port) => own.remote_api.get_or_insert_default().port = port,
+            Some(0) => extension.remote_api = None,
+            Some(port) => extension.remote_api.get_or_insert_default().port = port,
         }
         if !self.api_name.is_empty() {
-            let remote = own.remote_api.as_mut().ok_or_else(|| {
+            let remote = extension.remote_api.as_mut().ok_or_else(|| {
                 Failure::usage("--api-name requires the remote API, which is disabled")
                     .next("Enable it with --api-port.")
             })?;
             remote.names.clone_from(&self.api_name);
         }
         if !self.operator_mount.is_empty() {
-            own.operator_mounts.clone_from(&self.operator_mount);
+            extension.operator_mounts.clone_from(&self.operator_mount);
         }
         Ok(())
     }

@@ -59,11 +59,11 @@ pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failur
     let mut swarm = get_swarm(context).await?;
     if args.rotate {
         let version = swarm.meta.version.index.to_string();
-        let which = match args.role {
+        let rotate_parameter = match args.role {
             Role::Worker => "rotateWorkerToken",
             Role::Manager => "rotateManagerToken",
         };
-        let query = [("version", version.as_str()), (which, "true")];
+        let query = [("version", version.as_str()), (rotate_parameter, "true")];
         context
             .client
             .post_bytes(&target(&["swarm", "update"], &query), &swarm.spec)

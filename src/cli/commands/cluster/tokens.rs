@@ -94,8 +94,10 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         return context.print(&format!("{}\n", created.token));
     }
     let info = context.swarm_info().await?;
-    let here: Node = context.get(&["nodes", &info.node_id], &[]).await?;
-    let addr = here.manager_status.map_or(info.node_addr, |it| it.addr);
+    let local_node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
+    let addr = local_node
+        .manager_status
+        .map_or(info.node_addr, |it| it.addr);
     context.print(&instructions(created.role, &created.token, &addr))
 }
 
@@ -103,7 +105,7 @@ async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
     let tokens: Vec<Token> = context.list(&PATH, &args.filters).await?;
     let now = context.now();
     let rows: Vec<Data> = tokens.iter().map(|token| row(token, now)).collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)
 }
 
 fn row(token: &Token, now: Timestamp) -> Data {

@@ -21,15 +21,19 @@ impl Contents {
     pub(super) fn read(
         named: &[(String, String)],
         dir: Option<&Path>,
-        old: &Swarm,
+        docker_swarm: &Swarm,
     ) -> Result<Self, Failure> {
-        let known: BTreeSet<&String> = old.secrets.iter().map(|it| &it.spec.name).collect();
+        let known: BTreeSet<&String> = docker_swarm
+            .secrets
+            .iter()
+            .map(|it| &it.spec.name)
+            .collect();
         let mut files: BTreeMap<&String, PathBuf> = BTreeMap::new();
         if let Some(dir) = dir {
             let listed = fs::read_dir(dir);
             listed.map_err(|error| Failure::error(format!("{}: {error}", dir.display())))?;
-            let there = known.iter().map(|name| (*name, dir.join(name)));
-            files.extend(there.filter(|(_, file)| file.is_file()));
+            let candidates = known.iter().map(|name| (*name, dir.join(name)));
+            files.extend(candidates.filter(|(_, file)| file.is_file()));
         }
         for (name, file) in named {
             if !known.contains(name) {
@@ -85,12 +89,12 @@ impl Contents {
 
 /// Reads a line from the terminal with echo off. Restores echo even after an interrupt.
 async fn read_hidden_line() -> Result<String, Failure> {
-    let shows = |word: &str| {
+    let run_stty = |word: &str| {
         let mut stty = Command::new("stty");
         let status = stty.arg(word).stdin(Stdio::inherit()).status();
         status.is_ok_and(|status| status.success())
     };
-    if !shows("-echo") {
+    if !run_stty("-echo") {
         return Err(Failure::error("cannot disable terminal echo")
             .next("Provide the content with --secret NAME=FILE."));
     }
@@ -106,7 +110,7 @@ async fn read_hidden_line() -> Result<String, Failure> {
         read = line => read.ok(),
         _ = tokio::signal::ctrl_c() => None,
     };
-    shows("echo");
+    run_stty("echo");
     match read {
         Some(Ok(line)) => Ok(line.trim_end_matches(['\r', '\n']).to_owned()),
         Some(Err(error)) => Err(Failure::error(format!("standard input: {error}"))),

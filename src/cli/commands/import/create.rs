@@ -23,12 +23,12 @@ pub(super) struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// Creates the plan's objects, skipping services that are not `wanted`, and waits for the new
+    /// Creates the plan's objects, skipping services that are not `should_create`, and waits for the new
     /// services to converge.
     pub(super) async fn create_objects(
         &self,
         plan: &Plan,
-        wanted: impl Fn(&str) -> bool,
+        should_create: impl Fn(&str) -> bool,
     ) -> Result<(), Failure> {
         let mut services = Vec::new();
         for item in &plan.items {
@@ -37,7 +37,7 @@ impl Importer<'_> {
             };
             match item.kind {
                 Kind::Node => self.label(body).await?,
-                Kind::Service if !wanted(&item.name) => {}
+                Kind::Service if !should_create(&item.name) => {}
                 Kind::Service => services.push((&item.name, self.service(item, body).await?)),
                 Kind::Network | Kind::Config | Kind::Secret => self.create(item, body).await?,
             }

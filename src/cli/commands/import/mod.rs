@@ -63,12 +63,13 @@ pub(crate) struct ImportArgs {
 
 pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failure> {
     let source = args.source.open(context)?;
-    let old = source.read().await?;
+    let docker_swarm = source.read().await?;
     if let Some(file) = &args.save {
-        return source::save(&old, file);
+        return source::save(&docker_swarm, file);
     }
     let named = |names: &[String]| {
-        import::chosen(&old, names).map_err(|unknown| Failure::new(Exit::NotFound, unknown))
+        import::chosen(&docker_swarm, names)
+            .map_err(|unknown| Failure::new(Exit::NotFound, unknown))
     };
     if !args.undo.is_empty() {
         let live = source.live("--undo")?;
@@ -82,31 +83,37 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         .await;
     }
     if args.finish {
-        return moving::finish(context, source.live("--finish")?, &old, args.dry_run).await;
+        return moving::finish(
+            context,
+            source.live("--finish")?,
+            &docker_swarm,
+            args.dry_run,
+        )
+        .await;
     }
-    let here = match source::cluster(context).await {
+    let destination = match source::cluster(context).await {
         Err(ClientError::NotRunning { .. }) if args.dry_run => {
             context
                 .say("swarmr is not running: showing the plan for an import into an empty cluster");
             Swarm::default()
         }
-        here => here?,
+        destination => destination?,
     };
-    let mut contents = Contents::read(&args.secret, args.secrets_dir.as_deref(), &old)?;
+    let mut contents = Contents::read(&args.secret, args.secrets_dir.as_deref(), &docker_swarm)?;
     let mut options = ImportOptions {
         contents: contents.names(),
         moved: named(&args.moves)?,
         keeps_subnets: args.keep_subnets,
         with_jobs: args.jobs,
     };
-    let mut plan = import::plan(&old, &here, &options);
+    let mut plan = import::plan(&docker_swarm, &destination, &options);
     if !args.dry_run
         && contents
             .prompt_for_missing(context, &plan.lacking())
             .await?
     {
         options.contents = contents.names();
-        plan = import::plan(&old, &here, &options);
+        plan = import::plan(&docker_swarm, &destination, &options);
     }
     context.print(&SafeText::lines_of(
         plan.items.iter().flat_map(import::Item::lines),
@@ -121,23 +128,28 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         // Fail early, because a partial move would separate services that belong together.
         lacking(&plan)?;
     }
-    let moves = import::moves(&old, &movable(&plan, &options.moved), plan.is_alongside);
+    let moves = import::moves(
+        &docker_swarm,
+        &movable(&plan, &options.moved),
+        plan.is_alongside,
+    );
     for step in &moves {
         context.print(&SafeText::lines_of(step.lines()))?;
     }
     if plan.changes() == 0 && moves.is_empty() {
         context.say("nothing to change");
     } else if !args.dry_run {
-        let job = create::Importer {
+        let importer = create::Importer {
             context,
             contents: &contents,
             timeout: args.timeout,
         };
         let moved: BTreeSet<&str> = moves.iter().map(|it| it.service.as_str()).collect();
-        job.create_objects(&plan, |service| !moved.contains(service))
+        importer
+            .create_objects(&plan, |service| !moved.contains(service))
             .await?;
         if !moves.is_empty() {
-            moving::move_all(&job, source.live("--move")?, &plan, &moves).await?;
+            moving::move_all(&importer, source.live("--move")?, &plan, &moves).await?;
         }
     }
     lacking(&plan)

@@ -30,64 +30,64 @@ const ATTEMPTS: usize = 8;
 /// Moves the services in order and stops at the first failure. The rest keep running in Docker
 /// Swarm.
 pub(super) async fn move_all(
-    job: &Importer<'_>,
-    old: &Context,
+    importer: &Importer<'_>,
+    docker_swarm: &Context,
     plan: &Plan,
     moves: &[Move],
 ) -> Result<(), Failure> {
     for step in moves {
         let name = &step.service;
-        move_one(job, old, plan, step).await.map_err(|failure| {
+        move_one(importer, docker_swarm, plan, step).await.map_err(|failure| {
             let earlier = SafeText::lines_of(&failure.next);
             failure.next(earlier.then(&format!(
                 "Use \"--undo {name}\" instead of \"--move {name}\" to revert the move, or repeat the command \
                  to resume it."
             )))
         })?;
-        job.context.say(&format!("service {name} was moved"));
+        importer.context.say(&format!("service {name} was moved"));
     }
     Ok(())
 }
 
 async fn move_one(
-    job: &Importer<'_>,
-    old: &Context,
+    importer: &Importer<'_>,
+    docker_swarm: &Context,
     plan: &Plan,
     step: &Move,
 ) -> Result<(), Failure> {
-    let time_limit = job.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
+    let time_limit = importer.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     if step.stops_first.is_some() {
-        stop(old, &step.service, time_limit).await?;
+        stop(docker_swarm, &step.service, time_limit).await?;
     }
-    start(job, plan, &step.service).await?;
+    start(importer, plan, &step.service).await?;
     if step.stops_first.is_none() {
-        stop(old, &step.service, time_limit).await?;
+        stop(docker_swarm, &step.service, time_limit).await?;
     }
     if step.ports.is_empty() {
         Ok(())
     } else {
-        take_ports(job.context, &step.ports).await
+        wait_for_ports(importer.context, &step.ports).await
     }
 }
 
 /// Creates the service in swarmr, unless an earlier import did, and waits until it runs.
-async fn start(job: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
+async fn start(importer: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
     let mut items = plan.items.iter();
     let item = items.find(|it| it.kind == Kind::Service && it.name == name);
     let id = match item.map(|it| (it, &it.fate)) {
-        Some((item, ImportAction::Made(body))) => job.service(item, body).await?,
+        Some((item, ImportAction::Made(body))) => importer.service(item, body).await?,
         _ => {
-            let service: Value = job.context.get(&["services", name], &[]).await?;
+            let service: Value = importer.context.get(&["services", name], &[]).await?;
             id_of(&service).to_owned()
         }
     };
-    job.wait(name, &id).await
+    importer.wait(name, &id).await
 }
 
 /// Stops all tasks of a Docker Swarm service and waits for them to exit.
-async fn stop(old: &Context, name: &str, time_limit: Duration) -> Result<(), Failure> {
-    let id = change(old, name, parked).await?;
-    wait_for_tasks(old, &id, time_limit, "have not stopped", |tasks| {
+async fn stop(docker_swarm: &Context, name: &str, time_limit: Duration) -> Result<(), Failure> {
+    let id = change(docker_swarm, name, parked).await?;
+    wait_for_tasks(docker_swarm, &id, time_limit, "have not stopped", |tasks| {
         !tasks.iter().any(Task::is_there)
     })
     .await
@@ -95,19 +95,19 @@ async fn stop(old: &Context, name: &str, time_limit: Duration) -> Result<(), Fai
 
 /// Updates a Docker Swarm service if `edit` returns a new spec. Returns the service's ID.
 async fn change(
-    old: &Context,
+    docker_swarm: &Context,
     name: &str,
     edit: impl Fn(&Value) -> Option<Value>,
 ) -> Result<String, Failure> {
     for attempt in 1.. {
-        let service: Value = old.get(&["services", name], &[]).await?;
+        let service: Value = docker_swarm.get(&["services", name], &[]).await?;
         let id = id_of(&service);
         let Some(spec) = edit(&service["Spec"]) else {
             return Ok(id.to_owned());
         };
         let version = service["Version"]["Index"].to_string();
         let target = target(&["services", id, "update"], &[("version", &version)]);
-        match old.client.post_bytes(&target, &spec).await {
+        match docker_swarm.client.post_bytes(&target, &spec).await {
             Ok(_) => return Ok(id.to_owned()),
             Err(ClientError::Refused { message, .. })
                 if message.contains("out of sequence") && attempt < ATTEMPTS => {}
@@ -123,7 +123,7 @@ fn id_of(service: &Value) -> &str {
     service["ID"].as_str().unwrap_or_default()
 }
 
-/// Polls until the service's tasks satisfy `fit`.
+/// Polls until the service's tasks satisfy `predicate`.
 async fn wait_for_tasks(
     context: &Context,
     service: &str,
@@ -148,19 +148,19 @@ async fn wait_for_tasks(
 }
 
 /// Triggers network repairs until all nodes have bound the ports that Docker released.
-async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
+async fn wait_for_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
     let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", "true")]);
     let client = context.client.with_deadline(DOCTOR_DEADLINE);
     let started = Instant::now();
     loop {
         let nodes: Vec<NodeReport> = serde_json::from_slice(&client.post_empty(&path).await?)
             .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
-        let mut left = nodes.iter().flat_map(|it| &it.examination.remaining);
+        let mut remaining = nodes.iter().flat_map(|it| &it.examination.remaining);
         let is_ours = |what: &str| {
             let mut ports = ports.iter();
             ports.any(|port| what.contains(&format!("port {port}/")))
         };
-        let Some(drift) = left.find(|it| it.part == "port" && is_ours(&it.what)) else {
+        let Some(drift) = remaining.find(|it| it.part == "port" && is_ours(&it.what)) else {
             return Ok(());
         };
         if started.elapsed() >= PORT_TIMEOUT {
@@ -176,14 +176,14 @@ async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
 /// Removes the services from swarmr and restarts their tasks in Docker Swarm.
 pub(super) async fn undo(
     context: &Context,
-    old: &Context,
+    docker_swarm: &Context,
     services: &BTreeSet<String>,
     dry_run: bool,
     timeout: Option<Nanos>,
 ) -> Result<(), Failure> {
     let time_limit = timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     for name in services {
-        let service: Value = old.get(&["services", name], &[]).await?;
+        let service: Value = docker_swarm.get(&["services", name], &[]).await?;
         if unparked(&service["Spec"]).is_none() {
             context.say(&format!("service {name} was not moved"));
             continue;
@@ -203,11 +203,14 @@ pub(super) async fn undo(
         // Add the constraint first. After the removal, an interrupted undo could not find out which
         // node has the data.
         if let Some(node) = &node {
-            change(old, name, |spec| Some(constrained_to(spec.clone(), node))).await?;
+            change(docker_swarm, name, |spec| {
+                Some(constrained_to(spec.clone(), node))
+            })
+            .await?;
         }
         match context.get::<Value>(&["services", name], &[]).await {
-            Ok(here) => {
-                let id = id_of(&here);
+            Ok(swarmr_service) => {
+                let id = id_of(&swarmr_service);
                 context
                     .client
                     .delete(&target(&["services", id], &[]))
@@ -220,13 +223,13 @@ pub(super) async fn undo(
             Err(failure) if failure.exit == Exit::NotFound => {}
             Err(failure) => return Err(failure),
         }
-        let id = change(old, name, unparked).await?;
-        let service: Value = old.get(&["services", &id], &[]).await?;
+        let id = change(docker_swarm, name, unparked).await?;
+        let service: Value = docker_swarm.get(&["services", &id], &[]).await?;
         let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
-        let wanted = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
-        wait_for_tasks(old, &id, time_limit, "are not running", |tasks| {
+        let desired = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
+        wait_for_tasks(docker_swarm, &id, time_limit, "are not running", |tasks| {
             let running = tasks.iter().filter(|it| it.status.state == "running");
-            running.count() >= wanted
+            running.count() >= desired
         })
         .await?;
         context.say(&format!("service {name} was moved back"));
@@ -237,11 +240,11 @@ pub(super) async fn undo(
 /// Removes the moved services from Docker Swarm.
 pub(super) async fn finish(
     context: &Context,
-    old: &Context,
+    docker_swarm: &Context,
     swarm: &Swarm,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let (moved, left): (Vec<_>, Vec<_>) = swarm
+    let (moved, remaining): (Vec<_>, Vec<_>) = swarm
         .services
         .iter()
         .partition(|service| swarmr_compose::import::is_parked(&service.spec));
@@ -251,15 +254,16 @@ pub(super) async fn finish(
             service.spec.name
         ))?;
         if !dry_run {
-            old.client
+            docker_swarm
+                .client
                 .delete(&target(&["services", &service.id], &[]))
                 .await?;
         }
     }
-    context.say(&match left.len() {
+    context.say(&match remaining.len() {
         0 => "Docker Swarm has no other services: run \"docker swarm leave --force\" on each node to shut it down"
             .to_owned(),
-        left => format!("{left} services were not moved and remain in Docker Swarm"),
+        remaining => format!("{remaining} services were not moved and remain in Docker Swarm"),
     });
     Ok(())
 }

@@ -58,12 +58,13 @@ impl SourceFlags {
 impl Source {
     pub(super) async fn read(&self) -> Result<Swarm, Failure> {
         match self {
-            Self::Live(old) => docker(old).await,
+            Self::Live(docker_swarm) => docker(docker_swarm).await,
             Self::File(file) => {
-                let wrong = |error: String| Failure::error(format!("{}: {error}", file.display()));
-                let bytes = fs::read(file).map_err(|error| wrong(error.to_string()))?;
+                let invalid =
+                    |error: String| Failure::error(format!("{}: {error}", file.display()));
+                let bytes = fs::read(file).map_err(|error| invalid(error.to_string()))?;
                 serde_json::from_slice(&bytes).map_err(|error| {
-                    wrong(format!(
+                    invalid(format!(
                         "not a file written by \"swarmr import --save\": {error}"
                     ))
                 })
@@ -74,7 +75,7 @@ impl Source {
     /// Returns the live swarm, or a usage error that names `flag` if the source is a file.
     pub(super) fn live(&self, flag: &str) -> Result<&Context, Failure> {
         match self {
-            Self::Live(old) => Ok(old),
+            Self::Live(docker_swarm) => Ok(docker_swarm),
             Self::File(_) => Err(Failure::usage(format!(
                 "{flag} modifies Docker Swarm and cannot be used with --from-file: specify its socket with \
                  --from-docker-swarm"
@@ -83,8 +84,8 @@ impl Source {
     }
 }
 
-async fn docker(old: &Context) -> Result<Swarm, Failure> {
-    let info: Value = old.client.get("/info").await.map_err(|error| match error {
+async fn docker(docker_swarm: &Context) -> Result<Swarm, Failure> {
+    let info: Value = docker_swarm.client.get("/info").await.map_err(|error| match error {
         ClientError::NotRunning { socket } => Failure::new(
             Exit::Unreachable,
             format!("nothing is listening on {}", socket.display()),
@@ -98,15 +99,15 @@ async fn docker(old: &Context) -> Result<Swarm, Failure> {
         .as_bool()
         .unwrap_or_default()
     {
-        let socket = old.client.socket().display();
+        let socket = docker_swarm.client.socket().display();
         return Err(Failure::new(
             Exit::Conflict,
             format!("the engine on {socket} is not a Docker Swarm manager"),
         )
         .next("Run this on a manager: \"docker node ls\" lists the managers."));
     }
-    let mut swarm = read(old).await?;
-    swarm.pools = old.client.get("/swarm").await?;
+    let mut swarm = read(docker_swarm).await?;
+    swarm.pools = docker_swarm.client.get("/swarm").await?;
     Ok(swarm)
 }
 

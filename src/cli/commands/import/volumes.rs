@@ -68,14 +68,14 @@ pub(super) async fn bound_node(
     let bound = copies.filter(|copy| copy.status == CopyStatus::Bound);
     let mut nodes: BTreeSet<&str> = bound.map(|copy| copy.node.as_str()).collect();
     if nodes.len() > 1 {
-        let places: Vec<String> = volumes
+        let locations: Vec<String> = volumes
             .iter()
             .map(|it| format!("{} on {}", it.name, it.node))
             .collect();
         context.say(&format!(
             "warning: Docker Swarm cannot keep each task of {service} with its volume, and may start them on empty \
              ones. The data stays where it is: {}",
-            places.join(", ")
+            locations.join(", ")
         ));
         return Ok(None);
     }

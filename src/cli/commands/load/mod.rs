@@ -67,7 +67,7 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
             .next("Add --services or --nodes."));
     }
     let report = fetch(context, &[]).await?;
-    if terminal::is_output() {
+    if terminal::stdout_is_terminal() {
         let _screen = Screen::open(context)?;
         return tokio::select! {
             ended = watch(context, args, report) => ended,
@@ -85,8 +85,10 @@ async fn fetch(context: &Context, query: &[(&str, &str)]) -> Result<LoadReport, 
     let mut report: LoadReport = context.get(&PATH, query).await?;
     context
         .scope
-        .narrow(&mut report.services, |it| &mut it.name);
-    context.scope.narrow(&mut report.tasks, |it| &mut it.name);
+        .retain_and_shorten(&mut report.services, |it| &mut it.name);
+    context
+        .scope
+        .retain_and_shorten(&mut report.tasks, |it| &mut it.name);
     Ok(report)
 }
 
@@ -141,7 +143,7 @@ fn render(
 ) -> SafeText {
     let rows = rows(report, args.kind(), args.sort);
     if last_error.is_none() {
-        history.note(&rows);
+        history.record(&rows);
     }
     let bars: Vec<String> = if terminal::shows_bars() {
         rows.iter().map(|row| history.bars(row.name)).collect()
@@ -158,7 +160,7 @@ fn render(
 struct History(BTreeMap<String, VecDeque<Option<f64>>>);
 
 impl History {
-    fn note(&mut self, rows: &[Row<'_>]) {
+    fn record(&mut self, rows: &[Row<'_>]) {
         let mut before = std::mem::take(&mut self.0);
         for row in rows {
             let mut samples = before.remove(row.name).unwrap_or_default();
@@ -251,10 +253,10 @@ mod tests {
         let all = rows(&report, Kind::Tasks, SortMetric::Cpu);
         let mut history = History::default();
         for _ in 0..MAX_SAMPLES + 3 {
-            history.note(&all);
+            history.record(&all);
         }
         assert_eq!(history.0["web.1"], [Some(0.5); MAX_SAMPLES]);
-        history.note(&all[1..]);
+        history.record(&all[1..]);
         assert!(!history.0.contains_key("web.1"));
     }
 }

@@ -8,7 +8,7 @@ const WIDTH: usize = 40;
 /// Renders values as at most 40 bars, where `full` is the value of a full bar. Values that share a
 /// bar are averaged, and missing values leave a blank.
 pub(super) fn bars(values: &[Option<f64>], full: f64) -> String {
-    let together = values.len().div_ceil(WIDTH).max(1);
+    let bucket_size = values.len().div_ceil(WIDTH).max(1);
     let bar = |values: &[Option<f64>]| match mean(values) {
         None => ' ',
         Some(value) => {
@@ -18,7 +18,7 @@ pub(super) fn bars(values: &[Option<f64>], full: f64) -> String {
             BARS[((share * highest as f64).round() as usize).min(highest)]
         }
     };
-    values.chunks(together).map(bar).collect()
+    values.chunks(bucket_size).map(bar).collect()
 }
 
 #[cfg(test)]

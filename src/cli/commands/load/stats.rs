@@ -66,8 +66,8 @@ pub(crate) async fn of_service(context: &Context, args: &ServiceStatsArgs) -> Re
                 memory_bytes: task.usage.memory_bytes,
             }];
         }
-        let is_wanted = |it: &ContainerUsage| args.container.iter().all(|name| *name == it.name);
-        task.usage.containers.retain(is_wanted);
+        let is_selected = |it: &ContainerUsage| args.container.iter().all(|name| *name == it.name);
+        task.usage.containers.retain(is_selected);
     }
     context.print(&containers(&report))?;
     warn_missing(context, &report);
@@ -85,12 +85,12 @@ async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Res
         return print_json(context, &query).await;
     }
     let report = fetch(context, &query).await?;
-    context.print(&screen(&report, terminal::shows_bars()))?;
+    context.print(&render_stats(&report, terminal::shows_bars()))?;
     warn_missing(context, &report);
     Ok(())
 }
 
-fn screen(report: &LoadReport, with_bars: bool) -> SafeText {
+fn render_stats(report: &LoadReport, with_bars: bool) -> SafeText {
     // The report covers one node or one service. A service without tasks has no usage.
     let node = report.nodes.first().map(|node| &node.load.usage);
     let now = node.or_else(|| report.services.first().map(|service| &service.usage));
@@ -99,8 +99,8 @@ fn screen(report: &LoadReport, with_bars: bool) -> SafeText {
     lines.extend(HISTORY_METRICS.iter().map(|line| {
         let steps = steps.unwrap_or_default().iter();
         let values: Vec<Option<f64>> = steps.map(line.read).collect();
-        let shown = [now.and_then(line.read), mean(&values), most(&values)];
-        let [current, average, peak] = shown.map(line.write);
+        let rendered = [now.and_then(line.read), mean(&values), most(&values)];
+        let [current, average, peak] = rendered.map(line.write);
         let bars = if with_bars {
             bars(&values, line.least)
         } else {
@@ -159,8 +159,8 @@ mod tests {
             steps: vec![step(0.5, 1 << 20), Usage::default(), step(1.0, 3 << 20)],
             ..LoadHistory::default()
         });
-        let shown = screen(&report, false);
-        let lines: Vec<&str> = shown.lines().map(str::trim_end).collect();
+        let rendered = render_stats(&report, false);
+        let lines: Vec<&str> = rendered.lines().map(str::trim_end).collect();
         assert_eq!(
             lines[..7],
             [
@@ -175,7 +175,7 @@ mod tests {
         );
         assert!(
             lines[7].starts_with("TASK ") && lines[8].starts_with("web.1 "),
-            "{shown}"
+            "{rendered}"
         );
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum SortMetric {
 pub(super) struct Row<'a> {
     pub(super) name: &'a str,
     /// The second column: a node's disk usage, a service's task count or a task's node.
-    about: String,
+    detail: String,
     pub(super) usage: &'a Usage,
     /// A node's capacity, or a task's limit.
     max_cores: Option<f64>,
@@ -57,7 +57,7 @@ pub(super) fn rows(report: &LoadReport, kind: Kind, by: SortMetric) -> Vec<Row<'
 
 /// Renders the heading and the rows. `last` holds an optional extra cell for each row.
 pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> SafeText {
-    let (name, about) = match kind {
+    let (name, detail) = match kind {
         Kind::Nodes => ("NODE", "DISK"),
         Kind::Services => ("SERVICE", "TASKS"),
         Kind::Tasks => ("TASK", "NODE"),
@@ -65,7 +65,7 @@ pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> SafeText
     let heading = safe_format!(
         "{}\t{}\tCORES\tMEMORY\tNET IN/S\tNET OUT/S\tCONN/S\tCONNS",
         name,
-        about
+        detail
     );
     let mut lines = vec![heading];
     lines.extend(rows.iter().map(line));
@@ -86,13 +86,13 @@ pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> SafeText
 
 fn line(row: &Row<'_>) -> SafeText {
     let usage = row.usage;
-    let of = |used: String, most: Option<String>| match most {
-        Some(most) => format!("{used} / {most}"),
+    let of = |used: String, limit: Option<String>| match limit {
+        Some(limit) => format!("{used} / {limit}"),
         None => used,
     };
     let cells = [
         row.name.to_owned(),
-        row.about.clone(),
+        row.detail.clone(),
         of(
             number(usage.cores),
             row.max_cores.map(|it| number(Some(it))),
@@ -116,7 +116,7 @@ fn of_node(node: &NodeUsage) -> Row<'_> {
     let disk = disks.min_by_key(|disk| disk.total_bytes.saturating_sub(disk.used_bytes));
     Row {
         name: &node.hostname,
-        about: disk.map_or_else(unknown, |disk| {
+        detail: disk.map_or_else(unknown, |disk| {
             let used = bytes(Some(disk.used_bytes));
             let total = bytes(Some(disk.total_bytes));
             format!("{used} / {total}")
@@ -138,7 +138,7 @@ fn of_node(node: &NodeUsage) -> Row<'_> {
 fn of_service(service: &ServiceUsage) -> Row<'_> {
     Row {
         name: &service.name,
-        about: service.tasks.to_string(),
+        detail: service.tasks.to_string(),
         usage: &service.usage,
         max_cores: None,
         max_memory_bytes: None,
@@ -149,7 +149,7 @@ fn of_service(service: &ServiceUsage) -> Row<'_> {
 fn of_task(task: &TaskUsage) -> Row<'_> {
     Row {
         name: &task.name,
-        about: task.node.clone(),
+        detail: task.node.clone(),
         usage: &task.usage,
         max_cores: task.cores_limit,
         max_memory_bytes: task.memory_limit_bytes,
@@ -239,7 +239,7 @@ pub(super) mod tests {
         }
     }
 
-    fn shown(kind: Kind, by: SortMetric) -> SafeText {
+    fn render(kind: Kind, by: SortMetric) -> SafeText {
         let report = report();
         aligned(kind, &rows(&report, kind, by), &[])
     }
@@ -247,7 +247,7 @@ pub(super) mod tests {
     #[test]
     fn tasks_are_listed_with_their_limits_the_busiest_first() {
         assert_eq!(
-            shown(Kind::Tasks, SortMetric::Cpu),
+            render(Kind::Tasks, SortMetric::Cpu),
             "\
 TASK      NODE      CORES       MEMORY          NET IN/S   NET OUT/S   CONN/S    CONNS
 web.1     h1        0.5 / 0.5   120MiB / 1GiB   1.5KiB     0B          2.5       0
@@ -256,7 +256,7 @@ web.10    h1        0.25        120MiB          1.5KiB     0B          2.5      
 web.3     h1        -           -               -          -           -         -
 "
         );
-        let by_connections = shown(Kind::Tasks, SortMetric::Connections);
+        let by_connections = render(Kind::Tasks, SortMetric::Connections);
         let first = by_connections.lines().nth(1).unwrap();
         assert!(first.starts_with("web.10"), "{by_connections}");
     }
@@ -290,16 +290,16 @@ web.3     h1        -           -               -          -           -        
     }
 
     #[test]
-    fn nodes_and_services_are_listed_alike() {
+    fn node_and_service_tables_are_rendered() {
         assert_eq!(
-            shown(Kind::Nodes, SortMetric::Memory),
+            render(Kind::Nodes, SortMetric::Memory),
             "\
 NODE      DISK             CORES      MEMORY           NET IN/S   NET OUT/S   CONN/S    CONNS
 h1        80GiB / 100GiB   1.25 / 4   120MiB / 16GiB   1.5KiB     0B          2.5       7
 "
         );
         assert_eq!(
-            shown(Kind::Services, SortMetric::Network),
+            render(Kind::Services, SortMetric::Network),
             "\
 SERVICE   TASKS     CORES     MEMORY    NET IN/S   NET OUT/S   CONN/S    CONNS
 web       3         0.75      120MiB    1.5KiB     0B          2.5       7

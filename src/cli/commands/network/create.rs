@@ -71,7 +71,7 @@ pub(crate) struct CreateArgs {
 }
 
 pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), Failure> {
-    args.name = context.scope.own(&args.name)?;
+    args.name = context.scope.qualify_checked(&args.name)?;
     context
         .resolve_all("networks", &mut args.config_from)
         .await?;
@@ -115,9 +115,12 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
             ..IpamConfig::default()
         })
         .collect();
-    let holder = |what: &str, address: &str| -> Result<usize, Failure> {
+    let subnet_index = |what: &str, address: &str| -> Result<usize, Failure> {
         let base = address.split('/').next().unwrap_or(address);
-        if let Some(index) = config.iter().position(|it| holds(&it.subnet, base)) {
+        if let Some(index) = config
+            .iter()
+            .position(|it| subnet_contains(&it.subnet, base))
+        {
             return Ok(index);
         }
         match config.len() {
@@ -128,18 +131,22 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
             ))),
         }
     };
-    let mut places = Vec::new();
+    let mut assignments = Vec::new();
     for gateway in &args.gateway {
-        places.push((holder("--gateway", gateway)?, "gateway", gateway.clone()));
+        assignments.push((
+            subnet_index("--gateway", gateway)?,
+            "gateway",
+            gateway.clone(),
+        ));
     }
     for range in &args.ip_range {
-        places.push((holder("--ip-range", range)?, "range", range.clone()));
+        assignments.push((subnet_index("--ip-range", range)?, "range", range.clone()));
     }
     let mut auxiliary = Vec::new();
     for (name, address) in &args.aux_address {
-        auxiliary.push((holder("--aux-address", address)?, name, address));
+        auxiliary.push((subnet_index("--aux-address", address)?, name, address));
     }
-    for (index, what, address) in places {
+    for (index, what, address) in assignments {
         match what {
             "gateway" => config[index].gateway = address,
             _ => config[index].ip_range = address,
@@ -160,7 +167,7 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
 
 /// Returns whether `subnet` contains `address`. For IPv6 it only compares the address family, and
 /// leaves validation to the daemon.
-fn holds(subnet: &str, address: &str) -> bool {
+fn subnet_contains(subnet: &str, address: &str) -> bool {
     use swarmr_spec::network::Subnet;
     match (subnet.parse::<Subnet>(), address.parse()) {
         (Ok(subnet), Ok(address)) => subnet.contains(address),
@@ -176,19 +183,19 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCli {
         #[command(flatten)]
         args: CreateArgs,
     }
 
-    fn requested(words: &str) -> Result<NetworkCreate, Failure> {
+    fn parse_request(words: &str) -> Result<NetworkCreate, Failure> {
         let words = std::iter::once("create").chain(words.split_whitespace());
-        request(Only::try_parse_from(words).unwrap().args)
+        request(TestCli::try_parse_from(words).unwrap().args)
     }
 
     #[test]
     fn flags_of_create_reach_the_request() {
-        let got = requested(
+        let got = parse_request(
             "-d overlay --attachable --internal --subnet 10.9.0.0/24 --gateway 10.9.0.1 \
              --ip-range 10.9.0.128/25 --aux-address nas=10.9.0.5 --opt encrypted=false \
              --label a=b --ipv6 app",
@@ -210,9 +217,9 @@ mod tests {
 
     #[test]
     fn gateway_requires_its_subnet() {
-        let error = requested("--gateway 10.9.0.1 app").unwrap_err().message;
+        let error = parse_request("--gateway 10.9.0.1 app").unwrap_err().message;
         assert!(error.contains("needs a --subnet"), "{error}");
-        let failure = requested("--subnet 10.9.0.0/24 --gateway 10.8.0.1 app").unwrap_err();
+        let failure = parse_request("--subnet 10.9.0.0/24 --gateway 10.8.0.1 app").unwrap_err();
         assert_eq!(
             failure.message,
             "--gateway 10.8.0.1 is not in any --subnet: expected an address in 10.9.0.0/24"

@@ -124,7 +124,7 @@ async fn list(context: &Context, args: NetworkListArgs) -> Result<(), Failure> {
         network.name = scope.short_network(&network.name).to_owned();
     }
     let rows = rows(networks, args.no_trunc);
-    context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list.list_options())?)
 }
 
 fn rows(mut networks: Vec<Network>, no_trunc: bool) -> Vec<Data> {
@@ -197,7 +197,7 @@ async fn prune(context: &Context, mut args: PruneArgs) -> Result<(), Failure> {
         #[serde(default)]
         networks_deleted: Option<Vec<String>>,
     }
-    if !args.force && !confirmed(context)? {
+    if !args.force && !prompt_for_confirmation(context)? {
         return Err(Failure::new(Exit::Error, "nothing was removed"));
     }
     if let Some(namespace) = context.scope.name() {
@@ -210,11 +210,11 @@ async fn prune(context: &Context, mut args: PruneArgs) -> Result<(), Failure> {
         .map(|filters| ("filters", filters))
         .into_iter()
         .collect();
-    let answer = context
+    let response = context
         .client
         .post_empty(&target(&["networks", "prune"], &query))
         .await?;
-    let pruned: Pruned = serde_json::from_slice(&answer)
+    let pruned: Pruned = serde_json::from_slice(&response)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     let removed = pruned.networks_deleted.unwrap_or_default();
     if removed.is_empty() {
@@ -224,16 +224,16 @@ async fn prune(context: &Context, mut args: PruneArgs) -> Result<(), Failure> {
     context.print(&SafeText::lines_of(removed))
 }
 
-fn confirmed(context: &Context) -> Result<bool, Failure> {
+fn prompt_for_confirmation(context: &Context) -> Result<bool, Failure> {
     context.say(&safe_format!(
         "WARNING! This will remove all custom networks not used by at least one container or \
          service.\nAre you sure you want to continue? [y/N]"
     ));
-    let mut answer = String::new();
+    let mut response = String::new();
     std::io::stdin()
-        .read_line(&mut answer)
+        .read_line(&mut response)
         .map_err(|error| Failure::error(format!("standard input: {error}")))?;
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
+    Ok(response.trim().eq_ignore_ascii_case("y"))
 }
 
 #[cfg(test)]

@@ -120,7 +120,7 @@ pub(super) async fn run(context: &Context, command: PolicyCommand) -> Result<(),
     match command {
         PolicyCommand::Create(args) => {
             let mut spec = NetworkPolicySpec {
-                name: context.scope.own(&args.name)?,
+                name: context.scope.qualify_checked(&args.name)?,
                 labels: args.labels.labels(),
                 ..NetworkPolicySpec::default()
             };

@@ -178,9 +178,9 @@ async fn edit(
         }
         let id = node.id.to_string();
         let version = node.meta.version.index.to_string();
-        let mut whole = vec![("version", version.as_str())];
-        whole.extend(query);
-        let target = target(&["nodes", &id, "update"], &whole);
+        let mut full_query = vec![("version", version.as_str())];
+        full_query.extend(query);
+        let target = target(&["nodes", &id, "update"], &full_query);
         match context.client.post_bytes(&target, &spec).await {
             Ok(_) => return Ok(true),
             Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,

@@ -48,7 +48,7 @@ pub(crate) struct DrainArgs {
 }
 
 impl DrainArgs {
-    fn limit(&self) -> Option<Nanos> {
+    fn drain_timeout(&self) -> Option<Nanos> {
         if self.force {
             Some(Nanos::ZERO)
         } else {
@@ -88,12 +88,14 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
     }
     // List the bound tasks first, because a forced drain stops them at once.
     let volumes = volume::bound_to(context, &name).await?;
-    change::set_availability(context, node, Availability::Drain, args.limit()).await?;
-    let action = match args.limit() {
+    change::set_availability(context, node, Availability::Drain, args.drain_timeout()).await?;
+    let action = match args.drain_timeout() {
         None if args.wait => return Ok(()),
         None => "keeps running".to_owned(),
         Some(Nanos::ZERO) => "is stopped, and waits for this node".to_owned(),
-        Some(limit) => format!("is stopped in {limit}, and then waits for this node"),
+        Some(drain_timeout) => {
+            format!("is stopped in {drain_timeout}, and then waits for this node")
+        }
     };
     for (volume, tasks) in volumes {
         for task in tasks {
@@ -108,26 +110,26 @@ async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Fa
 
 /// Returns an error if the drain cannot finish by itself, because the remaining tasks are bound to
 /// volumes.
-fn held_by_volumes(node: &str, drain: &Drain) -> Option<Failure> {
-    let stays = |task: &DrainingTask| task.global || (task.blocked && !task.volume.is_empty());
+fn blocked_by_volumes_error(node: &str, drain: &Drain) -> Option<Failure> {
+    let is_pinned = |task: &DrainingTask| task.global || (task.blocked && !task.volume.is_empty());
     let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());
     let bound: Vec<String> = bound
         .map(|it| format!("{} (volume {})", it.name, it.volume))
         .collect();
-    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(stays) {
+    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(is_pinned) {
         return None;
     }
     let text = format!(
         "node {node} keeps the tasks that are bound to its volumes: {}",
         bound.join(", ")
     );
-    Some(Failure::new(Exit::CannotBePlaced, text).next(format!(
+    Some(Failure::new(Exit::Unschedulable, text).next(format!(
         "Move them with \"swarmr node drain --move-volumes {node}\" or \"swarmr volume move VOLUME NODE\", \
          or stop them with \"swarmr node drain --force {node}\"."
     )))
 }
 
-pub(super) async fn set(
+pub(super) async fn set_availability_of_each(
     context: &Context,
     nodes: &[String],
     availability: Availability,
@@ -168,7 +170,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
                 if drain.tasks.is_empty() {
                     return Ok(());
                 }
-                if let Some(failure) = held_by_volumes(node.name(), drain) {
+                if let Some(failure) = blocked_by_volumes_error(node.name(), drain) {
                     return Err(failure);
                 }
             }
@@ -220,7 +222,7 @@ fn line(task: &DrainingTask) -> Line {
 mod tests {
     use super::*;
 
-    fn leaving(name: &str, reason: &str, blocked: bool) -> DrainingTask {
+    fn draining_task(name: &str, reason: &str, blocked: bool) -> DrainingTask {
         DrainingTask {
             id: String::new(),
             name: name.to_owned(),
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_counts_what_is_left_and_what_is_blocked() {
+    fn progress_counts_remaining_and_blocked_tasks() {
         let drain = |tasks| Drain {
             deadline: None,
             tasks,
@@ -244,8 +246,8 @@ mod tests {
         };
         assert_eq!(texts(&drain(Vec::new())), ["h1: drained"]);
         let some = drain(vec![
-            leaving("db.1", "cannot leave its node", true),
-            leaving("web.1", "waits for its turn", false),
+            draining_task("db.1", "cannot leave its node", true),
+            draining_task("web.1", "waits for its turn", false),
         ]);
         assert_eq!(
             texts(&some),

@@ -36,7 +36,7 @@ const MIXED_VERSION_COLUMNS: Columns = Columns {
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let nodes: Vec<Node> = context.list(&["nodes"], &args.filters).await?;
     // Printing only IDs needs no second request.
-    let (here, trust_root) = if args.quiet && args.format.is_none() {
+    let (local_node_id, trust_root) = if args.quiet && args.format.is_none() {
         (String::new(), None)
     } else {
         let info = context.swarm_info().await?;
@@ -45,12 +45,12 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
     };
     let columns = columns(&nodes);
     let status_messages = status_messages(&nodes);
-    let rows = rows(nodes, &here, trust_root.as_deref());
-    context.print(&format::list(columns, &rows, args.wanted())?)?;
+    let rows = rows(nodes, &local_node_id, trust_root.as_deref());
+    context.print(&format::list(columns, &rows, args.list_options())?)?;
     if !args.quiet && args.format.is_none() {
         status_messages
             .iter()
-            .for_each(|remark| context.say(remark));
+            .for_each(|message| context.say(message));
     }
     Ok(())
 }
@@ -60,8 +60,8 @@ fn status_messages(nodes: &[Node]) -> Vec<String> {
     let ready = nodes
         .iter()
         .filter(|node| word(&node.status.state) == "ready" || !conditions(node).is_empty());
-    let remarked = ready.filter(|node| !node.status.message.is_empty());
-    remarked
+    let with_message = ready.filter(|node| !node.status.message.is_empty());
+    with_message
         .map(|node| format!("{}: {}", node.name(), node.status.message))
         .collect()
 }
@@ -83,18 +83,18 @@ fn version(node: &Node) -> &str {
     release.map_or("older", |release| release.version.as_str())
 }
 
-fn rows(mut nodes: Vec<Node>, here: &str, trust_root: Option<&str>) -> Vec<Data> {
+fn rows(mut nodes: Vec<Node>, local_node_id: &str, trust_root: Option<&str>) -> Vec<Data> {
     nodes.sort_by(|left, right| {
         natural::compare(&left.description.hostname, &right.description.hostname)
             .then_with(|| left.id.cmp(&right.id))
     });
     nodes
         .iter()
-        .map(|node| row(node, here, trust_root))
+        .map(|node| row(node, local_node_id, trust_root))
         .collect()
 }
 
-fn row(node: &Node, here: &str, trust_root: Option<&str>) -> Data {
+fn row(node: &Node, local_node_id: &str, trust_root: Option<&str>) -> Data {
     let manager_status = match &node.manager_status {
         None => String::new(),
         Some(status) if status.leader => "Leader".to_owned(),
@@ -108,7 +108,7 @@ fn row(node: &Node, here: &str, trust_root: Option<&str>) -> Data {
     };
     let id = node.id.to_string();
     format::row([
-        ("Self", (id == here).into()),
+        ("Self", (id == local_node_id).into()),
         ("ID", id.into()),
         ("Hostname", node.description.hostname.clone().into()),
         ("Status", status(node).into()),
@@ -203,13 +203,13 @@ mod tests {
     fn nodes_are_listed_as_docker_lists_them() {
         let rows = rows(cluster(), "a84zq49y3q1bkq6fne00uydd8", Some("PEM"));
         let text = format::list(COLUMNS, &rows, ListOptions::default()).unwrap();
-        let want = [
+        let expected = [
             "ID                            HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION",
             "a84zq49y3q1bkq6fne00uydd8 *   h1         Ready     Active         Leader           20.10.24",
             "b84zq49y3q1bkq6fne00uydd8     h2         Ready     Active         Unreachable      20.10.24",
             "d84zq49y3q1bkq6fne00uydd8     h10        Down      Active                          20.10.24",
         ];
-        assert_eq!(text, want.join("\n") + "\n");
+        assert_eq!(text, expected.join("\n") + "\n");
         let quiet = ListOptions {
             quiet: true,
             format: None,
@@ -263,15 +263,15 @@ mod tests {
 
     #[test]
     fn versions_of_swarmr_are_shown_where_they_differ() {
-        let shown = |nodes: Vec<Node>| {
+        let render = |nodes: Vec<Node>| {
             let columns = columns(&nodes);
             format::list(columns, &rows(nodes, "", None), ListOptions::default()).unwrap()
         };
         let mut nodes = cluster();
-        assert!(!shown(nodes.clone()).contains("SWARMR VERSION"));
+        assert!(!render(nodes.clone()).contains("SWARMR VERSION"));
         let release = json!({"Release": {"Version": "1.2.3", "Level": 7}});
         nodes[1].swarmr = Some(serde_json::from_value(release).unwrap());
-        let text = shown(nodes);
+        let text = render(nodes);
         let cells: Vec<&str> = text
             .lines()
             .filter_map(|line| line.split("   ").last())

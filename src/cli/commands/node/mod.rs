@@ -102,8 +102,12 @@ pub(crate) async fn run(context: &Context, command: NodeCommand) -> Result<(), F
         NodeCommand::Stats(args) => load::of_node(context, &args).await,
         NodeCommand::Update(args) => change::update(context, args).await,
         NodeCommand::Drain(args) => drain::drain(context, &args).await,
-        NodeCommand::Pause(args) => drain::set(context, &args.nodes, Availability::Pause).await,
-        NodeCommand::Activate(args) => drain::set(context, &args.nodes, Availability::Active).await,
+        NodeCommand::Pause(args) => {
+            drain::set_availability_of_each(context, &args.nodes, Availability::Pause).await
+        }
+        NodeCommand::Activate(args) => {
+            drain::set_availability_of_each(context, &args.nodes, Availability::Active).await
+        }
         NodeCommand::Promote(args) => change::promote(context, &args.nodes).await,
         NodeCommand::Demote(args) => change::demote(context, &args.nodes).await,
         NodeCommand::Lead(args) => lead(context, &args).await,
@@ -132,11 +136,11 @@ async fn ps(context: &Context, args: PsArgs) -> Result<(), Failure> {
     }
     let (nodes, failures) = context.get_each::<Node>("nodes", &names, &[]).await;
     if !nodes.is_empty() {
-        let wanted = nodes
+        let filter_pairs = nodes
             .iter()
             .map(|node| ("node".to_owned(), node.id.to_string()))
             .collect();
-        task_table::show(context, wanted, &args.list).await?;
+        task_table::show(context, filter_pairs, &args.list).await?;
     }
     Failure::join(failures)
 }

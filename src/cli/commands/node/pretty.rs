@@ -73,10 +73,10 @@ fn write_node(text: &mut SafeText, node: &Node) {
             " Raft Status:\t\t{}",
             capitalised(&word(&manager.reachability))
         );
-        let leads = if manager.leader { "Yes" } else { "No" };
-        safe_writeln!(text, " Leader:\t\t{}", leads);
+        let is_leader = if manager.leader { "Yes" } else { "No" };
+        safe_writeln!(text, " Leader:\t\t{}", is_leader);
     }
-    write_machine(text, node);
+    write_description(text, node);
 }
 
 /// Keeps the line breaks of PEM text. Each node reports its own, so it may be anything else.
@@ -110,7 +110,7 @@ fn write_drain(text: &mut SafeText, drain: &Drain) {
     }
 }
 
-fn write_machine(text: &mut SafeText, node: &Node) {
+fn write_description(text: &mut SafeText, node: &Node) {
     let description = &node.description;
     safe_writeln!(text, "Platform:");
     safe_writeln!(text, " Operating System:\t{}", description.platform.os);
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn node_is_pretty_printed() {
-        let shown = node(
+        let text = node(
             &serde_json::from_value(json!({
                 "ID": "d84zq49y3q1bkq6fne00uydd8",
                 "Version": {"Index": 37},
@@ -219,7 +219,7 @@ mod tests {
             }))
             .unwrap(),
         );
-        let want = "ID:\t\t\td84zq49y3q1bkq6fne00uydd8\n\
+        let expected = "ID:\t\t\td84zq49y3q1bkq6fne00uydd8\n\
             Labels:\n - zone=a\n\
             Hostname:              \th1\n\
             Joined at:             \t2026-11-23 02:29:23.103920027 +0000 utc\n\
@@ -230,6 +230,6 @@ mod tests {
             Devices:\n gpu=0:\t\t/dev/fake0\n dri=card0:\t\t/dev/dri/card0, shared\n\
             Plugins:\n Log:\t\tjson-file, local\n Network:\t\tbridge\n\
             Engine Version:\t\t20.10.24\n";
-        assert_eq!(shown, want);
+        assert_eq!(text, expected);
     }
 }

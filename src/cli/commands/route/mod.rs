@@ -81,11 +81,11 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
         for route in &mut routes {
             context
                 .scope
-                .narrow(&mut route.targets, |it| &mut it.service_name);
+                .retain_and_shorten(&mut route.targets, |it| &mut it.service_name);
         }
         routes.retain(|route| !route.targets.is_empty());
     }
-    context.print(&show::table(&routes, args.wanted(), context.now())?)
+    context.print(&show::table(&routes, args.list_options(), context.now())?)
 }
 
 async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
@@ -100,8 +100,8 @@ async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
     let mut found = Vec::new();
     let mut failures = Vec::new();
     for name in &args.routes {
-        let wanted = parse_address(name)?;
-        let (host, path) = wanted.split_at(wanted.find('/').unwrap_or(wanted.len()));
+        let address = parse_address(name)?;
+        let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
         let path = if path.is_empty() { "/" } else { path };
         let matches = |route: &&Data| {
             let is = |key, text: &str| route.get(key) == Some(&Data::from(text));
@@ -127,7 +127,7 @@ async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
 
 /// Tells the user the URLs of the services, which are given by name or ID. The services were
 /// already written, so a failure is only a warning.
-pub(crate) async fn announce(context: &Context, services: &[&str]) {
+pub(crate) async fn print_urls(context: &Context, services: &[&str]) {
     if services.is_empty() {
         return;
     }
@@ -137,7 +137,7 @@ pub(crate) async fn announce(context: &Context, services: &[&str]) {
             return context.say(&failure.about("warning: cannot list the URLs").message);
         }
     };
-    let is_wanted = |target: &&RouteTarget| {
+    let is_selected = |target: &&RouteTarget| {
         let id = target.service_id.to_string();
         services.contains(&target.service_name.as_str()) || services.contains(&id.as_str())
     };
@@ -149,7 +149,7 @@ pub(crate) async fn announce(context: &Context, services: &[&str]) {
             }
             _ => String::new(),
         };
-        for target in route.targets.iter().filter(is_wanted) {
+        for target in route.targets.iter().filter(is_selected) {
             lines.insert(format!("{}: {}{note}", target.service_name, route.url));
         }
     }

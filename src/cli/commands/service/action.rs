@@ -72,7 +72,11 @@ pub(super) async fn start(context: &Context, args: ActionArgs) -> Result<(), Fai
 }
 
 /// Pauses or stops each service. Neither action has a result to wait for.
-pub(super) async fn each(context: &Context, args: NamesArgs, verb: &str) -> Result<(), Failure> {
+pub(super) async fn request_each(
+    context: &Context,
+    args: NamesArgs,
+    verb: &str,
+) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for service in &args.services {
         match request(context, service, verb, &[]).await {

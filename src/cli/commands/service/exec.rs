@@ -97,7 +97,7 @@ struct ExecStatus {
 }
 
 pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure> {
-    if args.tty && args.interactive && !terminal::is_input() {
+    if args.tty && args.interactive && !terminal::stdin_is_terminal() {
         return Err(Failure::usage("--tty: standard input is not a terminal")
             .next("Omit -t when the input comes from a file or a pipe."));
     }
@@ -152,11 +152,11 @@ async fn relay(
     stream: Upgraded,
 ) -> Result<(), Failure> {
     let (from, to) = tokio::io::split(stream);
-    let typed = args.tty && args.interactive;
-    let raw = typed.then(terminal::TermiosGuard::raw).transpose();
+    let is_raw_mode = args.tty && args.interactive;
+    let raw = is_raw_mode.then(terminal::TermiosGuard::raw).transpose();
     let _raw = raw
         .map_err(|error| Failure::error(format!("cannot set the terminal to raw mode: {error}")))?;
-    let beside = async {
+    let input_and_resize = async {
         tokio::join!(
             send(args.interactive, to),
             follow_size(context, args.tty, exec)
@@ -166,7 +166,7 @@ async fn relay(
     };
     tokio::select! {
         result = copy_output(args.tty, from) => result,
-        () = beside => Ok(()),
+        () = input_and_resize => Ok(()),
     }
 }
 
@@ -239,27 +239,27 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCli {
         #[command(flatten)]
         args: ExecArgs,
     }
 
     fn args(words: &str) -> Result<ExecArgs, clap::Error> {
         let words = ["exec"].into_iter().chain(words.split_whitespace());
-        Only::try_parse_from(words).map(|only| only.args)
+        TestCli::try_parse_from(words).map(|only| only.args)
     }
 
     #[test]
     fn arguments_after_the_task_belong_to_the_command() {
         let args = args("-it -u app -w /srv -e A=b web.2 ls -l --user x").unwrap();
-        let wanted = request_body(&args).unwrap();
+        let body = request_body(&args).unwrap();
         assert_eq!(args.task, "web.2");
-        assert_eq!(wanted["Cmd"], json!(["ls", "-l", "--user", "x"]));
-        assert_eq!(wanted["User"], "app");
-        assert_eq!(wanted["WorkingDir"], "/srv");
-        assert_eq!(wanted["Env"], json!(["A=b"]));
+        assert_eq!(body["Cmd"], json!(["ls", "-l", "--user", "x"]));
+        assert_eq!(body["User"], "app");
+        assert_eq!(body["WorkingDir"], "/srv");
+        assert_eq!(body["Env"], json!(["A=b"]));
         assert_eq!(
-            (&wanted["Tty"], &wanted["AttachStdin"]),
+            (&body["Tty"], &body["AttachStdin"]),
             (&json!(true), &json!(true))
         );
     }

@@ -171,13 +171,13 @@ mod tests {
     #[test]
     fn the_local_port_defaults_to_the_container_port() {
         let ports = |local, container| Ok(Ports { local, container });
-        for (text, wanted) in [
+        for (text, expected) in [
             ("80", ports(80, 80)),
             ("8080:80", ports(8080, 80)),
             (":80", ports(0, 80)),
             ("0:80", ports(0, 80)),
         ] {
-            assert_eq!(text.parse::<Ports>(), wanted, "{text}");
+            assert_eq!(text.parse::<Ports>(), expected, "{text}");
         }
         for text in ["", "0", "80:", "80:0", "web", "1:2:3", "70000"] {
             let error = text.parse::<Ports>().unwrap_err();

@@ -60,13 +60,13 @@ fn table(
 
 fn row(revision: &Revision, now: Timestamp) -> Data {
     let number = revision.revision;
-    let shown = if revision.current {
+    let text = if revision.current {
         format!("{number} (current)")
     } else {
         number.to_string()
     };
     format::row([
-        ("Revision", shown.into()),
+        ("Revision", text.into()),
         ("Created", age::ago(revision.created_at, now).into()),
         ("Cause", revision.cause.clone().into()),
         ("Changes", revision.changes.join(", ").into()),
@@ -96,13 +96,13 @@ mod tests {
             revision(2, "updated", &["image web:1 to web:2", "env LOG"], false),
             revision(1, "created", &[], false),
         ];
-        let want = [
+        let expected = [
             "REVISION      CREATED             CAUSE              CHANGES",
             "3 (current)   about an hour ago   rolled back to 1   image web:2 to web:1",
             "2             about an hour ago   updated            image web:1 to web:2, env LOG",
             "1             about an hour ago   created            ",
         ];
         let shown = table(&revisions, ListOptions::default(), now).unwrap();
-        assert_eq!(shown, want.join("\n") + "\n");
+        assert_eq!(shown, expected.join("\n") + "\n");
     }
 }

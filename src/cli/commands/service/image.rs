@@ -17,13 +17,13 @@ pub(super) async fn pin(context: &Context, spec: &mut ServiceSpec) {
 
 /// Pins the image of a container other than the main one. `context` must carry no credentials,
 /// because the image may be in another registry.
-pub(super) async fn pin_other(
+pub(super) async fn pin_additional_image(
     context: &Context,
     image: &mut String,
-    logs_in: bool,
+    with_registry_auth: bool,
 ) -> Result<(), Failure> {
-    let login = if logs_in {
-        login::known_for_image(image).await?
+    let login = if with_registry_auth {
+        login::find_for_image(image).await?
     } else {
         None
     };

@@ -109,7 +109,7 @@ mod tests {
                 0,
             ),
         ];
-        let want = [
+        let expected = [
             "ID             NAME      MODE             REPLICAS               IMAGE     PORTS",
             "5z311640rt0b   agent     global           4/6                    web:1     *:8080->80/tcp",
             "6z311640rt0b   capped    replicated       4/6 (max 2 per node)   web:1     *:8080->80/tcp",
@@ -118,7 +118,7 @@ mod tests {
         ];
         assert_eq!(
             table(services, ListOptions::default()).unwrap(),
-            want.join("\n") + "\n"
+            expected.join("\n") + "\n"
         );
     }
 }

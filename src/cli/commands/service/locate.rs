@@ -26,7 +26,7 @@ pub(super) struct TaskContainer {
 enum Selector {
     Healthy,
     /// The task in this slot, or on this node.
-    In(String),
+    SlotOrNode(String),
     Task(TaskId),
 }
 
@@ -47,12 +47,12 @@ pub(super) async fn find(
     reference: &str,
     container: Option<&str>,
 ) -> Result<TaskContainer, Failure> {
-    let (service, selector) = read(context, reference).await?;
-    let wanted = [("service".to_owned(), service.id.to_string())];
-    let filters = filters(&wanted).unwrap_or_default();
+    let (service, selector) = resolve_reference(context, reference).await?;
+    let filter_pairs = [("service".to_owned(), service.id.to_string())];
+    let filters = filters(&filter_pairs).unwrap_or_default();
     let tasks: Vec<Task> = context.get(&["tasks"], &[("filters", &filters)]).await?;
     let nodes: Vec<Node> = match &selector {
-        Selector::In(_) => context.get(&["nodes"], &[]).await?,
+        Selector::SlotOrNode(_) => context.get(&["nodes"], &[]).await?,
         Selector::Healthy | Selector::Task(_) => Vec::new(),
     };
     let name = &service.spec.name;
@@ -70,7 +70,10 @@ pub(super) async fn find(
     choose_container(name, &selector, tasks, &nodes, container)
 }
 
-async fn read(context: &Context, reference: &str) -> Result<(Service, Selector), Failure> {
+async fn resolve_reference(
+    context: &Context,
+    reference: &str,
+) -> Result<(Service, Selector), Failure> {
     if let Some(service) = service_in_scope(context, reference).await? {
         return Ok((service, Selector::Healthy));
     }
@@ -85,7 +88,7 @@ async fn read(context: &Context, reference: &str) -> Result<(Service, Selector),
     if let Some((name, slot)) = reference.split_once('.')
         && let Some(service) = service_in_scope(context, name).await?
     {
-        return Ok((service, Selector::In(slot.to_owned())));
+        return Ok((service, Selector::SlotOrNode(slot.to_owned())));
     }
     Err(Failure::new(
         Exit::NotFound,
@@ -109,7 +112,7 @@ fn choose(
     tasks: Vec<Task>,
     nodes: &[Node],
 ) -> Result<TaskContainer, Failure> {
-    let (name, task) = best(service, selector, tasks, nodes, is_running)?;
+    let (name, task) = select_task(service, selector, tasks, nodes, is_running)?;
     let container = task.status.container_status.as_ref();
     let container = container.filter(|container| {
         (*selector != Selector::Healthy || is_running(&task)) && !container.container_id.is_empty()
@@ -135,7 +138,7 @@ fn choose_container(
         let mut containers = task.containers().iter();
         containers.any(|it| it.name == container && it.state == TaskContainerState::Running)
     };
-    let (name, task) = best(service, selector, tasks, nodes, runs_it)?;
+    let (name, task) = select_task(service, selector, tasks, nodes, runs_it)?;
     let status = task.containers().iter().find(|it| it.name == container);
     match status {
         Some(status) if !status.container_id.is_empty() => Ok(TaskContainer {
@@ -156,7 +159,7 @@ fn choose_container(
 
 /// Picks a matching task and returns it with its name: usable tasks first, then ready ones, then the
 /// newest.
-fn best(
+fn select_task(
     service: &str,
     selector: &Selector,
     mut tasks: Vec<Task>,
@@ -166,7 +169,7 @@ fn best(
     tasks.retain(|task| match selector {
         Selector::Healthy => true,
         Selector::Task(id) => task.id == *id,
-        Selector::In(selected) => {
+        Selector::SlotOrNode(selected) => {
             let on = |node: &Node| Some(node.id) == task.node_id && node.name() == selected;
             match task.slot {
                 Some(slot) => slot.to_string() == *selected,
@@ -186,7 +189,7 @@ fn best(
     });
     let Some(task) = tasks.into_iter().next() else {
         return Err(match selector {
-            Selector::In(selected) => Failure::new(
+            Selector::SlotOrNode(selected) => Failure::new(
                 Exit::NotFound,
                 format!("service {service} has no task in slot {selected}"),
             ),
@@ -251,7 +254,7 @@ mod tests {
 
     fn container(selector: &Selector, tasks: &[Task]) -> Result<String, String> {
         choose("web", selector, tasks.to_vec(), &[])
-            .map(|place| place.container)
+            .map(|found| found.container)
             .map_err(|failure| failure.message.to_string())
     }
 
@@ -282,7 +285,7 @@ mod tests {
             task('3', None, 3, "running", "everywhere"),
             task('4', Some(2), 3, "preparing", ""),
         ];
-        let slot = |slot: &str| container(&Selector::In(slot.to_owned()), &tasks);
+        let slot = |slot: &str| container(&Selector::SlotOrNode(slot.to_owned()), &tasks);
         assert_eq!(slot("1"), Ok("sick".to_owned()));
         assert_eq!(slot(NODE), Ok("everywhere".to_owned()));
         assert!(slot("2").unwrap_err().contains("web.2 is preparing"));

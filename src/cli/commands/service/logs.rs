@@ -17,7 +17,7 @@ use crate::output::frames::{next_frame, write};
 use crate::output::{SafeText, escape_controls, short_id, word};
 
 /// The stream number of errors from the daemon, which explain why the log is incomplete.
-const FROM_DAEMON: u8 = 3;
+const DAEMON_ERROR_STREAM: u8 = 3;
 /// The route that includes the logs of removed containers.
 const HISTORY: &[&str] = &["swarmr", "v1", "logs"];
 
@@ -98,9 +98,9 @@ pub(super) async fn run(context: &Context, args: LogsArgs) -> Result<(), Failure
 pub(crate) async fn run_like_docker(context: &Context, args: LogsArgs) -> Result<(), Failure> {
     let source = find(context, &args.name).await?;
     let mut options = args.options;
-    let shapes_prefix =
+    let has_prefix_options =
         options.details || options.no_resolve || options.no_task_ids || options.no_trunc;
-    options.raw |= source.is_single() && !options.all_containers && !shapes_prefix;
+    options.raw |= source.is_single() && !options.all_containers && !has_prefix_options;
     show(context, &source, args.revision, options).await
 }
 
@@ -131,7 +131,8 @@ async fn open(
         Source::Service { id, .. } => {
             // A daemon of an earlier release does not have the route.
             if options.since.is_some()
-                && let Some(stream) = found(request(HISTORY, Some(("service", id))).await)?
+                && let Some(stream) =
+                    none_if_not_found(request(HISTORY, Some(("service", id))).await)?
             {
                 return Ok(stream);
             }
@@ -152,14 +153,14 @@ async fn show(
     args: LogOptions,
 ) -> Result<(), Failure> {
     let mut stream = open(context, source, revision, &args).await?;
-    let labels = if args.raw {
-        Labels::default()
+    let prefixes = if args.raw {
+        LinePrefixes::default()
     } else {
-        Labels::fetch(context, &args).await?
+        LinePrefixes::fetch(context, &args).await?
     };
     let multiplexed = !stream.content_type().ends_with("raw-stream");
     if multiplexed {
-        show_frames(&mut stream, &args, &labels).await
+        show_frames(&mut stream, &args, &prefixes).await
     } else {
         while let Some(bytes) = stream.next().await? {
             write(1, &bytes)?;
@@ -195,25 +196,31 @@ impl Source {
 
 async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
     let service = context.resolve("services", name).await?;
-    if let Some(service) = found(context.get::<Service>(&["services", &service], &[]).await)? {
+    if let Some(service) =
+        none_if_not_found(context.get::<Service>(&["services", &service], &[]).await)?
+    {
         let spec = &service.spec;
         return Ok(Source::Service {
             id: service.id.to_string(),
             is_single: spec.replicas().is_some_and(|it| it <= 1) && spec.autoscale().is_none(),
         });
     }
-    let mut by_id = Vec::from_iter(found(context.get::<Task>(&["tasks", name], &[]).await)?);
+    let mut by_id = Vec::from_iter(none_if_not_found(
+        context.get::<Task>(&["tasks", name], &[]).await,
+    )?);
     task_table::keep_in_scope(context, &mut by_id).await?;
     let task = match by_id.pop() {
         Some(task) => Some(task),
-        None => found(find_by_name(context, context.scope.short(name)).await)?.flatten(),
+        None => {
+            none_if_not_found(find_by_name(context, context.scope.short(name)).await)?.flatten()
+        }
     };
     Ok(task.map_or(Source::Removed(service), |task| {
         Source::Task(task.id.to_string())
     }))
 }
 
-fn found<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+fn none_if_not_found<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         result => result.map(Some),
@@ -279,13 +286,13 @@ fn query(args: &LogOptions, now: Timestamp) -> Result<Vec<(&'static str, String)
         query.extend(is_set.then(|| (key, "true".to_owned())));
     }
     if let Some(since) = &args.since {
-        query.push(("since", instant(since, now)?));
+        query.push(("since", parse_since(since, now)?));
     }
     Ok(query)
 }
 
 /// Converts a time, or a duration before `now`, to Unix seconds with nine decimal places.
-fn instant(text: &str, now: Timestamp) -> Result<String, Failure> {
+fn parse_since(text: &str, now: Timestamp) -> Result<String, Failure> {
     let at = if let Ok(length) = parse::duration(text) {
         now + swarmr_spec::Nanos(-length.0)
     } else if let Ok(at) = text.parse::<Timestamp>() {
@@ -306,13 +313,13 @@ fn instant(text: &str, now: Timestamp) -> Result<String, Failure> {
 async fn show_frames(
     stream: &mut Streamed,
     args: &LogOptions,
-    labels: &Labels,
+    prefixes: &LinePrefixes,
 ) -> Result<(), Failure> {
     let mut buffer = BytesMut::new();
     loop {
         while let Some((kind, payload)) = next_frame(&mut buffer)? {
             let line = String::from_utf8_lossy(&payload);
-            if kind == FROM_DAEMON {
+            if kind == DAEMON_ERROR_STREAM {
                 // All available lines have already been printed. The daemon puts each reason on a
                 // line of its own.
                 return Err(Failure::error(SafeText::join(
@@ -320,12 +327,12 @@ async fn show_frames(
                     "\n",
                 )));
             }
-            let shown = if args.raw {
+            let formatted = if args.raw {
                 without_details(&line, args.timestamps)
             } else {
-                labels.line(&line, args)
+                prefixes.line(&line, args)
             };
-            write(kind, shown.as_bytes())?;
+            write(kind, formatted.as_bytes())?;
         }
         match stream.next().await.map_err(Failure::from)? {
             Some(bytes) => buffer.extend_from_slice(&bytes),
@@ -336,12 +343,12 @@ async fn show_frames(
 
 /// The task and node names that prefix log lines.
 #[derive(Default)]
-struct Labels {
+struct LinePrefixes {
     names: Names,
     tasks: BTreeMap<String, String>,
 }
 
-impl Labels {
+impl LinePrefixes {
     async fn fetch(context: &Context, args: &LogOptions) -> Result<Self, Failure> {
         if args.no_resolve {
             return Ok(Self::default());
@@ -386,16 +393,16 @@ impl Labels {
             "" => name,
             container => format!("{name}/{container}"),
         };
-        let shown: Vec<String> = details
+        let formatted: Vec<String> = details
             .iter()
             .filter(|(name, _)| args.details && !name.starts_with("com.docker.swarm."))
             .filter(|(name, _)| name != CONTAINER_DETAIL)
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        let details = if shown.is_empty() {
+        let details = if formatted.is_empty() {
             String::new()
         } else {
-            format!("{} ", shown.join(","))
+            format!("{} ", formatted.join(","))
         };
         let timestamp = if timestamp.is_empty() {
             String::new()
@@ -441,19 +448,19 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Only {
+    struct TestCli {
         #[command(flatten)]
         args: LogsArgs,
     }
 
     fn args(words: &str) -> LogOptions {
         let words = ["logs"].into_iter().chain(words.split_whitespace());
-        Only::try_parse_from(words).unwrap().args.options
+        TestCli::try_parse_from(words).unwrap().args.options
     }
 
     #[test]
     fn lines_are_prefixed_with_their_task() {
-        let labels = Labels {
+        let prefixes = LinePrefixes {
             tasks: [("t".repeat(25), "web.1".to_owned())].into(),
             names: Names::default(),
         };
@@ -463,16 +470,16 @@ mod tests {
             "t".repeat(25)
         );
         assert_eq!(
-            labels.line(&line, &args("web")),
+            prefixes.line(&line, &args("web")),
             "web.1.tttttttttttt@n1    | hello there\n"
         );
         assert_eq!(
-            labels.line(&line, &args("--no-task-ids --details web")),
+            prefixes.line(&line, &args("--no-task-ids --details web")),
             "web.1@n1    | k=v hello there\n"
         );
         let stamped = format!("2026-11-23T02:30:00.000000000Z {line}");
         assert_eq!(
-            labels.line(&stamped, &args("-t --no-task-ids web")),
+            prefixes.line(&stamped, &args("-t --no-task-ids web")),
             "2026-11-23T02:30:00.000000000Z web.1@n1    | hello there\n"
         );
         assert_eq!(without_details(&line, false), "hello there\n");
@@ -481,10 +488,13 @@ mod tests {
     #[test]
     fn since_is_a_timestamp_or_a_duration() {
         let now = Timestamp(100_500_000_000);
-        assert_eq!(instant("10s", now).unwrap(), "90.500000000");
-        assert_eq!(instant("1970-01-01T00:00:05Z", now).unwrap(), "5.000000000");
-        assert_eq!(instant("7", now).unwrap(), "7.000000000");
-        let error = instant("yesterday", now).unwrap_err().message;
+        assert_eq!(parse_since("10s", now).unwrap(), "90.500000000");
+        assert_eq!(
+            parse_since("1970-01-01T00:00:05Z", now).unwrap(),
+            "5.000000000"
+        );
+        assert_eq!(parse_since("7", now).unwrap(), "7.000000000");
+        let error = parse_since("yesterday", now).unwrap_err().message;
         assert!(error.contains("invalid --since"), "{error}");
         let error = query(&args("--tail some web"), now).unwrap_err().message;
         assert!(error.contains("invalid --tail"), "{error}");
@@ -492,13 +502,13 @@ mod tests {
 
     #[test]
     fn the_prefix_is_escaped_and_the_message_is_exact() {
-        let labels = Labels {
+        let prefixes = LinePrefixes {
             tasks: [("t".to_owned(), "web\n.1".to_owned())].into(),
             names: Names::default(),
         };
         let line = "com.docker.swarm.node.id=n\r,com.docker.swarm.task.id=t,k=\x07 \x1b[31mred\n";
         assert_eq!(
-            labels.line(line, &args("--details web")),
+            prefixes.line(line, &args("--details web")),
             "web\\n.1.t@n\\r    | k=\\u{7} \x1b[31mred\n"
         );
     }

@@ -17,7 +17,7 @@ pub(crate) fn by_key<T: Clone, K: PartialEq>(
     items.retain(|item| !remove.contains(&key(item)));
     for new in add {
         match items.iter_mut().find(|item| key(item) == key(new)) {
-            Some(place) => place.clone_from(new),
+            Some(found) => found.clone_from(new),
             None => items.push(new.clone()),
         }
     }
@@ -35,15 +35,15 @@ pub(super) fn env_name(entry: &str) -> String {
 pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[PortRequest]) {
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.ports.retain(|port| {
-        !remove.iter().any(|gone| {
-            gone.target_port == port.target_port
-                && gone.protocol == port.protocol
-                && gone
+        !remove.iter().any(|removed| {
+            removed.target_port == port.target_port
+                && removed.protocol == port.protocol
+                && removed
                     .publish_mode
                     .is_none_or(|mode| mode == port.publish_mode)
         })
     });
-    forget_removed(spec);
+    prune_port_extensions(spec);
     for requested in add {
         if spec.publish_elsewhere(requested) {
             continue;
@@ -60,17 +60,17 @@ pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[Port
         };
         let endpoint = spec.endpoint_spec.get_or_insert_default();
         endpoint.ports.retain(|port| !same(port));
-        forget_removed(spec);
+        prune_port_extensions(spec);
         spec.publish_anew(requested);
     }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.ports.sort_by_key(|port| port.published_port);
 }
 
-fn forget_removed(spec: &mut ServiceSpec) {
-    if let Some(own) = &mut spec.swarmr {
+fn prune_port_extensions(spec: &mut ServiceSpec) {
+    if let Some(extension) = &mut spec.swarmr {
         let endpoint = spec.endpoint_spec.as_ref();
-        own.keep_ports_of(endpoint.map_or(&[], |endpoint| &endpoint.ports));
+        extension.keep_ports_of(endpoint.map_or(&[], |endpoint| &endpoint.ports));
     }
 }
 
@@ -92,8 +92,8 @@ pub(super) fn capabilities(
         if name == "RESET" {
             return;
         }
-        if let Some(place) = out_of.iter().position(|other| other == name) {
-            out_of.remove(place);
+        if let Some(found) = out_of.iter().position(|other| other == name) {
+            out_of.remove(found);
         } else if !into.contains(name) && !into.iter().any(|other| other == "ALL") {
             into.push(name.clone());
         }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_follow_the_table() {
+    fn ports_are_removed_then_added() {
         let requested = |words: &[&str]| -> Vec<PortRequest> {
             let ports = words.iter().map(|word| parse::port(word).unwrap());
             ports.flat_map(|ports| ports.0).collect()
@@ -193,22 +193,22 @@ mod tests {
                 &["8000-8001:80-81", "8005:85", "9000-9001:90"],
             ),
         ];
-        for (existing, removed, added, want) in table {
+        for (existing, removed, added, expected) in table {
             let mut got = of(existing);
             let removed: Vec<_> = removed
                 .iter()
                 .flat_map(|word| parse::ports_to_remove(word).unwrap().0)
                 .collect();
             ports(&mut got, &removed, &requested(added));
-            let want = of(want);
+            let expected = of(expected);
             let case = format!("{existing:?} -{removed:?} +{added:?}");
-            assert_eq!(got.endpoint_spec, want.endpoint_spec, "{case}");
-            assert_eq!(got.extension().ports, want.extension().ports, "{case}");
+            assert_eq!(got.endpoint_spec, expected.endpoint_spec, "{case}");
+            assert_eq!(got.extension().ports, expected.extension().ports, "{case}");
         }
     }
 
     #[test]
-    fn capabilities_follow_the_table() {
+    fn capability_adds_and_drops_are_merged() {
         // added, dropped, add, drop, added after, dropped after
         let table: &[[&[&str]; 6]] = &[
             [&[], &[], &["A"], &["B"], &["A"], &["B"]],
@@ -221,12 +221,12 @@ mod tests {
             [&["A"], &["C"], &["D", "RESET"], &[], &["D"], &["C"]],
             [&["A"], &[], &["A"], &[], &["A"], &[]],
         ];
-        for [added, dropped, add, drop, want_added, want_dropped] in table {
+        for [added, dropped, add, drop, expected_added, expected_dropped] in table {
             let mut got_added = texts(added);
             let mut got_dropped = texts(dropped);
             capabilities(&mut got_added, &mut got_dropped, &texts(add), &texts(drop));
-            assert_eq!(got_added, texts(want_added), "{add:?} {drop:?}");
-            assert_eq!(got_dropped, texts(want_dropped), "{add:?} {drop:?}");
+            assert_eq!(got_added, texts(expected_added), "{add:?} {drop:?}");
+            assert_eq!(got_dropped, texts(expected_dropped), "{add:?} {drop:?}");
         }
     }
 }

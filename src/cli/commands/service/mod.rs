@@ -190,10 +190,10 @@ pub(crate) async fn run(context: &Context, mut command: ServiceCommand) -> Resul
         ServiceCommand::Rollback(args) => update::roll_back(context, args).await,
         ServiceCommand::History(args) => history::run(context, args).await,
         ServiceCommand::Promote(args) => action::promote(context, args).await,
-        ServiceCommand::Pause(args) => action::each(context, args, "pause").await,
+        ServiceCommand::Pause(args) => action::request_each(context, args, "pause").await,
         ServiceCommand::Resume(args) => action::resume(context, args).await,
         ServiceCommand::Restart(args) => action::restart(context, args).await,
-        ServiceCommand::Stop(args) => action::each(context, args, "stop").await,
+        ServiceCommand::Stop(args) => action::request_each(context, args, "stop").await,
         ServiceCommand::Start(args) => action::start(context, args).await,
         ServiceCommand::Scale(args) => scale::run(context, args).await,
         ServiceCommand::RunNow(args) => run_now::run(context, args).await,
@@ -213,7 +213,7 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let mut query = vec![("status", "true")];
     query.extend(filters.as_deref().map(|filters| ("filters", filters)));
     let services = task_table::services(context, &query).await?;
-    context.print(&table(services, args.wanted())?)
+    context.print(&table(services, args.list_options())?)
 }
 
 async fn ps(context: &Context, args: PsArgs) -> Result<(), Failure> {
@@ -221,11 +221,11 @@ async fn ps(context: &Context, args: PsArgs) -> Result<(), Failure> {
         .get_each::<Service>("services", &args.services, &[])
         .await;
     if !services.is_empty() {
-        let wanted = services
+        let filter_pairs = services
             .iter()
             .map(|service| ("service".to_owned(), service.id.to_string()))
             .collect();
-        task_table::show(context, wanted, &args.list).await?;
+        task_table::show(context, filter_pairs, &args.list).await?;
     }
     Failure::join(failures)
 }

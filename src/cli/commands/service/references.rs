@@ -91,7 +91,7 @@ pub(super) fn file_reference(kind: FileKind, id: &str, reference: &FileReference
 }
 
 /// Returns the mount target of a config or secret reference in a spec.
-pub(super) fn mounted_at(reference: &Value) -> String {
+pub(super) fn mount_target(reference: &Value) -> String {
     target_in(reference).to_owned()
 }
 
@@ -166,7 +166,7 @@ mod tests {
                 "ConfigName": "site"
             })
         );
-        assert_eq!(mounted_at(&config), "/etc/site");
+        assert_eq!(mount_target(&config), "/etc/site");
         assert_eq!(name_of(&config), "site");
         let secret = file_reference(FileKind::Secret, "abc", &reference);
         assert_eq!(secret["File"]["Name"], "etc/site");

@@ -20,9 +20,9 @@ pub(super) fn merge(
     if remove.is_empty() && add.is_empty() {
         return Ok(());
     }
-    let own = spec.swarmr.iter().flat_map(|it| &it.routes);
-    let own: Vec<String> = own.map(HttpRoute::address).collect();
-    if let Some(missing) = remove.iter().find(|it| !own.contains(it)) {
+    let addresses = spec.swarmr.iter().flat_map(|it| &it.routes);
+    let addresses: Vec<String> = addresses.map(HttpRoute::address).collect();
+    if let Some(missing) = remove.iter().find(|it| !addresses.contains(it)) {
         return Err(cannot_remove(spec, missing));
     }
     let routes = &mut spec.swarmr.get_or_insert_default().routes;

@@ -71,9 +71,14 @@ pub(super) fn table(
 }
 
 fn row(run: &JobRun, spec: &ServiceSpec, now: Timestamp) -> Data {
-    let due = run.due_at.map(|at| local(spec, at)).unwrap_or_default();
+    let due = run
+        .due_at
+        .map(|at| format_in_schedule_zone(spec, at))
+        .unwrap_or_default();
     let due = match (run.times, run.last_due_at) {
-        (Some(times), Some(last)) => format!("{due} to {} ({times})", local(spec, last)),
+        (Some(times), Some(last)) => {
+            format!("{due} to {} ({times})", format_in_schedule_zone(spec, last))
+        }
         _ => due,
     };
     let took = run.started_at.map(|start| {
@@ -106,7 +111,7 @@ fn row(run: &JobRun, spec: &ServiceSpec, now: Timestamp) -> Data {
 }
 
 /// Formats a time in the schedule's time zone.
-pub(super) fn local(spec: &ServiceSpec, at: Timestamp) -> String {
+pub(super) fn format_in_schedule_zone(spec: &ServiceSpec, at: Timestamp) -> String {
     let clock = spec.schedule().and_then(|schedule| schedule.clock().ok());
     clock.map_or_else(|| at.to_string(), |clock| clock.show(at))
 }
@@ -137,8 +142,8 @@ mod tests {
         }))
         .unwrap();
         let now = "2026-11-23T06:30:05Z".parse().unwrap();
-        let shown = table(&service, now, ListOptions::default()).unwrap();
-        let lines: Vec<&str> = shown.lines().map(str::trim_end).collect();
+        let text = table(&service, now, ListOptions::default()).unwrap();
+        let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
         assert_eq!(
             lines,
             [

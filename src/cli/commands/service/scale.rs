@@ -28,8 +28,9 @@ pub(super) async fn run(context: &Context, args: ScaleArgs) -> Result<(), Failur
         match written {
             Ok(before) => {
                 let autoscale = before.spec.autoscale();
-                let has = autoscale.map_or(*replicas, |it| it.widest().nearest(*replicas));
-                context.print(&format!("{service} scaled to {has}\n"))?;
+                let effective_replicas =
+                    autoscale.map_or(*replicas, |it| it.widest().nearest(*replicas));
+                context.print(&format!("{service} scaled to {effective_replicas}\n"))?;
                 scaled.push(before);
             }
             Err(failure) => failures.push(failure),

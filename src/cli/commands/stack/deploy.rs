@@ -80,22 +80,22 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
     let selectors = selectors.filter(|spec| !spec.routes.is_empty());
     routed.extend(selectors.map(|spec| spec.name.clone()));
     let routed: Vec<&str> = routed.iter().map(String::as_str).collect();
-    let announce = async || {
+    let print_urls = async || {
         if !args.quiet && !args.dry_run {
-            route::announce(context, &routed).await;
+            route::print_urls(context, &routed).await;
         }
     };
     let waiter = Waiter::new(context, &stack, args.timeout, args.quiet);
-    let mut journal = ChangeLog::new(context, mode, args.quiet);
-    let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
+    let mut change_log = ChangeLog::new(context, mode, args.quiet);
+    let deployment = deploy(context, stack, &args.images, args.prune, &mut change_log).await?;
     if !args.quiet {
-        report_unchanged(context, &journal, &placed);
+        report_unchanged(context, &change_log, &deployment);
     }
     if args.dry_run || args.detach == Some(true) {
-        announce().await;
+        print_urls().await;
         return Ok(());
     }
-    if let Err(failure) = waiter.wait(placed.services).await {
+    if let Err(failure) = waiter.wait(deployment.services).await {
         if !args.rollback || failure.exit == Exit::Interrupted {
             return Err(failure);
         }
@@ -108,31 +108,31 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         let deployed = undo(
             context,
             &args.stack,
-            &placed.previous,
-            &placed.previous_objects,
-            &mut journal,
+            &deployment.previous,
+            &deployment.previous_objects,
+            &mut change_log,
         )
         .await?;
         waiter.wait(deployed).await?;
         return Err(failure.next("The stack was rolled back."));
     }
     if args.prune {
-        prune_files(context, &args.stack, &placed.files, &mut journal).await?;
+        prune_files(context, &args.stack, &deployment.files, &mut change_log).await?;
     }
-    announce().await;
+    print_urls().await;
     Ok(())
 }
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
-    let mut journal = ChangeLog::new(context, DeployMode::DryRun, false);
-    let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
-    report_unchanged(context, &journal, &placed);
+    let mut change_log = ChangeLog::new(context, DeployMode::DryRun, false);
+    let deployment = deploy(context, stack, &args.images, args.prune, &mut change_log).await?;
+    report_unchanged(context, &change_log, &deployment);
     Ok(())
 }
 
-fn report_unchanged(context: &Context, journal: &ChangeLog<'_>, deployment: &Deployment) {
-    if journal.changes > 0 {
+fn report_unchanged(context: &Context, change_log: &ChangeLog<'_>, deployment: &Deployment) {
+    if change_log.changes > 0 {
         return;
     }
     let unfinished = deployment.services.iter().filter(|it| !it.is_converged);
@@ -153,15 +153,15 @@ async fn deploy(
     stack: Stack,
     images: &ImageFlags,
     prunes: bool,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<Deployment, Failure> {
-    let order = DeployOptions {
+    let options = DeployOptions {
         client: &context.client,
         resolve: images.resolve_image,
         logins: images.logins(&stack.services).await?,
         prunes,
     };
-    Ok(swarmr_client::deploy::deploy(&order, stack, journal).await?)
+    Ok(swarmr_client::deploy::deploy(&options, stack, change_log).await?)
 }
 
 /// Removes the stack's secrets and configs that are not in its Compose files and that no service
@@ -170,7 +170,7 @@ async fn prune_files(
     context: &Context,
     stack: &str,
     kept: &BTreeSet<String>,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<(), Failure> {
     let services: Vec<Service> = context.get(&["services"], &[]).await?;
     let specs = services
@@ -192,7 +192,7 @@ async fn prune_files(
                 kind.path(),
                 &file.id,
                 &file.spec.name,
-                journal,
+                change_log,
             )
             .await?;
         }

@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 pub(super) struct ImageFlags {
     /// When to resolve image tags to digests: always, changed (only if the Compose file's image
     /// changed) or never
-    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = when)]
+    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = parse_resolve_policy)]
     pub(super) resolve_image: ResolvePolicy,
     /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
     /// of their own
@@ -20,7 +20,7 @@ pub(super) struct ImageFlags {
     with_registry_auth: bool,
 }
 
-fn when(text: &str) -> Result<ResolvePolicy, &'static str> {
+fn parse_resolve_policy(text: &str) -> Result<ResolvePolicy, &'static str> {
     match text {
         "always" => Ok(ResolvePolicy::Always),
         "changed" => Ok(ResolvePolicy::Changed),
@@ -40,6 +40,6 @@ impl ImageFlags {
         }
         let images = services.iter();
         let images = images.map(|spec| spec.task_template.container_spec.image.as_str());
-        try_join_all(images.map(login::known_for_image)).await
+        try_join_all(images.map(login::find_for_image)).await
     }
 }

@@ -72,7 +72,7 @@ impl StackCommand {
 
 pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<(), Failure> {
     for stack in command.stacks_mut() {
-        *stack = context.scope.own_stack(stack)?;
+        *stack = context.scope.qualify_stack_checked(stack)?;
     }
     match command {
         StackCommand::Deploy(args) => deploy::run(context, *args).await,
@@ -87,16 +87,16 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
 }
 
 async fn services_of(context: &Context, args: ServicesArgs) -> Result<(), Failure> {
-    let mut wanted = context.scoped_filters(&args.list.filters).await?;
-    wanted.push(label_of(&args.stack));
-    let filters = filters(&wanted).unwrap_or_default();
+    let mut filter_pairs = context.scoped_filters(&args.list.filters).await?;
+    filter_pairs.push(label_of(&args.stack));
+    let filters = filters(&filter_pairs).unwrap_or_default();
     let query = [("status", "true"), ("filters", filters.as_str())];
     let services = task_table::services(context, &query).await?;
     if services.is_empty() {
         context.say(&empty_stack_message(&args.stack));
         return Ok(());
     }
-    context.print(&service::table(services, args.list.wanted())?)
+    context.print(&service::table(services, args.list.list_options())?)
 }
 
 async fn tasks_of(context: &Context, args: PsArgs) -> Result<(), Failure> {

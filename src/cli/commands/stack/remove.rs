@@ -54,13 +54,13 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     let networks: Vec<Network> = context.get(&["networks"], &query).await?;
     let secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
     let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
-    let mut journal = ChangeLog::new(context, DeployMode::Apply, false);
+    let mut change_log = ChangeLog::new(context, DeployMode::Apply, false);
     // Policies must outlast the tasks that they protect, even with `--detach`.
     let has_policies = StackObjects::of(client, stack).await?.has_policies();
     let timeout = timeout.or(has_policies.then_some(DEFAULT_TIMEOUT));
-    remove_services(client, services, timeout, &mut journal).await?;
+    remove_services(client, services, timeout, &mut change_log).await?;
     let mut failures = Vec::new();
-    if let Err(error) = remove_stack_objects(client, stack, &mut journal).await {
+    if let Err(error) = remove_stack_objects(client, stack, &mut change_log).await {
         failures.push(error.into());
     }
     let networks = networks
@@ -73,11 +73,11 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     });
     let objects = objects.chain(networks.map(|network| ("networks", network.id, network.name)));
     for (kind, id, name) in objects {
-        if let Err(error) = remove_object(client, kind, &id, &name, &mut journal).await {
+        if let Err(error) = remove_object(client, kind, &id, &name, &mut change_log).await {
             failures.push(error.into());
         }
     }
-    if journal.changes == 0 {
+    if change_log.changes == 0 {
         context.say(&empty_stack_message(stack));
     }
     Failure::join(failures)

@@ -86,15 +86,15 @@ impl SourceFlags {
 
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
     fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
-        let here = std::env::current_dir().map_err(|error| {
+        let current_dir = std::env::current_dir().map_err(|error| {
             Failure::error(format!("cannot get the working directory: {error}"))
         })?;
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
         let environment = Variables(environment.collect());
-        let here = Folder {
-            path: here.display().to_string(),
+        let current_dir = Folder {
+            path: current_dir.display().to_string(),
             home: environment.get("HOME").map(str::to_owned),
         };
         let mut env_files = self.env_file.clone();
@@ -104,9 +104,12 @@ impl SourceFlags {
         let request = Request {
             name: name.to_owned(),
             profiles: self.profile.iter().cloned().collect(),
-            env_files: env_files.iter().map(|file| here.absolute(file)).collect(),
+            env_files: env_files
+                .iter()
+                .map(|file| current_dir.absolute(file))
+                .collect(),
             files: self.compose_file.clone(),
-            folder: here.clone(),
+            folder: current_dir.clone(),
             environment,
             expands: true,
         };
@@ -132,7 +135,7 @@ impl SourceFlags {
         }
         let request = &mut source.request;
         if let Some(file) = request.files.first().filter(|file| *file != STANDARD_INPUT) {
-            request.folder = here.of_file(file);
+            request.folder = current_dir.of_file(file);
         }
         Ok(source)
     }
@@ -188,10 +191,10 @@ impl Source {
     ) -> Result<T, Failure> {
         loop {
             match load(&self.request, &self.files) {
-                Outcome::Wants(wanted) => read_all(wanted, &mut self.files),
-                Outcome::Made(made, warnings) => {
+                Outcome::Wants(paths) => read_all(paths, &mut self.files),
+                Outcome::Made(value, warnings) => {
                     warnings.iter().for_each(|warning| sink.warn(warning));
-                    return Ok(made);
+                    return Ok(value);
                 }
                 Outcome::Refused(findings) => {
                     let (errors, warnings): (Vec<_>, Vec<_>) =
@@ -206,8 +209,8 @@ impl Source {
 }
 
 /// Adds an entry for every path, even an unreadable one, so that each round makes progress.
-fn read_all(wanted: BTreeSet<String>, files: &mut Files) {
-    for path in wanted {
+fn read_all(paths: BTreeSet<String>, files: &mut Files) {
+    for path in paths {
         let content = read(&path);
         files.insert(path, content);
     }

@@ -19,19 +19,19 @@ pub(super) async fn undo(
     stack: &str,
     previous: &[Service],
     previous_objects: &StackObjects,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, Failure> {
     let client = &context.client;
-    let now = stack_services(client, stack).await?;
+    let current = stack_services(client, stack).await?;
     let networks: Vec<Network> = context.get(&["networks"], &[]).await?;
     let networks: BTreeMap<String, String> = networks
         .into_iter()
         .map(|network| (network.id, network.name))
         .collect();
     let is_new = |service: &&Service| !previous.iter().any(|it| it.spec.name == service.spec.name);
-    let new = now.iter().filter(is_new).cloned().collect();
-    remove_services(client, new, None, journal).await?;
-    restore_stack_objects(client, stack, previous_objects, journal).await?;
+    let new = current.iter().filter(is_new).cloned().collect();
+    remove_services(client, new, None, change_log).await?;
+    restore_stack_objects(client, stack, previous_objects, change_log).await?;
     let mut specs = Vec::new();
     for service in previous {
         let mut spec = ServiceSpec::clone(&service.spec);
@@ -43,5 +43,5 @@ pub(super) async fn undo(
         specs.push((spec, client));
     }
     // They are restored together, because a route may have moved between them.
-    Ok(deploy_services(specs, &now, &[], &networks, journal).await?)
+    Ok(deploy_services(specs, &current, &[], &networks, change_log).await?)
 }

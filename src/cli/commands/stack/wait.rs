@@ -104,7 +104,7 @@ impl<'a> Waiter<'a> {
                     if self.run_once.contains(name) {
                         self.forget_dependants(name, &mut pending);
                         let log =
-                            tokio::time::timeout(LOG_DEADLINE, self.end_of_log(&service.id)).await;
+                            tokio::time::timeout(LOG_DEADLINE, self.log_tail(&service.id)).await;
                         if let Ok(Some(log)) = log {
                             failure.message.push(&log);
                         }
@@ -137,7 +137,7 @@ impl<'a> Waiter<'a> {
 
     /// Returns the last lines of a service's newest failed task, indented. `None` if there are none, or
     /// they cannot be read.
-    async fn end_of_log(&self, service: &str) -> Option<SafeText> {
+    async fn log_tail(&self, service: &str) -> Option<SafeText> {
         let filter = [("service".to_owned(), service.to_owned())];
         let tasks: Vec<Task> = self.context.list(&["tasks"], &filter).await.ok()?;
         let failed = tasks

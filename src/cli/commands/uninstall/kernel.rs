@@ -23,7 +23,7 @@ fn tables() -> Result<String, Failure> {
     };
     let families = own_tables(&listing);
     for family in &families {
-        succeed(Command::new("nft").args(["delete", "table", family, TABLE]))?;
+        run_checked(Command::new("nft").args(["delete", "table", family, TABLE]))?;
     }
     Ok(if families.is_empty() {
         String::new()
@@ -50,7 +50,7 @@ fn routing_rules() -> Result<String, Failure> {
     let listing = output("ip", &["rule", "show"]).unwrap_or_default();
     let preferences = own_routing_rules(&listing);
     for preference in &preferences {
-        succeed(Command::new("ip").args(["rule", "del", "pref", preference]))?;
+        run_checked(Command::new("ip").args(["rule", "del", "pref", preference]))?;
     }
     Ok(String::new())
 }
@@ -69,7 +69,7 @@ fn filter_rules() -> Result<String, Failure> {
     for program in ["iptables", "ip6tables"] {
         let listing = output(program, &["-w", "-S"]).unwrap_or_default();
         for rule in own_filter_rules(&listing) {
-            succeed(Command::new(program).arg("-w").args(rule))?;
+            run_checked(Command::new(program).arg("-w").args(rule))?;
         }
     }
     Ok(String::new())
@@ -98,7 +98,7 @@ fn devices() -> Result<String, Failure> {
         .collect();
     let own = own_devices(&names);
     for name in &own {
-        succeed(Command::new("ip").args(["link", "delete", name]))?;
+        run_checked(Command::new("ip").args(["link", "delete", name]))?;
     }
     Ok(if own.is_empty() {
         String::new()
@@ -129,7 +129,7 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
 }
 
 /// Runs a program, and fails with its standard error if it does not succeed.
-pub(super) fn succeed(command: &mut Command) -> Result<(), Failure> {
+pub(super) fn run_checked(command: &mut Command) -> Result<(), Failure> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command
         .stdin(Stdio::null())

@@ -54,25 +54,25 @@ pub(crate) async fn run(
         ensure_not_in_cluster(context, state_dir).await?;
     }
     let mut failures = Vec::new();
-    let mut done = |outcome: Result<String, Failure>| match outcome {
+    let mut record = |outcome: Result<String, Failure>| match outcome {
         Ok(summary) => summary.lines().for_each(|line| context.say(line)),
         Err(failure) => failures.push(failure),
     };
     if unit::applies(global, &args.machine) {
-        done(disable_unit());
+        record(disable_unit());
     }
-    done(stop_server(&context.client, "the daemon").await);
-    done(stop_dataplane(context, state_dir).await);
+    record(stop_server(&context.client, "the daemon").await);
+    record(stop_dataplane(context, state_dir).await);
     if let Some(engine) = args.machine.engine_socket() {
-        done(empty_engine(context, engine).await);
+        record(remove_engine_objects(context, engine).await);
         for outcome in kernel::clean() {
-            done(outcome);
+            record(outcome);
         }
     }
-    done(remove_mount_points(context.client.socket()));
-    done(remove_state(state_dir));
-    done(remove_socket(context.client.socket()));
-    done(docker_context::remove(context.client.socket()));
+    record(remove_mount_points(context.client.socket()));
+    record(remove_state(state_dir));
+    record(remove_socket(context.client.socket()));
+    record(docker_context::remove(context.client.socket()));
     Failure::join(failures).map_err(|failure| {
         failure.next("Everything else was removed. Fix the errors above and run the command again.")
     })
@@ -152,7 +152,7 @@ async fn stop_dataplane(context: &Context, state_dir: &Path) -> Result<String, F
     Ok(summary.join("\n"))
 }
 
-async fn empty_engine(context: &Context, socket: &Path) -> Result<String, Failure> {
+async fn remove_engine_objects(context: &Context, socket: &Path) -> Result<String, Failure> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Object {

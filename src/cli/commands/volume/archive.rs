@@ -60,7 +60,7 @@ pub(crate) struct RestoreArgs {
 
 pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("pause", args.pause)];
-    let path = request(context, &args.name, "backup", args.node.as_deref(), flags).await?;
+    let path = request_target(context, &args.name, "backup", args.node.as_deref(), flags).await?;
     let file = args
         .output
         .as_deref()
@@ -77,7 +77,7 @@ pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Fa
         while let Some(chunk) = archive
             .next()
             .await
-            .map_err(|error| incomplete(&args, &error))?
+            .map_err(|error| incomplete_backup_failure(&args, &error))?
         {
             output.write(&chunk)?;
         }
@@ -87,14 +87,14 @@ pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Fa
         // Catch signals, so that the temporary file is removed.
         Some(_) => tokio::select! {
             downloaded = download => downloaded?,
-            () = interrupted() => return Err(incomplete(&args, &"interrupted")),
+            () = interrupted() => return Err(incomplete_backup_failure(&args, &"interrupted")),
         },
         None => download.await?,
     }
     output.finish()
 }
 
-fn incomplete(args: &BackupArgs, error: &impl std::fmt::Display) -> Failure {
+fn incomplete_backup_failure(args: &BackupArgs, error: &impl std::fmt::Display) -> Failure {
     let failure = Failure::error(format!(
         "the backup of volume {} is incomplete: {error}",
         args.name
@@ -121,11 +121,11 @@ async fn interrupted() {
 
 pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("force", args.force)];
-    let path = request(context, &args.name, "restore", args.node.as_deref(), flags).await?;
+    let path = request_target(context, &args.name, "restore", args.node.as_deref(), flags).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
-    let shown = file.unwrap_or(Path::new("standard input"));
+    let input_name = file.unwrap_or(Path::new("standard input"));
     let input: Box<dyn Read + Send> = match file {
-        Some(file) => Box::new(File::open(file).map_err(|error| failed("read", file, &error))?),
+        Some(file) => Box::new(File::open(file).map_err(|error| io_failure("read", file, &error))?),
         None if io::stdin().is_terminal() => {
             return Err(Failure::usage(
                 "no archive: use -i FILE, or redirect standard input",
@@ -138,7 +138,7 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
         .client
         .send_tar(Method::POST, &path, chunks(input, read_error.clone()));
     let reply = sent.await.map_err(|error| match read_error.get() {
-        Some(error) => failed("read", shown, error),
+        Some(error) => io_failure("read", input_name, error),
         None => error.into(),
     })?;
     let restored = decode(reply).await?;
@@ -152,7 +152,7 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
 }
 
 /// Builds the URL of a backup or restore request.
-async fn request(
+async fn request_target(
     context: &Context,
     name: &str,
     verb: &str,
@@ -233,7 +233,7 @@ impl Output {
             NamedTempFile::with_prefix_in(".swarmr-partial-", directory_of(&path))
                 .map(|temporary| Self::File(temporary, path))
         };
-        opened.map_err(|error| failed("write", file, &error))
+        opened.map_err(|error| io_failure("write", file, &error))
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -242,7 +242,7 @@ impl Output {
             Self::File(file, path) => (file, path),
         };
         let written = output.write_all(bytes).and_then(|()| output.flush());
-        written.map_err(|error| failed("write", path, &error))
+        written.map_err(|error| io_failure("write", path, &error))
     }
 
     fn finish(self) -> Result<(), Failure> {
@@ -254,7 +254,7 @@ impl Output {
             file.persist(&path)?;
             File::open(directory_of(&path))?.sync_all()
         };
-        persist().map_err(|error| failed("write", &path, &error))
+        persist().map_err(|error| io_failure("write", &path, &error))
     }
 }
 
@@ -263,6 +263,6 @@ fn directory_of(file: &Path) -> &Path {
     parent.unwrap_or(Path::new("."))
 }
 
-fn failed(action: &str, path: &Path, error: &io::Error) -> Failure {
+fn io_failure(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::error(format!("cannot {action} {}: {error}", path.display()))
 }

@@ -41,7 +41,9 @@ pub(crate) struct UndeleteArgs {
 pub(super) async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let path = ["swarmr", "v1", "deleted-volumes"];
     let mut volumes: Vec<DeletedVolume> = context.get(&path, &[]).await?;
-    context.scope.narrow(&mut volumes, |it| &mut it.name);
+    context
+        .scope
+        .retain_and_shorten(&mut volumes, |it| &mut it.name);
     let now = context.now();
     let row = |volume: DeletedVolume| {
         format::row([
@@ -55,7 +57,7 @@ pub(super) async fn list(context: &Context, args: &ListArgs) -> Result<(), Failu
         ])
     };
     let rows: Vec<Data> = volumes.into_iter().map(row).collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)
 }
 
 pub(super) async fn undelete(context: &Context, args: &UndeleteArgs) -> Result<(), Failure> {

@@ -29,15 +29,17 @@ const COLUMNS: Columns = Columns {
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     // The name filter matches any part of a name, so it needs no prefix.
     let all = args.filters.iter().cloned();
-    let (mut wanted, others): (Vec<_>, Vec<_>) = all.partition(|(key, _)| key == "name");
-    wanted.extend(context.scoped_filters(&others).await?);
-    let filters = filters(&wanted).unwrap_or_default();
+    let (mut filter_pairs, others): (Vec<_>, Vec<_>) = all.partition(|(key, _)| key == "name");
+    filter_pairs.extend(context.scoped_filters(&others).await?);
+    let filters = filters(&filter_pairs).unwrap_or_default();
     let query = [
         ("size", if args.quiet { "0" } else { "1" }),
         ("filters", &filters),
     ];
     let mut list: VolumeList = context.get(&PATH, &query).await?;
-    context.scope.narrow(&mut list.volumes, |it| &mut it.name);
+    context
+        .scope
+        .retain_and_shorten(&mut list.volumes, |it| &mut it.name);
     for volume in &mut list.volumes {
         let tasks = volume.copies.iter_mut().flat_map(|copy| &mut copy.tasks);
         context.scope.shorten(tasks.chain(&mut volume.services));
@@ -57,7 +59,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
                 .map(move |copy| row(volume, copy))
         })
         .collect();
-    context.print(&format::list(COLUMNS, &rows, args.wanted())?)?;
+    context.print(&format::list(COLUMNS, &rows, args.list_options())?)?;
     for NodeError { hostname, error } in &list.errors {
         context.say(&format!(
             "warning: the sizes on node {hostname} are unknown: {error}"

@@ -117,7 +117,7 @@ impl VolumeCommand {
 
 pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
     for volume in command.volumes_mut() {
-        *volume = context.scope.own(volume)?;
+        *volume = context.scope.qualify_checked(volume)?;
     }
     match command {
         VolumeCommand::Ls(args) if args.deleted => deleted::list(context, &args.list).await,

@@ -139,19 +139,19 @@ async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Fa
     let mut renderer = ProgressRenderer::new(quiet);
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
-    let mut answered_at = tokio::time::Instant::now();
+    let mut last_response = tokio::time::Instant::now();
     loop {
         match context.get::<Volume>(&path(&[name]), &[]).await {
             Ok(volume) => match &volume.moving {
                 Some(moving) => {
-                    answered_at = tokio::time::Instant::now();
+                    last_response = tokio::time::Instant::now();
                     renderer.paint(&lines(name, moving));
                 }
                 None => return Ok(volume),
             },
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-                    && answered_at.elapsed() < OUTAGE_MAX => {}
+                    && last_response.elapsed() < OUTAGE_MAX => {}
             Err(failure) => return Err(failure.next("The move continues in the background.")),
         }
         tokio::select! {

@@ -46,7 +46,7 @@ mod tests {
                 free_bytes: free_mebibytes << 20,
                 is_read_only,
             });
-            (found.level, found.sentence())
+            (found.level, found.describe())
         };
         let (level, summary) = found(2_000, true);
         assert_eq!(level, Level::Failed);

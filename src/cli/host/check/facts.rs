@@ -101,7 +101,7 @@ pub(super) struct Port {
     pub(super) number: u16,
     pub(super) purpose: &'static str,
     /// The error from binding the port, or `None` if it is available.
-    pub(super) refused: Option<String>,
+    pub(super) bind_error: Option<String>,
 }
 
 /// A kernel route other than the default route.

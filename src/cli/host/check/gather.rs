@@ -12,7 +12,7 @@ use swarmr_client::{Client, ClientError};
 use swarmr_net::host_firewall::HostFirewall;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 
-use super::Expected;
+use super::Requirements;
 use super::facts::{Disk, Engine, Facts, Filters, Module, Port, Route};
 use crate::connect::context::Context;
 use crate::connect::examination;
@@ -28,19 +28,19 @@ const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 pub(super) async fn facts(
     context: &Context,
     machine: &MachineFlags,
-    expected: &Expected,
-    daemon_runs: bool,
+    expected: &Requirements,
+    is_daemon_running: bool,
 ) -> Facts {
     let engine_socket = machine.engine_socket();
-    let real = engine_socket.is_some();
+    let has_engine = engine_socket.is_some();
     let mut ports = Vec::new();
     let mut filters = None;
-    if real {
-        filters = Some(self::filters(context, expected, daemon_runs).await);
+    if has_engine {
+        filters = Some(self::filters(context, expected, is_daemon_running).await);
     }
-    if !daemon_runs {
+    if !is_daemon_running {
         ports.push(listen_port(&expected.listen_addr));
-        if real {
+        if has_engine {
             ports.push(data_path_port(expected.data_path_port));
             ports.push(tunnel_port());
         }
@@ -56,25 +56,25 @@ pub(super) async fn facts(
         disks.push(disk("engine", Path::new(&info.docker_root_dir)));
     }
     Facts {
-        is_root: !real || nix::unistd::geteuid().is_root(),
-        modules: if real { modules() } else { Vec::new() },
-        ip_forward: if real {
+        is_root: !has_engine || nix::unistd::geteuid().is_root(),
+        modules: if has_engine { modules() } else { Vec::new() },
+        ip_forward: if has_engine {
             read("/proc/sys/net/ipv4/ip_forward").map(|text| text.trim() != "0")
         } else {
             None
         },
-        nft: if real {
+        nft: if has_engine {
             nft_version()
         } else {
             Some(String::new())
         },
         engine,
         ports,
-        routes: if real { routes(None) } else { Vec::new() },
+        routes: if has_engine { routes(None) } else { Vec::new() },
         clock_secs: context.now().0 / 1_000_000_000,
         memory_bytes: memory_bytes(),
         disks: disks.into_iter().flatten().collect(),
-        has_cgroups: !real
+        has_cgroups: !has_engine
             || Path::new("/sys/fs/cgroup")
                 .read_dir()
                 .is_ok_and(|mut dir| dir.next().is_some()),
@@ -83,14 +83,14 @@ pub(super) async fn facts(
     }
 }
 
-async fn filters(context: &Context, expected: &Expected, daemon_runs: bool) -> Filters {
-    let mut control_port = listen_number(&expected.listen_addr).1;
-    let mut vxlan_port = data_path_number(expected.data_path_port);
+async fn filters(context: &Context, expected: &Requirements, is_daemon_running: bool) -> Filters {
+    let mut control_port = split_listen_addr(&expected.listen_addr).1;
+    let mut vxlan_port = data_path_port_or_default(expected.data_path_port);
     let mut filters = Filters {
         rules: HostFirewall::read().await,
         ..Filters::default()
     };
-    if daemon_runs && let Some(swarm) = membership(context).await {
+    if is_daemon_running && let Some(swarm) = membership(context).await {
         filters.reported = reported_faults(context).await;
         if swarm.nodes != 1 {
             return filters;
@@ -98,7 +98,7 @@ async fn filters(context: &Context, expected: &Expected, daemon_runs: bool) -> F
         let mut managers = swarm.remote_managers.iter().flatten();
         control_port = managers
             .next()
-            .map_or(control_port, |it| listen_number(&it.addr).1);
+            .map_or(control_port, |it| split_listen_addr(&it.addr).1);
         vxlan_port = swarm.cluster.map_or(vxlan_port, |it| it.data_path_port);
     }
     filters.ports = vec![control_port, TUNNEL_PORT, vxlan_port];
@@ -231,14 +231,14 @@ async fn engine(context: &Context, socket: &Path) -> Engine {
 }
 
 /// Splits a listen address into host and port.
-fn listen_number(listen_addr: &str) -> (&str, u16) {
+fn split_listen_addr(listen_addr: &str) -> (&str, u16) {
     match listen_addr.rsplit_once(':') {
         Some((host, port)) => (host, port.parse().unwrap_or(DEFAULT_PORT)),
         None => (listen_addr, DEFAULT_PORT),
     }
 }
 
-const fn data_path_number(port: u16) -> u16 {
+const fn data_path_port_or_default(port: u16) -> u16 {
     match port {
         0 => DEFAULT_DATA_PATH_PORT,
         port => port,
@@ -246,13 +246,13 @@ const fn data_path_number(port: u16) -> u16 {
 }
 
 fn listen_port(listen_addr: &str) -> Port {
-    let (host, port) = listen_number(listen_addr);
+    let (host, port) = split_listen_addr(listen_addr);
     // The daemon resolves interface names. The wildcard address is enough to detect a port in use.
     let host: Ipv4Addr = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED);
     Port {
         number: port,
         purpose: "all control traffic",
-        refused: bind(host, port),
+        bind_error: bind(host, port),
     }
 }
 
@@ -261,18 +261,18 @@ fn tunnel_port() -> Port {
         number: TUNNEL_PORT,
         purpose: "encrypted networks",
         // The tunnel outlives the daemon, and the next daemon takes it over.
-        refused: bind(Ipv4Addr::UNSPECIFIED, TUNNEL_PORT)
+        bind_error: bind(Ipv4Addr::UNSPECIFIED, TUNNEL_PORT)
             .filter(|_| !Path::new(TUNNEL_DEVICE).exists()),
     }
 }
 
 fn data_path_port(port: u16) -> Port {
-    let number = data_path_number(port);
+    let number = data_path_port_or_default(port);
     Port {
         number,
         purpose: "overlay networks",
         // VXLAN devices can share a port, so an existing one is not a conflict.
-        refused: bind(Ipv4Addr::UNSPECIFIED, number).filter(|_| !has_vxlan_device()),
+        bind_error: bind(Ipv4Addr::UNSPECIFIED, number).filter(|_| !has_vxlan_device()),
     }
 }
 
@@ -343,6 +343,6 @@ mod tests {
         let number = holder.local_addr().unwrap().port();
         let taken = listen_port(&format!("127.0.0.1:{number}"));
         assert_eq!(taken.number, number);
-        assert!(taken.refused.is_some());
+        assert!(taken.bind_error.is_some());
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct CheckArgs {
 
 /// The ports and subnets that must be available to a daemon that is about to start.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Expected {
+pub(crate) struct Requirements {
     /// `ADDRESS:PORT`, an interface name, or empty.
     pub(crate) listen_addr: String,
     /// 0 selects the default, 4789.
@@ -52,7 +52,7 @@ pub(crate) async fn run(
     _global: &Global,
     args: &CheckArgs,
 ) -> Result<(), Failure> {
-    let expected = Expected {
+    let expected = Requirements {
         listen_addr: args.listen_addr.clone(),
         data_path_port: args.machine.data_path_port(0),
         address_pools: args.machine.address_pools(&args.default_addr_pool),
@@ -84,7 +84,7 @@ pub(crate) async fn run(
 pub(crate) async fn preflight(
     context: &Context,
     machine: &MachineFlags,
-    expected: &Expected,
+    expected: &Requirements,
 ) -> Result<(), Failure> {
     let facts = gather::facts(context, machine, expected, false).await;
     let findings = evaluate::evaluate(&facts, expected, machine.alongside_swarm);
@@ -95,9 +95,9 @@ pub(crate) async fn preflight(
 }
 
 /// Fails if the requested address pools overlap a route of the running daemon.
-pub(crate) async fn pools_of_running_daemon(
+pub(crate) async fn check_pools_of_running_daemon(
     context: &Context,
-    expected: &Expected,
+    expected: &Requirements,
 ) -> Result<(), Failure> {
     if expected.address_pools.is_empty() {
         return Ok(());
@@ -110,7 +110,7 @@ fn ensure_passed(findings: &[Finding]) -> Result<(), Failure> {
     let failed: Vec<Failure> = findings
         .iter()
         .filter(|finding| finding.level == Level::Failed)
-        .map(|finding| Failure::error(finding.sentence()))
+        .map(|finding| Failure::error(finding.describe()))
         .collect();
     Failure::join(failed).map_err(|failure| {
         failure.next("Nothing was started or changed. \"swarmr check\" shows all checks.")

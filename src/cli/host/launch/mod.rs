@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use self::daemon_options::DaemonOption;
 use self::unit::{UNIT, Units};
-use super::check::{self, Expected};
+use super::check::{self, Requirements};
 use crate::connect::context::Context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
@@ -32,12 +32,12 @@ pub(crate) async fn ensure_daemon(
     context: &Context,
     global: &Global,
     machine: &MachineFlags,
-    expected: &Expected,
+    expected: &Requirements,
 ) -> Result<(), Failure> {
     match context.client.ping().await {
         Ok(()) => {
             apply_to_running(context, global, machine).await?;
-            return check::pools_of_running_daemon(context, expected).await;
+            return check::check_pools_of_running_daemon(context, expected).await;
         }
         Err(ClientError::NotRunning { .. }) => {}
         Err(error) => return Err(error.into()),
@@ -48,7 +48,7 @@ pub(crate) async fn ensure_daemon(
             configure_unit(context, &units, global, machine)?;
             // Enable the unit, so that the node rejoins its cluster after a reboot.
             unit::systemctl(&["enable", "--now", UNIT])?;
-            return wait_for(context, None).await;
+            return wait_for_daemon(context, None).await;
         }
         context.say(&format!(
             "Warning: with both its own --socket and --state-dir, this daemon runs outside {UNIT} and is not \
@@ -62,7 +62,7 @@ pub(crate) async fn ensure_daemon(
         started.process.id(),
         started.log.display()
     ));
-    wait_for(context, Some(&mut started)).await
+    wait_for_daemon(context, Some(&mut started)).await
 }
 
 /// Installs the unit if there is none, and stores this command's daemon options for it.
@@ -97,9 +97,9 @@ async fn apply_to_running(
     global: &Global,
     machine: &MachineFlags,
 ) -> Result<(), Failure> {
-    let mut lacking = daemon_options::changed(global, machine);
-    lacking.retain(|option| !option.is_also_for_clients());
-    if lacking.is_empty() {
+    let mut missing = daemon_options::changed(global, machine);
+    missing.retain(|option| !option.is_also_for_clients());
+    if missing.is_empty() {
         return Ok(());
     }
     let Some(pid) = context.client.server_pid().await else {
@@ -114,8 +114,8 @@ async fn apply_to_running(
         return Ok(());
     };
     let environment = read("environ").unwrap_or_default();
-    lacking.retain(|option| !option.is_set(&arguments, &environment));
-    if lacking.is_empty() {
+    missing.retain(|option| !option.is_set(&arguments, &environment));
+    if missing.is_empty() {
         return Ok(());
     }
     if let Some(units) = Units::of_host()
@@ -125,9 +125,9 @@ async fn apply_to_running(
         configure_unit(context, &units, global, machine)?;
         unit::systemctl(&["enable", UNIT])?;
         unit::systemctl(&["restart", UNIT])?;
-        return wait_for(context, None).await;
+        return wait_for_daemon(context, None).await;
     }
-    let flags: Vec<&str> = lacking.iter().map(|option| option.flag).collect();
+    let flags: Vec<&str> = missing.iter().map(|option| option.flag).collect();
     context.say(&format!(
         "Warning: the running daemon (process {pid}) was not started with this {}. Restart the daemon to \
          apply the options.",
@@ -137,7 +137,7 @@ async fn apply_to_running(
 }
 
 /// A daemon that this command started.
-struct Started {
+struct SpawnedDaemon {
     process: Child,
     log: PathBuf,
     /// The length of the log when the daemon was started.
@@ -148,7 +148,7 @@ fn start_detached(
     global: &Global,
     machine: &MachineFlags,
     log: PathBuf,
-) -> Result<Started, Failure> {
+) -> Result<SpawnedDaemon, Failure> {
     const WHAT: &str = "state directory";
     let state_dir = &machine.state_dir;
     fs::DirBuilder::new()
@@ -177,7 +177,7 @@ fn start_detached(
         .stderr(err)
         .spawn()
         .map_err(|error| Failure::error(format!("{}: {error}", program.display())))?;
-    Ok(Started {
+    Ok(SpawnedDaemon {
         process,
         log,
         log_offset: usize::try_from(written).unwrap_or(0),
@@ -211,7 +211,10 @@ fn cannot_write(what: &str, path: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// Waits until the daemon responds, or fails with the reason. `started` is `None` if systemd started it.
-async fn wait_for(context: &Context, mut started: Option<&mut Started>) -> Result<(), Failure> {
+async fn wait_for_daemon(
+    context: &Context,
+    mut started: Option<&mut SpawnedDaemon>,
+) -> Result<(), Failure> {
     let client = context.client.with_deadline(Duration::from_secs(2));
     let deadline = Instant::now() + START_DEADLINE;
     loop {
@@ -221,21 +224,21 @@ async fn wait_for(context: &Context, mut started: Option<&mut Started>) -> Resul
         if let Some(started) = &mut started
             && let Ok(Some(status)) = started.process.try_wait()
         {
-            let how = format!("it terminated with {status}");
-            return Err(did_not_start(&how, Some(started)));
+            let reason = format!("it terminated with {status}");
+            return Err(startup_failure(&reason, Some(started)));
         }
         if Instant::now() > deadline {
-            let how = format!("it did not respond within {} s", START_DEADLINE.as_secs());
-            return Err(did_not_start(&how, started.as_deref()));
+            let reason = format!("it did not respond within {} s", START_DEADLINE.as_secs());
+            return Err(startup_failure(&reason, started.as_deref()));
         }
         tokio::time::sleep(PING_PERIOD).await;
     }
 }
 
-fn did_not_start(how: &str, started: Option<&Started>) -> Failure {
+fn startup_failure(reason: &str, started: Option<&SpawnedDaemon>) -> Failure {
     let failure = Failure::new(
         Exit::Unreachable,
-        format!("the daemon did not start: {how}"),
+        format!("the daemon did not start: {reason}"),
     );
     let Some(started) = started else {
         return failure.next(format!("\"journalctl -u {UNIT} -e\" shows why."));
@@ -250,11 +253,11 @@ fn tail(log: &[u8]) -> SafeText {
     let text = String::from_utf8_lossy(log);
     let lines: Vec<&str> = text.lines().collect();
     let start = lines.len().saturating_sub(LOG_TAIL_LINES);
-    let shown: Vec<String> = lines[start..]
+    let formatted: Vec<String> = lines[start..]
         .iter()
         .map(|line| format!("    {line}"))
         .collect();
-    SafeText::join(shown, "\n")
+    SafeText::join(formatted, "\n")
 }
 
 #[cfg(test)]
@@ -303,8 +306,8 @@ mod tests {
     #[test]
     fn the_tail_of_a_log_is_its_last_lines() {
         let log: String = (0..40).map(|line| format!("{line}\n")).collect();
-        let shown = tail(log.as_bytes());
-        assert!(shown.starts_with("    25\n"), "{shown}");
-        assert!(shown.ends_with("    39"), "{shown}");
+        let formatted = tail(log.as_bytes());
+        assert!(formatted.starts_with("    25\n"), "{formatted}");
+        assert!(formatted.ends_with("    39"), "{formatted}");
     }
 }

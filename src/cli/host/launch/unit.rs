@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn words_survive_systemds_parser() {
+    fn arguments_are_quoted_for_systemd() {
         for (word, quoted) in [
             ("gpu=/dev/fake*", "gpu=/dev/fake*"),
             ("", r#""""#),

@@ -54,8 +54,8 @@ fn import_options(contents: &[&str], moved: &[&str]) -> ImportOptions {
 
 /// Returns the cluster after the plan is executed. Every object gets a new ID, by which others
 /// refer to it.
-fn apply_plan(plan: &Plan, here: Swarm) -> Swarm {
-    let mut value = serde_json::to_value(here).unwrap();
+fn apply_plan(plan: &Plan, destination: Swarm) -> Swarm {
+    let mut value = serde_json::to_value(destination).unwrap();
     for (number, item) in plan.items.iter().enumerate() {
         let ImportAction::Made(body) = &item.fate else {
             continue;
@@ -98,7 +98,7 @@ fn apply_plan(plan: &Plan, here: Swarm) -> Swarm {
     serde_json::from_value(value).unwrap()
 }
 
-fn compare(golden: &str, actual: &str) {
+fn assert_golden(golden: &str, actual: &str) {
     golden_file::assert_matches(folder().join(format!("{golden}.golden")), actual);
 }
 
@@ -121,7 +121,7 @@ fn import_on_other_hosts_creates_all_supported_objects() {
         &import_options(&["shop_key"], &[]),
     );
     assert!(!plan.is_alongside);
-    compare("elsewhere", &render_plan(&plan));
+    assert_golden("elsewhere", &render_plan(&plan));
 }
 
 #[test]
@@ -131,39 +131,39 @@ fn services_with_unavailable_secrets_are_named() {
         &cluster_on_other_hosts(),
         &import_options(&[], &[]),
     );
-    let lacking: Vec<&str> = plan.lacking().into_iter().collect();
-    assert_eq!(lacking, ["shop_key", "token"]);
-    compare("lacking", &plan.to_string());
+    let missing_secrets: Vec<&str> = plan.lacking().into_iter().collect();
+    assert_eq!(missing_secrets, ["shop_key", "token"]);
+    assert_golden("lacking", &plan.to_string());
 }
 
 #[test]
 fn import_on_the_same_hosts_moves_services_one_by_one() {
-    let old = docker_swarm();
-    let here = cluster_on_same_hosts();
+    let docker_cluster = docker_swarm();
+    let destination = cluster_on_same_hosts();
     let import_options = import_options(&["shop_key"], &["shop", "agent"]);
-    let plan = plan(&old, &here, &import_options);
+    let plan = plan(&docker_cluster, &destination, &import_options);
     assert!(plan.is_alongside);
     let format_services = |services: &BTreeSet<String>| -> String {
-        let moves = moves(&old, services, true);
+        let moves = moves(&docker_cluster, services, true);
         moves.iter().map(ToString::to_string).collect()
     };
     let all = format_services(&import_options.moved);
     let one = format_services(&["shop_web".to_owned()].into());
-    compare("alongside", &format!("{plan}---\n{all}---\n{one}"));
+    assert_golden("alongside", &format!("{plan}---\n{all}---\n{one}"));
 }
 
 #[test]
 fn a_second_import_changes_nothing() {
-    for (here, moved) in [
+    for (destination, moved) in [
         (cluster_on_other_hosts(), &[][..]),
         (cluster_on_same_hosts(), &["shop", "agent"]),
     ] {
         let mut import_options = import_options(&["shop_key", "token"], moved);
         import_options.with_jobs = true;
-        let first = plan(&docker_swarm(), &here, &import_options);
+        let first = plan(&docker_swarm(), &destination, &import_options);
         assert!(first.changes() > 5, "{first}");
-        let here = apply_plan(&first, here);
-        let second = plan(&docker_swarm(), &here, &import_options);
+        let destination = apply_plan(&first, destination);
+        let second = plan(&docker_swarm(), &destination, &import_options);
         assert_eq!(second.changes(), 0, "{second}");
         let output = second.to_string();
         assert!(!output.contains("although Docker's differs"), "{output}");
@@ -188,9 +188,9 @@ fn overlapping_subnets_cannot_share_hosts() {
         ),
         ("10.64.0.0/20", None),
     ] {
-        for mut here in [cluster_on_same_hosts(), cluster_on_other_hosts()] {
-            here.networks.push(network(subnet));
-            let plan = plan(&docker_swarm(), &here, &import_options(&[], &[]));
+        for mut destination in [cluster_on_same_hosts(), cluster_on_other_hosts()] {
+            destination.networks.push(network(subnet));
+            let plan = plan(&docker_swarm(), &destination, &import_options(&[], &[]));
             let output = plan.overlap.unwrap_or_default();
             match overlap.filter(|_| plan.is_alongside) {
                 Some(overlap) => assert!(output.contains(overlap), "{subnet}: {output}"),
@@ -204,11 +204,13 @@ fn overlapping_subnets_cannot_share_hosts() {
 fn subnets_are_kept_unless_in_use() {
     let mut import_options = import_options(&[], &[]);
     import_options.keeps_subnets = true;
-    let mut here = cluster_on_other_hosts();
+    let mut destination = cluster_on_other_hosts();
     let taken =
         json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": "172.30.0.0/20"}]}});
-    here.networks.push(serde_json::from_value(taken).unwrap());
-    let output = plan(&docker_swarm(), &here, &import_options).to_string();
+    destination
+        .networks
+        .push(serde_json::from_value(taken).unwrap());
+    let output = plan(&docker_swarm(), &destination, &import_options).to_string();
     assert!(!output.contains("10.0.1.0/24"), "{output}");
     assert!(
         output.contains("the subnet 172.30.0.0/16, which overlaps a network of this cluster"),
@@ -218,32 +220,32 @@ fn subnets_are_kept_unless_in_use() {
 
 #[test]
 fn moving_one_service_imports_only_that_one() {
-    for here in [cluster_on_other_hosts(), cluster_on_same_hosts()] {
+    for destination in [cluster_on_other_hosts(), cluster_on_same_hosts()] {
         let plan = plan(
             &docker_swarm(),
-            &here,
+            &destination,
             &import_options(&["shop_key"], &["shop_web"]),
         );
         let services = plan.items.iter().filter(|it| it.kind == Kind::Service);
-        let made = services.filter(|it| matches!(it.fate, ImportAction::Made(_)));
-        let made: Vec<&str> = made.map(|it| it.name.as_str()).collect();
-        assert_eq!(made, ["shop_web"]);
+        let created = services.filter(|it| matches!(it.fate, ImportAction::Made(_)));
+        let created: Vec<&str> = created.map(|it| it.name.as_str()).collect();
+        assert_eq!(created, ["shop_web"]);
     }
 }
 
 #[test]
 fn differences_are_reported_and_left_unchanged() {
     let import_options = import_options(&["shop_key"], &[]);
-    let mut old = docker_swarm();
-    let here = apply_plan(
-        &plan(&old, &cluster_on_other_hosts(), &import_options),
+    let mut docker_cluster = docker_swarm();
+    let destination = apply_plan(
+        &plan(&docker_cluster, &cluster_on_other_hosts(), &import_options),
         cluster_on_other_hosts(),
     );
-    let mut services = old.services.iter_mut();
+    let mut services = docker_cluster.services.iter_mut();
     let web = services.find(|it| it.spec.name == "shop_web").unwrap();
     web.spec.task_template.container_spec.user = "nobody".to_owned();
-    old.configs[0].spec.data = "Yg==".to_owned();
-    let again = plan(&old, &here, &import_options);
+    docker_cluster.configs[0].spec.data = "Yg==".to_owned();
+    let again = plan(&docker_cluster, &destination, &import_options);
     assert_eq!(again.changes(), 0, "{again}");
     let output = again.to_string();
     for line in [
@@ -257,38 +259,41 @@ fn differences_are_reported_and_left_unchanged() {
 
 #[test]
 fn moved_service_has_no_tasks_and_can_move_back() {
-    let old = docker_swarm();
+    let docker_cluster = docker_swarm();
     for name in ["shop_web", "agent"] {
-        let spec = serde_json::to_value(&old.service(name).unwrap().spec).unwrap();
-        let left = parked(&spec).unwrap();
-        assert_ne!(left, spec);
-        assert_eq!(parked(&left), None, "repeating it changes nothing");
-        let back = unparked(&left).unwrap();
+        let spec = serde_json::to_value(&docker_cluster.service(name).unwrap().spec).unwrap();
+        let parked_spec = parked(&spec).unwrap();
+        assert_ne!(parked_spec, spec);
+        assert_eq!(parked(&parked_spec), None, "repeating it changes nothing");
+        let back = unparked(&parked_spec).unwrap();
         let back: swarmr_spec::ServiceSpec = serde_json::from_value(back).unwrap();
         let spec = serde_json::from_value(spec).unwrap();
         assert!(swarmr_compose::same(&back, &spec));
     }
-    let job = serde_json::to_value(&old.service("migrate").unwrap().spec).unwrap();
+    let job = serde_json::to_value(&docker_cluster.service("migrate").unwrap().spec).unwrap();
     assert_eq!((parked(&job), unparked(&job)), (None, None));
 }
 
 #[test]
 fn interrupted_import_resumes() {
     let import_options = import_options(&["shop_key"], &["shop_web"]);
-    let mut old = docker_swarm();
-    let here = cluster_on_same_hosts();
-    let here = apply_plan(&plan(&old, &here, &import_options), here);
+    let mut docker_cluster = docker_swarm();
+    let destination = cluster_on_same_hosts();
+    let destination = apply_plan(
+        &plan(&docker_cluster, &destination, &import_options),
+        destination,
+    );
     // The service was created in swarmr, but has not been stopped in Docker yet.
-    assert_eq!(moves(&old, &import_options.moved, true).len(), 1);
-    let mut services = old.services.iter_mut();
+    assert_eq!(moves(&docker_cluster, &import_options.moved, true).len(), 1);
+    let mut services = docker_cluster.services.iter_mut();
     let web = services.find(|it| it.spec.name == "shop_web").unwrap();
-    let left = parked(&serde_json::to_value(&web.spec).unwrap()).unwrap();
-    web.spec = serde_json::from_value(left).unwrap();
-    assert_eq!(moves(&old, &import_options.moved, true), []);
-    let done = plan(&old, &here, &import_options).to_string();
+    let parked_spec = parked(&serde_json::to_value(&web.spec).unwrap()).unwrap();
+    web.spec = serde_json::from_value(parked_spec).unwrap();
+    assert_eq!(moves(&docker_cluster, &import_options.moved, true), []);
+    let done = plan(&docker_cluster, &destination, &import_options).to_string();
     assert!(done.contains("= service shop_web: already moved"), "{done}");
     // If a user removes it from swarmr, it is imported again with its original scale.
-    let again = plan(&old, &cluster_on_same_hosts(), &import_options);
+    let again = plan(&docker_cluster, &cluster_on_same_hosts(), &import_options);
     let mut items = again.items.iter();
     let ImportAction::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {
         panic!("{again}");

@@ -32,7 +32,7 @@ pub(super) fn at(services: &Value, pointer: &str) -> Value {
 }
 
 #[test]
-fn keys_have_their_value_and_a_warning_if_part_of_it_is_lost() {
+fn partly_supported_keys_convert_with_a_warning() {
     let condition = "/0/TaskTemplate/RestartPolicy/Condition";
     for (key, pointer, value, warning) in [
         ("entrypoint: []", "~/Command", json!([""]), ""),

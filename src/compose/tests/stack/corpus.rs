@@ -9,10 +9,10 @@ use test_support::golden_file;
 use super::{folder, read, render_findings, request, run_with_files};
 
 /// The result of loading the files: the findings, the merged file and the objects.
-fn shown(request: &Request) -> String {
+fn render(request: &Request) -> String {
     let objects = run_with_files(request, read, stack::convert);
     let (objects, findings) = match objects {
-        Ok((made, findings)) => (json_of(&made), findings),
+        Ok((converted, findings)) => (json_of(&converted), findings),
         Err(findings) => (Value::Null, findings),
     };
     let file = run_with_files(request, read, stack::compose)
@@ -37,25 +37,25 @@ fn json_of(stack: &Stack) -> Value {
     })
 }
 
-fn compare(golden: &str, request: &Request) {
-    golden_file::assert_matches(folder().join(format!("{golden}.golden")), &shown(request));
+fn assert_golden(golden: &str, request: &Request) {
+    golden_file::assert_matches(folder().join(format!("{golden}.golden")), &render(request));
 }
 
 #[test]
 fn docker_schema_files_convert() {
-    compare("docker", &request(&["docker.yml"], &[]));
+    assert_golden("docker", &request(&["docker.yml"], &[]));
 }
 
 #[test]
 fn production_files_convert() {
     let variables = [("DOMAIN", "example.com"), ("EMAIL", "a@example.com")];
-    compare("proxy", &request(&["proxy.yml"], &variables));
-    compare("monitoring", &request(&["monitoring.yml"], &[]));
+    assert_golden("proxy", &request(&["proxy.yml"], &variables));
+    assert_golden("monitoring", &request(&["monitoring.yml"], &[]));
 }
 
 #[test]
 fn override_file_is_merged() {
-    compare(
+    assert_golden(
         "layers",
         &request(&["layers.yml", "layers.prod.yml"], &[("TAG", "7")]),
     );
@@ -66,12 +66,12 @@ fn compose_specification_files_convert() {
     let mut request = request(&["today.yml"], &[]);
     request.env_files = vec!["today.env".to_owned()];
     request.profiles.insert("debug".to_owned());
-    compare("today", &request);
+    assert_golden("today", &request);
 }
 
 #[test]
 fn single_host_files_warn_about_ignored_settings() {
-    compare("machine", &request(&["machine.yml"], &[]));
+    assert_golden("machine", &request(&["machine.yml"], &[]));
 }
 
 /// `docker.recorded.json` is what Docker's own client (28.2) sends for `docker.yml`.

@@ -228,7 +228,7 @@ fn lists_and_options_have_the_values_of_compose() {
 }
 
 #[test]
-fn nothing_is_dropped_silently() {
+fn invalid_values_are_reported_as_errors() {
     let ranges = format!("ports: [{}]", "1-65535, ".repeat(5));
     for (keys, error) in [
         ("ulimits: [nofile=1]", "ulimits: expected a map"),

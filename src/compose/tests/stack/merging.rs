@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::compatibility::{SERVICE, at, load};
 
 #[test]
-fn every_way_of_layering_gives_the_values_of_compose() {
+fn documents_extends_and_include_merge_like_compose() {
     for (layers, pointer, value) in [
         (
             &["ports: ['127.0.0.1:80:80']", "ports: ['127.0.0.2:80:80']"][..],

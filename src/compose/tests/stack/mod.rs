@@ -45,18 +45,18 @@ fn request(files: &[&str], variables: &[(&str, &str)]) -> Request {
 fn run_with_files<T>(
     request: &Request,
     read: impl Fn(&str) -> Content,
-    ask: impl Fn(&Request, &Files) -> Outcome<T>,
+    load: impl Fn(&Request, &Files) -> Outcome<T>,
 ) -> Result<(T, Vec<Finding>), Vec<Finding>> {
     let mut files: Files = BTreeMap::new();
     for _ in 0..100 {
-        match ask(request, &files) {
+        match load(request, &files) {
             Outcome::Wants(paths) => {
                 for path in paths {
                     let content = read(&path);
                     assert!(files.insert(path, content).is_none(), "requested twice");
                 }
             }
-            Outcome::Made(made, findings) => return Ok((made, findings)),
+            Outcome::Made(converted, findings) => return Ok((converted, findings)),
             Outcome::Refused(findings) => return Err(findings),
         }
     }

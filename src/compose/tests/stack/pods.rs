@@ -213,7 +213,7 @@ fn joining_a_container_by_name_points_to_the_supported_form() {
 }
 
 #[test]
-fn what_cannot_be_merged_is_reported_at_its_service() {
+fn container_merge_conflicts_are_reported_at_their_service() {
     for (owner, member, expected) in [
         (
             "network_mode: service:b",

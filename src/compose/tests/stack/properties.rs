@@ -95,10 +95,10 @@ fn assert_terminates(text: &str) {
         }
     };
     let request = request(&["c.yml"], &[]);
-    let made = run_with_files(&request, from, stack::convert);
+    let converted = run_with_files(&request, from, stack::convert);
     let one = run_with_files(&request, from, stack::compose);
     // What makes objects makes a file, too.
-    assert!(made.is_err() || one.is_ok(), "{text}");
+    assert!(converted.is_err() || one.is_ok(), "{text}");
 }
 
 proptest! {

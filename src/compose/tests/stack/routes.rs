@@ -105,8 +105,8 @@ fn the_printed_file_and_the_stored_spec_keep_the_routes() {
 fn a_later_file_replaces_the_route_with_the_same_host_and_path() {
     let base = format!("{SERVICE}x-swarmr: {{routes: [a.test/x=80, a.test=80]}}");
     let routes_over = "[{host: A.test, path: /x/, port: 81}, b.test=82]";
-    let over = format!("{SERVICE}x-swarmr: {{routes: {routes_over}}}");
-    let merged = routes(&convert(&[&base, &over]).services[0]);
+    let overlay = format!("{SERVICE}x-swarmr: {{routes: {routes_over}}}");
+    let merged = routes(&convert(&[&base, &overlay]).services[0]);
     assert_eq!(merged, ["a.test/x=81", "a.test=80", "b.test=82"]);
 }
 

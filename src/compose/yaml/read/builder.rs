@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: usize = 4 * MAX_BYTES;
 const MAX_DEPTH: usize = 100;
 
 /// A list or map that is still being parsed.
-struct Open {
+struct OpenCollection {
     node: Node,
     anchor: usize,
     /// For a map: the key whose value comes next.
@@ -48,7 +48,7 @@ struct Size {
 pub(super) struct Builder<'a> {
     findings: &'a Findings,
     file: Arc<str>,
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     anchors: BTreeMap<usize, Anchored>,
     size: Size,
     pub(super) documents: Vec<Node>,
@@ -115,7 +115,7 @@ impl<'a> Builder<'a> {
                 )?;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end()?,
-            Event::Alias { anchor_id, .. } => self.repeat(&place, anchor_id)?,
+            Event::Alias { anchor_id, .. } => self.expand_alias(&place, anchor_id)?,
             _ => {}
         }
         Ok(())
@@ -139,7 +139,7 @@ impl<'a> Builder<'a> {
 
     fn count(&mut self, place: &Place, size: Size) -> Result<(), ReadError> {
         self.size.grow(size);
-        let (most, what) = if self.size.values > MAX_VALUES {
+        let (limit, what) = if self.size.values > MAX_VALUES {
             (MAX_VALUES, "values")
         } else if self.size.text_bytes > MAX_TEXT_BYTES {
             (MAX_TEXT_BYTES, "bytes of text")
@@ -148,15 +148,15 @@ impl<'a> Builder<'a> {
         };
         Err(ReadError {
             place: place.clone(),
-            message: format!("the file has more than {most} {what} after expanding aliases"),
+            message: format!("the file has more than {limit} {what} after expanding aliases"),
         })
     }
 
     fn begin(&mut self, mut node: Node, anchor: usize, tag: Option<&Tag>) -> Result<(), ReadError> {
         self.count(&node.place.clone(), Size::of(&node))?;
-        self.fits(&node.place, 0)?;
+        self.check_depth(&node.place, 0)?;
         node.merging = self.merging(tag, &node.place);
-        self.open.push(Open {
+        self.open.push(OpenCollection {
             node,
             anchor,
             key: None,
@@ -168,7 +168,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Checks that a value of this height fits within the nesting limit.
-    fn fits(&self, place: &Place, height: usize) -> Result<(), ReadError> {
+    fn check_depth(&self, place: &Place, height: usize) -> Result<(), ReadError> {
         if self.open.len() + height < MAX_DEPTH {
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl<'a> Builder<'a> {
         self.put(open.node, open.anchor, open.height + 1)
     }
 
-    fn repeat(&mut self, place: &Place, anchor: usize) -> Result<(), ReadError> {
+    fn expand_alias(&mut self, place: &Place, anchor: usize) -> Result<(), ReadError> {
         let Some(anchored) = self.anchors.get(&anchor) else {
             return Err(ReadError {
                 place: place.clone(),
@@ -200,7 +200,7 @@ impl<'a> Builder<'a> {
         let height = anchored.height;
         let size = anchored.size;
         self.count(place, size)?;
-        self.fits(place, height)?;
+        self.check_depth(place, height)?;
         let node = self.anchors.get(&anchor).map(|it| it.node.clone());
         node.map_or(Ok(()), |node| self.put(node, 0, height))
     }
@@ -269,7 +269,7 @@ impl<'a> Builder<'a> {
 
 impl Size {
     fn of(node: &Node) -> Self {
-        let mut whole = Self {
+        let mut total = Self {
             values: 1,
             text_bytes: node.as_text().map_or(0, str::len),
         };
@@ -277,17 +277,17 @@ impl Size {
             Value::Null | Value::Text { .. } => {}
             Value::List(items) => {
                 for item in items {
-                    whole.grow(Self::of(item));
+                    total.grow(Self::of(item));
                 }
             }
             Value::Map(entries) => {
                 for entry in entries {
-                    whole.grow(Self::of(&entry.node));
-                    whole.text_bytes += entry.key.len();
+                    total.grow(Self::of(&entry.node));
+                    total.text_bytes += entry.key.len();
                 }
             }
         }
-        whole
+        total
     }
 
     const fn grow(&mut self, other: Self) {

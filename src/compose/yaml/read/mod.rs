@@ -41,20 +41,20 @@ pub(crate) fn documents(
         file: file.clone(),
         line: 1,
     };
-    let wrong = |place: &Place, message: String| ReadError {
+    let read_error = |place: &Place, message: String| ReadError {
         place: place.clone(),
         message,
     };
     if bytes.len() > MAX_BYTES {
         let message = format!("the file has more than {MAX_BYTES} bytes");
-        return Err(wrong(&top, message));
+        return Err(read_error(&top, message));
     }
     let text = &text_file::decode(bytes).map_err(|error| {
         let place = Place {
             line: error.line,
             ..top.clone()
         };
-        wrong(&place, error.to_string())
+        read_error(&place, error.to_string())
     })?;
     let text = &separate_comments(text);
     let mut builder = Builder::new(file, findings);

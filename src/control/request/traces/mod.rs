@@ -63,7 +63,7 @@ impl Tracer {
 
     /// Follows the effects of a request, and exports the trace once they have settled.
     pub fn follow(&self, context: &RequestContext, traced: Traced) {
-        let Ok(place) = self.permits.clone().try_acquire_owned() else {
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             return;
         };
         let control = context.control.clone();
@@ -75,7 +75,7 @@ impl Tracer {
                 () = shutdown.cancelled() => {}
                 () = export(&*control, events, &target, traced) => {}
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -105,7 +105,7 @@ async fn export(control: &dyn Control, events: Arc<EventHub>, target: &Target, t
     }));
     let entry = control.local_state().trail().find(operation).cloned();
     if let Some((service, since)) = entry.and_then(|entry| changed_service(&entry.record)) {
-        let builder = listen(events, SpanBuilder::new(service, since)).await;
+        let builder = collect_task_events(events, SpanBuilder::new(service, since)).await;
         builder.append_spans(0, control.now(), &mut spans);
     }
     // Start the span IDs at a random value, because other managers may trace the same operation.
@@ -126,7 +126,7 @@ fn changed_service(record: &Record) -> Option<(ServiceId, Timestamp)> {
 }
 
 /// Collects task events until no task is still starting.
-async fn listen(events: Arc<EventHub>, mut builder: SpanBuilder) -> SpanBuilder {
+async fn collect_task_events(events: Arc<EventHub>, mut builder: SpanBuilder) -> SpanBuilder {
     let mut reader = Reader::new(events, true);
     let latest = Instant::now() + MAX_DURATION;
     let mut last_event_at = Instant::now();

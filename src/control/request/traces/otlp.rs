@@ -25,7 +25,7 @@ const FAILED: u8 = 2;
 pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[Span]) -> Value {
     let id = |index: usize| format!("{:016x}", first.wrapping_add(index as u64).max(1));
     let spans = spans.iter().enumerate().map(|(index, span)| {
-        let mut written = json!({
+        let mut encoded = json!({
             "traceId": format!("{:032x}", operation.bits()),
             "spanId": id(index),
             "name": span.name,
@@ -36,12 +36,12 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
             "attributes": attributes(&span.attrs),
         });
         if let Some(parent) = span.parent {
-            written["parentSpanId"] = json!(id(parent));
+            encoded["parentSpanId"] = json!(id(parent));
         }
         if let Some(error_message) = &span.error_message {
-            written["status"] = json!({"code": FAILED, "message": error_message});
+            encoded["status"] = json!({"code": FAILED, "message": error_message});
         }
-        written
+        encoded
     });
     let resource = [
         ("service.name", "swarmr".to_owned()),
@@ -79,10 +79,10 @@ mod tests {
             span("request", None, None),
             span("start", Some(0), Some("exit 1")),
         ];
-        let written = document(OperationId::from_bits(255), 7, "h2", &spans);
-        let written = &written["resourceSpans"][0]["scopeSpans"][0]["spans"];
+        let encoded = document(OperationId::from_bits(255), 7, "h2", &spans);
+        let encoded = &encoded["resourceSpans"][0]["scopeSpans"][0]["spans"];
         assert_eq!(
-            written[1],
+            encoded[1],
             json!({
                 "traceId": "000000000000000000000000000000ff",
                 "spanId": "0000000000000008",
@@ -95,6 +95,6 @@ mod tests {
                 "status": {"code": 2, "message": "exit 1"},
             })
         );
-        assert_eq!(written[0].get("parentSpanId"), None);
+        assert_eq!(encoded[0].get("parentSpanId"), None);
     }
 }

@@ -94,7 +94,7 @@ impl SpanBuilder {
     pub(super) fn append_spans(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
         for task in self.tasks.values() {
             let (end, error_message) = task.end.clone().unwrap_or((now, None));
-            let whole = spans.len();
+            let task_span = spans.len();
             spans.push(Span {
                 name: format!("task {}", task.name),
                 parent: Some(parent),
@@ -107,7 +107,7 @@ impl SpanBuilder {
             for ((step, begin), end) in task.steps.iter().zip(ends) {
                 spans.push(Span {
                     name: (*step).to_owned(),
-                    parent: Some(whole),
+                    parent: Some(task_span),
                     begin: *begin,
                     end,
                     attrs: Vec::new(),

@@ -55,7 +55,7 @@ impl Debouncer {
                 last: now,
             });
         }
-        let is_over = |key: &AlertKey, seen: &Observation| {
+        let is_resolved = |key: &AlertKey, seen: &Observation| {
             let kind = Kind::of(&key.0);
             let time_limit = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
             let is_removed = || match state.alert(key) {
@@ -65,11 +65,11 @@ impl Debouncer {
             !current.contains_key(key) && (now - seen.last >= time_limit || is_removed())
         };
         let ended = state.alerts().map(|alert| alert.key());
-        let ended = ended.filter(|key| self.0.get(key).is_some_and(|seen| is_over(key, seen)));
+        let ended = ended.filter(|key| self.0.get(key).is_some_and(|seen| is_resolved(key, seen)));
         let ended: Vec<AlertKey> = ended.collect();
-        self.0.retain(|key, seen| !is_over(key, seen));
+        self.0.retain(|key, seen| !is_resolved(key, seen));
 
-        let room = MAX_ALERTS.saturating_sub(state.alerts().len());
+        let free_slots = MAX_ALERTS.saturating_sub(state.alerts().len());
         let is_due = |alert: &Alert, since: Timestamp| {
             let kind = Kind::of(&alert.id);
             let is_new = state.alert(&alert.key()).is_none();
@@ -87,7 +87,7 @@ impl Debouncer {
         // kinds and none applies to many objects.
         raised.sort_by_key(|alert| Reverse(alert.severity));
         let urgent = raised.partition_point(|alert| alert.severity == Severity::Critical);
-        raised.truncate(room.max(urgent));
+        raised.truncate(free_slots.max(urgent));
         (!raised.is_empty() || !ended.is_empty()).then_some(Op::ChangeAlerts { raised, ended })
     }
 }
@@ -103,7 +103,7 @@ mod tests {
 
     struct Fixture {
         state: State,
-        memory: Debouncer,
+        debouncer: Debouncer,
     }
 
     impl Fixture {
@@ -119,14 +119,14 @@ mod tests {
                 what: String::new(),
                 next: String::new(),
             });
-            if let Some(op) = self.memory.update(&self.state, found.collect(), now) {
+            if let Some(op) = self.debouncer.update(&self.state, found.collect(), now) {
                 let index = self.state.index() + 1;
                 self.state
                     .apply(index, Command::new(self.state.to_steady_time(now), op));
             }
-            let standing = self.state.alerts();
-            let told = standing.map(|it| (it.about.clone(), it.since.0 / 1_000_000_000));
-            told.collect()
+            let firing = self.state.alerts();
+            let summaries = firing.map(|it| (it.about.clone(), it.since.0 / 1_000_000_000));
+            summaries.collect()
         }
     }
 
@@ -143,7 +143,7 @@ mod tests {
         }
         Fixture {
             state,
-            memory: Debouncer::default(),
+            debouncer: Debouncer::default(),
         }
     }
 
@@ -210,9 +210,9 @@ mod tests {
         let mut found: Vec<(&Kind, &str, i64)> = down.collect();
         assert_eq!(fixture.at(60, &found).len(), MAX_ALERTS);
         found.push((QUORUM_AT_RISK, "", 0));
-        let standing = fixture.at(65, &found);
-        assert_eq!(standing.len(), MAX_ALERTS + 1);
-        assert!(standing.iter().any(|(about, _)| about.is_empty()));
+        let firing = fixture.at(65, &found);
+        assert_eq!(firing.len(), MAX_ALERTS + 1);
+        assert!(firing.iter().any(|(about, _)| about.is_empty()));
     }
 
     #[test]
@@ -220,11 +220,11 @@ mod tests {
         let mut fixture = fixture();
         let down = [(NODE_DOWN, "h3", 0)];
         assert_eq!(fixture.at(59, &down), []);
-        fixture.memory = Debouncer::default();
+        fixture.debouncer = Debouncer::default();
         let raised = [("h3".to_owned(), 0)];
         assert_eq!(fixture.at(60, &down), raised);
         // A new leader resolves the previous leader's alert, but only after the usual delay.
-        fixture.memory = Debouncer::default();
+        fixture.debouncer = Debouncer::default();
         assert_eq!(fixture.at(70, &[]), raised);
         assert_eq!(fixture.at(100, &[]), []);
     }

@@ -23,7 +23,7 @@ use swarmr_state::objects::alert::Alert;
 
 use self::debounce::Debouncer;
 use crate::compute;
-use crate::daemon::{Control, leads};
+use crate::daemon::{Control, is_leader};
 
 /// Interval between the leader's checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
 
 /// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
-    let mut memory = Debouncer::default();
+    let mut debouncer = Debouncer::default();
     let mut full_disks = Vec::new();
     let mut count = 0_u32;
     let mut ticks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
@@ -69,8 +69,8 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         }
         let consensus = control.consensus();
         let standing = control.standing();
-        if !leads(&consensus, &standing) {
-            memory = Debouncer::default();
+        if !is_leader(&consensus, &standing) {
+            debouncer = Debouncer::default();
             count = 0;
             continue;
         }
@@ -83,7 +83,8 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         count = count.wrapping_add(1);
         let state = control.local_state();
         let now = control.cluster_time(&state);
-        let mut report = compute::in_place(|| super::examine(&state, &consensus, &standing, now));
+        let mut report =
+            compute::in_place(|| super::evaluate_cluster(&state, &consensus, &standing, now));
         if !report.has_quorum {
             // A proposal would only be committed after the outage has ended.
             continue;
@@ -96,7 +97,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             since: now,
             ..alert.clone()
         }));
-        let Some(change) = memory.update(&state, found, now) else {
+        let Some(change) = debouncer.update(&state, found, now) else {
             continue;
         };
         let proposed = tokio::select! {

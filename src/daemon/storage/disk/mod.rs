@@ -127,12 +127,12 @@ impl StateDirectory {
     }
 
     fn set_level(&self, level: ClusterVersion) -> anyhow::Result<()> {
-        let mut held = self.level.lock();
-        if *held != level {
+        let mut current = self.level.lock();
+        if *current != level {
             write_atomically(&self.root.join(VERSION), format!("{level}\n").as_bytes())?;
-            *held = level;
+            *current = level;
         }
-        self.keyring.follow_level(level);
+        self.keyring.apply_level(level);
         Ok(())
     }
 
@@ -203,11 +203,11 @@ impl StateDirectory {
 
     /// Discards the previous data key. Call this once the Raft log uses the newest key, or if there
     /// is no log. If `reencrypt` failed, the previous key is kept and the next start retries.
-    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+    pub(crate) fn discard_previous_key(&self) -> anyhow::Result<()> {
         if self.needs_reencryption.load(Ordering::Relaxed) {
             Ok(())
         } else {
-            self.keyring.settle()
+            self.keyring.discard_previous_key()
         }
     }
 

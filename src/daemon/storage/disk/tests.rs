@@ -44,16 +44,16 @@ fn previous_key_stays_until_every_file_is_resealed() {
     let disk = StateDirectory::open(folder.path()).unwrap();
     fs::write(folder.path().join("raft/FORMAT"), "").unwrap();
     disk.raise_level(ClusterVersion::SECOND).unwrap();
-    let obstacle = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
-    fs::create_dir(&obstacle).unwrap();
+    let blocking_dir = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
+    fs::create_dir(&blocking_dir).unwrap();
     let error = disk.reencrypt().unwrap_err().to_string();
     assert!(error.contains("cannot encrypt"), "{error}");
-    disk.settle().unwrap();
-    assert!(!disk.keyring().is_settled());
-    fs::remove_dir(obstacle).unwrap();
+    disk.discard_previous_key().unwrap();
+    assert!(!disk.keyring().is_reencrypted());
+    fs::remove_dir(blocking_dir).unwrap();
     disk.reencrypt().unwrap();
-    disk.settle().unwrap();
-    assert!(disk.keyring().is_settled());
+    disk.discard_previous_key().unwrap();
+    assert!(disk.keyring().is_reencrypted());
 }
 
 #[test]
@@ -72,13 +72,13 @@ fn settings_format_is_compatible_with_older_releases() {
         advertise_interface: None,
         data_path_interface: None,
     };
-    let again = |bytes: &[u8]| {
+    let round_trip = |bytes: &[u8]| {
         let settings: Settings = serde_json::from_slice(bytes)?;
         serde_json::to_vec_pretty(&settings)
     };
     let mut group = Group::open("settings", Form::Json);
     let written = serde_json::to_vec_pretty(&settings).unwrap();
-    group.check_sample("settings", written, again);
+    group.check_sample("settings", written, round_trip);
     group.finish();
 }
 

@@ -120,7 +120,7 @@ mod tests {
             lock_version: 7,
             of_manager: false,
         };
-        let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+        let round_trip = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
             let stored: Stored = codec::decode(bytes)?;
             Ok(codec::encode(&stored)?)
         };
@@ -131,7 +131,7 @@ mod tests {
             ("from-key", Stored::Open(keys(Before::Key([2; 32]), false))),
             ("locked", Stored::Locked(vec![3; 40])),
         ] {
-            group.check_sample(name, codec::encode(&stored).unwrap(), again);
+            group.check_sample(name, codec::encode(&stored).unwrap(), round_trip);
         }
         group.finish();
     }

@@ -51,7 +51,7 @@ pub(crate) struct Keyring {
     /// Paths whose existence shows that a Raft log or a certificate is stored. If either exists
     /// before any keys do, the directory has unencrypted files.
     data_markers: [PathBuf; 2],
-    held: Arc<Mutex<KeyState>>,
+    key_state: Arc<Mutex<KeyState>>,
 }
 
 enum KeyState {
@@ -91,7 +91,7 @@ impl Keyring {
     /// Loads the existing keys. New keys are created only when they are needed.
     pub(crate) fn load(root: &Path, level: ClusterVersion) -> anyhow::Result<Self> {
         let path = root.join("node").join("keys");
-        let held = match Stored::read(&path)? {
+        let key_state = match Stored::read(&path)? {
             Some(Stored::Open(keys)) => KeyState::Open(Box::new(keys)),
             Some(Stored::Locked(sealed)) => KeyState::Locked(sealed),
             None => KeyState::without_keys(level),
@@ -99,39 +99,39 @@ impl Keyring {
         Ok(Self {
             path,
             data_markers: [root.join("raft/FORMAT"), root.join(PRIVATE_KEY)],
-            held: Arc::new(Mutex::new(held)),
+            key_state: Arc::new(Mutex::new(key_state)),
         })
     }
 
     /// Returns whether the unlock key is needed before anything else can be read.
     pub(crate) fn is_locked(&self) -> bool {
-        matches!(*self.held(), KeyState::Locked(_))
+        matches!(*self.key_state(), KeyState::Locked(_))
     }
 
     /// Returns whether everything is encrypted with the newest key.
-    pub(crate) fn is_settled(&self) -> bool {
-        matches!(&*self.held(), KeyState::Open(keys) if keys.before == Before::Nothing)
+    pub(crate) fn is_reencrypted(&self) -> bool {
+        matches!(&*self.key_state(), KeyState::Open(keys) if keys.before == Before::Nothing)
     }
 
     /// Enables or disables key creation according to the directory's level. Existing keys are
     /// unaffected.
-    pub(crate) fn follow_level(&self, level: ClusterVersion) {
-        let mut held = self.held();
-        if matches!(*held, KeyState::Disabled | KeyState::Nothing) {
-            *held = KeyState::without_keys(level);
+    pub(crate) fn apply_level(&self, level: ClusterVersion) {
+        let mut key_state = self.key_state();
+        if matches!(*key_state, KeyState::Disabled | KeyState::Nothing) {
+            *key_state = KeyState::without_keys(level);
         }
     }
 
     /// Unlocks the keys for the lifetime of this process.
     pub(crate) fn unlock(&self, key: &UnlockKey) -> Result<(), WrongKey> {
-        let mut held = self.held();
-        match &*held {
+        let mut key_state = self.key_state();
+        match &*key_state {
             KeyState::Disabled | KeyState::Nothing => Err(WrongKey),
             KeyState::Open(keys) if keys.lock.as_ref() == Some(key) => Ok(()),
             KeyState::Open(_) => Err(WrongKey),
             KeyState::Locked(sealed) => {
                 let keys = Keys::unlock(sealed, key).ok_or(WrongKey)?;
-                *held = KeyState::Open(Box::new(keys));
+                *key_state = KeyState::Open(Box::new(keys));
                 Ok(())
             }
         }
@@ -140,8 +140,8 @@ impl Keyring {
     /// Applies the autolock setting from `version` of the cluster object. The change is durable
     /// when this returns.
     pub(crate) fn follow(&self, lock: Option<&UnlockKey>, version: u64) -> anyhow::Result<()> {
-        let mut held = self.held();
-        let KeyState::Open(keys) = &mut *held else {
+        let mut key_state = self.key_state();
+        let KeyState::Open(keys) = &mut *key_state else {
             return Ok(());
         };
         if !keys.of_manager || version <= keys.lock_version {
@@ -191,7 +191,7 @@ impl Keyring {
     }
 
     /// Records that everything is encrypted with the newest key.
-    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+    pub(crate) fn discard_previous_key(&self) -> anyhow::Result<()> {
         self.change(|keys| keys.before = Before::Nothing)
     }
 
@@ -207,7 +207,7 @@ impl Keyring {
 
     /// Drops the keys of a cluster that this node has left.
     pub(crate) fn forget(&self) {
-        *self.held() = KeyState::Nothing;
+        *self.key_state() = KeyState::Nothing;
     }
 
     /// Returns the stored form of a private key.
@@ -233,14 +233,14 @@ impl Keyring {
         String::from_utf8(pem).map_err(|error| error.to_string())
     }
 
-    fn held(&self) -> MutexGuard<'_, KeyState> {
-        self.held.lock()
+    fn key_state(&self) -> MutexGuard<'_, KeyState> {
+        self.key_state.lock()
     }
 
     /// Calls `read` on the keys. Returns `None` if encryption is disabled.
     fn with_keys<T>(&self, read: impl FnOnce(&Keys) -> T) -> anyhow::Result<Option<T>> {
         self.change(|_| {})?;
-        match &*self.held() {
+        match &*self.key_state() {
             KeyState::Open(keys) => Ok(Some(read(keys))),
             KeyState::Disabled => Ok(None),
             KeyState::Nothing | KeyState::Locked(_) => bail!("this node's keys are locked"),
@@ -250,8 +250,8 @@ impl Keyring {
     /// Applies `change` to the keys, on disk first and then in memory. Creates the keys if
     /// necessary. Does nothing if encryption is disabled.
     fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
-        let mut held = self.held();
-        let before = match &*held {
+        let mut key_state = self.key_state();
+        let before = match &*key_state {
             KeyState::Disabled => return Ok(()),
             KeyState::Open(keys) => Some((**keys).clone()),
             KeyState::Nothing => None,
@@ -267,7 +267,7 @@ impl Keyring {
         change(&mut changed);
         if before.as_ref() != Some(&changed) {
             changed.write(&self.path)?;
-            *held = KeyState::Open(Box::new(changed));
+            *key_state = KeyState::Open(Box::new(changed));
         }
         Ok(())
     }
@@ -289,16 +289,16 @@ impl Vault for Keyring {
             return Ok(bytes);
         };
         let path = self.path.display();
-        let held = self.held();
-        let keys = match &*held {
+        let key_state = self.key_state();
+        let keys = match &*key_state {
             KeyState::Open(keys) => keys,
             KeyState::Locked(_) => {
-                let why = format!("the key file {path} is locked: run swarmr unlock");
-                return Err(io::Error::other(why));
+                let reason = format!("the key file {path} is locked: run swarmr unlock");
+                return Err(io::Error::other(reason));
             }
             KeyState::Disabled | KeyState::Nothing => {
-                let why = format!("the key file {path} is missing: {RECOVERY_ADVICE}");
-                return Err(io::Error::other(why));
+                let reason = format!("the key file {path} is missing: {RECOVERY_ADVICE}");
+                return Err(io::Error::other(reason));
             }
         };
         let open = |key| Seal::new(key).open(name.as_bytes(), sealed);
@@ -307,9 +307,9 @@ impl Vault for Keyring {
             (opened, _) => opened,
         };
         opened.map_err(|error| {
-            let why =
+            let reason =
                 format!("{error}. The key file {path} may not belong to it: {RECOVERY_ADVICE}");
-            io::Error::new(io::ErrorKind::InvalidData, why)
+            io::Error::new(io::ErrorKind::InvalidData, reason)
         })
     }
 }

@@ -27,13 +27,13 @@ fn key(bits: u128) -> UnlockKey {
     UnlockKey::from_bits([bits; 2])
 }
 
-fn found(keyring: &Keyring) -> Sealing {
+fn unwrap_sealing(keyring: &Keyring) -> Sealing {
     keyring.sealing().unwrap().expect("a seal")
 }
 
 fn sealed(keyring: &Keyring) -> Vec<u8> {
     let mut bytes = b"data".to_vec();
-    found(keyring).seal.seal(b"x", 0, &mut bytes);
+    unwrap_sealing(keyring).seal.seal(b"x", 0, &mut bytes);
     bytes
 }
 
@@ -56,12 +56,12 @@ fn keys_are_locked_rotated_and_unlocked_with_the_last_known_key() {
     restarted.unlock(&key(1)).unwrap();
     assert!(restarted.renew().unwrap());
     assert_eq!(restarted.open("file", file).unwrap(), b"text");
-    let sealing = found(&restarted);
+    let sealing = unwrap_sealing(&restarted);
     let Former::Seal(previous) = sealing.former else {
         panic!("the key was stored unlocked and is still in use");
     };
     assert_eq!(previous.open(b"x", &bytes).unwrap(), b"data");
-    restarted.settle().unwrap();
+    restarted.discard_previous_key().unwrap();
     let bytes = sealed(&restarted);
 
     restarted.follow(Some(&key(2)), 6).unwrap();
@@ -69,7 +69,7 @@ fn keys_are_locked_rotated_and_unlocked_with_the_last_known_key() {
     assert_eq!(restarted.unlock(&key(1)), Err(WrongKey));
     restarted.unlock(&key(2)).unwrap();
     assert!(!restarted.renew().unwrap());
-    let sealing = found(&restarted);
+    let sealing = unwrap_sealing(&restarted);
     assert!(matches!(sealing.former, Former::Nothing));
     assert_eq!(sealing.seal.open(b"x", &bytes).unwrap(), b"data");
     restarted.follow(None, 7).unwrap();
@@ -83,7 +83,7 @@ fn a_worker_has_no_lock() {
     let written = keyring.seal_private_key("pem").unwrap();
     keyring.follow(Some(&key(1)), 5).unwrap();
     assert!(!disk.start().is_locked(), "it is not a manager yet");
-    found(&keyring);
+    unwrap_sealing(&keyring);
     keyring.follow(Some(&key(1)), 5).unwrap();
     assert!(disk.start().is_locked());
     keyring.remove_lock().unwrap();
@@ -103,13 +103,13 @@ fn unencrypted_legacy_log_is_read_and_sealed_once() {
     let disk = Disk::new();
     fs::write(disk.0.path().join("raft/FORMAT"), "").unwrap();
     let keyring = disk.start();
-    assert!(matches!(found(&keyring).former, Former::Plain));
+    assert!(matches!(unwrap_sealing(&keyring).former, Former::Plain));
     let again = disk.start();
-    assert!(matches!(found(&again).former, Former::Plain));
-    assert!(!again.is_settled());
-    again.settle().unwrap();
-    assert!(again.is_settled());
-    let settled = found(&disk.start());
+    assert!(matches!(unwrap_sealing(&again).former, Former::Plain));
+    assert!(!again.is_reencrypted());
+    again.discard_previous_key().unwrap();
+    assert!(again.is_reencrypted());
+    let settled = unwrap_sealing(&disk.start());
     assert!(matches!(settled.former, Former::Nothing));
 }
 
@@ -120,23 +120,23 @@ fn nothing_is_sealed_while_a_downgrade_is_possible() {
     assert!(!keyring.renew().unwrap() && keyring.sealing().unwrap().is_none());
     assert_eq!(keyring.seal("file", b"text").unwrap(), b"text");
     assert_eq!(keyring.seal_private_key("pem").unwrap(), "pem");
-    keyring.settle().unwrap();
+    keyring.discard_previous_key().unwrap();
     keyring.follow(Some(&key(1)), 5).unwrap();
     keyring.remove_lock().unwrap();
-    assert!(!keyring.is_settled() && !keyring.path.exists());
+    assert!(!keyring.is_reencrypted() && !keyring.path.exists());
 
     fs::write(disk.0.path().join("raft/FORMAT"), "").unwrap();
-    keyring.follow_level(ClusterVersion::SECOND);
+    keyring.apply_level(ClusterVersion::SECOND);
     assert!(keyring.renew().unwrap());
-    assert!(matches!(found(&keyring).former, Former::Plain));
+    assert!(matches!(unwrap_sealing(&keyring).former, Former::Plain));
     assert_ne!(keyring.seal("file", b"text").unwrap(), b"text");
-    keyring.follow_level(ClusterVersion::FIRST);
+    keyring.apply_level(ClusterVersion::FIRST);
     let sealed = keyring.seal("file", b"text").unwrap();
     assert_ne!(sealed, b"text", "keys that are in use stay");
 }
 
 #[test]
-fn a_worker_that_is_upgraded_has_files_to_seal_too() {
+fn upgraded_worker_reencrypts_its_files() {
     let disk = Disk::new();
     fs::create_dir(disk.0.path().join("tls")).unwrap();
     fs::write(disk.0.path().join("tls/node.pem"), "pem").unwrap();
@@ -144,7 +144,7 @@ fn a_worker_that_is_upgraded_has_files_to_seal_too() {
     // The agent may be the first to need a key.
     keyring.seal("file", b"text").unwrap();
     assert!(keyring.renew().unwrap() && disk.start().renew().unwrap());
-    keyring.settle().unwrap();
+    keyring.discard_previous_key().unwrap();
     assert!(!disk.start().renew().unwrap());
 }
 
@@ -153,13 +153,13 @@ fn missing_keys_fail_with_advice() {
     let disk = Disk::new();
     let keyring = disk.start();
     let written = keyring.seal_private_key("pem").unwrap();
-    found(&keyring);
+    unwrap_sealing(&keyring);
     keyring.follow(Some(&key(1)), 5).unwrap();
     let locked = disk.start().open_private_key(&written).unwrap_err();
     assert!(locked.contains("swarmr unlock"), "{locked}");
     let disk = Disk::new();
     let another = disk.start();
-    found(&another);
+    unwrap_sealing(&another);
     let another = another.open_private_key(&written).unwrap_err();
     assert!(another.contains("restore the whole"), "{another}");
 }

@@ -21,9 +21,9 @@ pub(in crate::engine) fn translate(
     query: &Query,
     usage: &mut Value,
 ) -> Result<(), ApiError> {
-    let wanted: Vec<&str> = query.all("type").collect();
+    let requested_kinds: Vec<&str> = query.all("type").collect();
     let is_known = |kind: &&str| KINDS.iter().any(|(known, ..)| known == kind);
-    if let Some(unknown) = wanted
+    if let Some(unknown) = requested_kinds
         .iter()
         .find(|kind| !is_known(kind))
         .filter(|_| gap.lacks(42))
@@ -34,7 +34,7 @@ pub(in crate::engine) fn translate(
     }
     let is_verbose = query.loose_flag("verbose");
     for (kind, list, summary) in KINDS {
-        if !wanted.is_empty() && !wanted.contains(&kind) {
+        if !requested_kinds.is_empty() && !requested_kinds.contains(&kind) {
             if gap.lacks(42) {
                 object(usage).insert(list.to_owned(), Value::Null);
             }

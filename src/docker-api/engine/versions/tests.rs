@@ -161,11 +161,11 @@ fn settings_that_an_engine_would_ignore_are_rejected_by_name() {
             "more than one",
         ),
     ] {
-        let refusal = translate(gap(53, since - 1), request, body.clone()).unwrap_err();
-        assert!(refusal.contains(name), "{request}: {refusal}");
+        let rejection = translate(gap(53, since - 1), request, body.clone()).unwrap_err();
+        assert!(rejection.contains(name), "{request}: {rejection}");
         assert!(
-            refusal.contains(&format!("needs API 1.{since} ")),
-            "{request}: {refusal}"
+            rejection.contains(&format!("needs API 1.{since} ")),
+            "{request}: {rejection}"
         );
         let passed = translate(gap(53, since), request, body.clone());
         assert!(passed.is_ok(), "{request} {body}: {passed:?}");
@@ -224,9 +224,9 @@ fn checks_of_newer_engines_apply_to_older_ones() {
     );
     assert!(wait.unwrap_err().starts_with("invalid condition"));
     let mixed = with_mount(json!({"Type": "bind", "TmpfsOptions": {}}));
-    let refusal = translate(gap(42, 41), CREATE, mixed).unwrap_err();
+    let rejection = translate(gap(42, 41), CREATE, mixed).unwrap_err();
     assert_eq!(
-        refusal,
+        rejection,
         "TmpfsOptions must not be specified on mount type \"bind\""
     );
 }

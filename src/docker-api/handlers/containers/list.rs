@@ -46,32 +46,32 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
         None if is_restricted => return Err(Unavailable::NotInCluster.into()),
         _ => return list_local(api, req, &translation).await,
     };
-    let mut wanted = ListQuery::read(api, here, &state, req).await?;
-    translation.extend_filter(&mut wanted.filters);
+    let mut list_query = ListQuery::read(api, here, &state, req).await?;
+    translation.extend_filter(&mut list_query.filters);
     let others = state.nodes().filter(|node| {
-        node.id != here && wanted.includes(node.id) && state.tasks_on(node.id).next().is_some()
+        node.id != here && list_query.includes(node.id) && state.tasks_on(node.id).next().is_some()
     });
     let others: Vec<Arc<Node>> = others.cloned().collect();
-    let ours = async {
-        if wanted.includes(here) {
-            wanted.list(&api.engine, here, ENGINE_DEADLINE).await
+    let local = async {
+        if list_query.includes(here) {
+            list_query.list(&api.engine, here, ENGINE_DEADLINE).await
         } else {
             Ok((StatusCode::OK, Value::Array(Vec::new())))
         }
     };
-    let theirs = futures::stream::iter(others)
-        .map(|node| wanted.list_of(api, node))
+    let remote = futures::stream::iter(others)
+        .map(|node| list_query.list_of(api, node))
         .buffered(CONCURRENCY)
         .collect::<Vec<_>>();
-    let (ours, theirs) = tokio::join!(ours, theirs);
-    let (status, ours) = ours?;
-    let Value::Array(mut all) = ours else {
+    let (local, remote) = tokio::join!(local, remote);
+    let (status, local) = local?;
+    let Value::Array(mut all) = local else {
         // The local engine rejected the request, so the others would too.
-        return reply::json(status, &ours);
+        return reply::json(status, &local);
     };
     let mut missing = Vec::new();
     let mut found = Vec::new();
-    for listed in theirs {
+    for listed in remote {
         match listed {
             Ok(containers) => found.extend(containers),
             Err(hostname) => missing.push(hostname),
@@ -79,7 +79,7 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     found.sort_by_key(|container| std::cmp::Reverse(created(container)));
     all.extend(found);
-    if let Some(limit) = wanted.limit {
+    if let Some(limit) = list_query.limit {
         all.sort_by_key(|container| std::cmp::Reverse(created(container)));
         all.truncate(limit);
     }
@@ -174,7 +174,7 @@ struct ListQuery {
     limit: Option<usize>,
     deadline: Duration,
     /// If set, only the containers of the tasks in this state are listed.
-    only: Option<Arc<State>>,
+    restricted_state: Option<Arc<State>>,
 }
 
 /// A `before=` or `since=` filter, which selects containers created before or after a reference
@@ -197,16 +197,16 @@ impl Bound {
     ) -> Result<Self, ApiError> {
         let path = format!("/containers/{}/json", encode(reference));
         let remote = target(api, &path).await?;
-        let ask = async |engine: &Engine, path: &str| {
+        let send_request = async |engine: &Engine, path: &str| {
             let req = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
             req.await.map_err(ApiError::from)
         };
         let (node, (status, found)) = match remote {
             Target::Remote(remote) => {
                 let engine = api.engine.of_node(&remote.node, api.control.clone());
-                (remote.node.id, ask(&engine, &remote.path).await?)
+                (remote.node.id, send_request(&engine, &remote.path).await?)
             }
-            Target::Local(path) => (here, ask(&api.engine, &path).await?),
+            Target::Local(path) => (here, send_request(&api.engine, &path).await?),
         };
         if !status.is_success() {
             return Err(engine_message(status, &found));
@@ -260,7 +260,7 @@ impl ListQuery {
             nodes,
             bounds,
             limit: limit_of(&req.query),
-            only: api.caller.namespaces().map(|_| state.clone()),
+            restricted_state: api.caller.namespaces().map(|_| state.clone()),
             deadline: if req.query.loose_flag("size") {
                 SIZES_DEADLINE
             } else {
@@ -273,8 +273,8 @@ impl ListQuery {
         self.nodes.is_empty() || self.nodes.contains(&node)
     }
 
-    fn lists(&self, node: NodeId, container: &Value) -> bool {
-        let Some(state) = &self.only else {
+    fn is_visible(&self, node: NodeId, container: &Value) -> bool {
+        let Some(state) = &self.restricted_state else {
             return !is_sandbox(container);
         };
         let task = container["Labels"][LABEL_TASK].as_str();
@@ -291,13 +291,13 @@ impl ListQuery {
         deadline: Duration,
     ) -> Result<(StatusCode, Value), ApiError> {
         let mut filters = self.filters.clone();
-        let (its_own, others): (Vec<&Bound>, Vec<&Bound>) =
+        let (local_bounds, others): (Vec<&Bound>, Vec<&Bound>) =
             self.bounds.iter().partition(|bound| bound.node == node);
-        for bound in its_own {
+        for bound in local_bounds {
             filters.add(bound.key, &bound.container);
         }
         let query = self.query.with("filters", &filters.to_json());
-        let ask = async |query: &str| {
+        let send_request = async |query: &str| {
             let target = format!("/containers/json?{query}");
             let headers = HeaderMap::new();
             let req =
@@ -305,11 +305,11 @@ impl ListQuery {
             req.await
         };
         let is_listed = |container: &Value| {
-            self.lists(node, container) && others.iter().all(|bound| bound.includes(container))
+            self.is_visible(node, container) && others.iter().all(|bound| bound.includes(container))
         };
-        let (mut status, mut response) = ask(&query).await?;
+        let (mut status, mut response) = send_request(&query).await?;
         if keep_listed(&mut response, self.limit, is_listed) {
-            (status, response) = ask(&unlimited(&Query::parse(Some(&query)))).await?;
+            (status, response) = send_request(&unlimited(&Query::parse(Some(&query)))).await?;
             keep_listed(&mut response, self.limit, is_listed);
         }
         Ok((status, response))

@@ -65,8 +65,8 @@ pub(crate) fn find(state: &State, skipped: Option<NodeId>, reference: &str) -> C
 
 /// Returns whether the task's node has reported the container with this full ID.
 pub(super) fn has_container(task: &Task, id: &str) -> bool {
-    let wanted = ContainerId::from(id);
-    !id.is_empty() && containers(task).any(|it| *it == wanted)
+    let container_id = ContainerId::from(id);
+    !id.is_empty() && containers(task).any(|it| *it == container_id)
 }
 
 /// Returns the IDs of a task's containers, including those that were replaced by a restart in place.

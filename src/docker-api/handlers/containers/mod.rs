@@ -282,7 +282,7 @@ fn ambiguous(prefix: &str, matches: usize) -> ApiError {
 /// Returns the path with these segments, but for another container or exec.
 fn with_object(parts: &[String], object: &str) -> String {
     let parts = parts.iter().enumerate();
-    let parts = parts.map(|(place, part)| encode(if place == 1 { object } else { part }));
+    let parts = parts.map(|(index, part)| encode(if index == 1 { object } else { part }));
     format!("/{}", parts.collect::<Vec<_>>().join("/"))
 }
 
@@ -304,11 +304,13 @@ fn read_exec(exec: &str) -> Option<(NodeId, String)> {
 /// Appends the node to the ID of an exec that was just created there.
 async fn with_node(response: Response<Body>, node: NodeId) -> HandlerResult {
     let status = response.status();
-    let broken = |why: String| ApiError::engine_unreachable(format!("node {node}: {why}"));
+    let node_error = |why: String| ApiError::engine_unreachable(format!("node {node}: {why}"));
     let body = response.into_body().collect().await;
-    let body = body.map_err(|error| broken(error.to_string()))?.to_bytes();
+    let body = body
+        .map_err(|error| node_error(error.to_string()))?
+        .to_bytes();
     let mut created: Value =
-        serde_json::from_slice(&body).map_err(|error| broken(error.to_string()))?;
+        serde_json::from_slice(&body).map_err(|error| node_error(error.to_string()))?;
     if let Some(Value::String(id)) = created.get_mut("Id") {
         *id = format!("{id}.{node}");
     }

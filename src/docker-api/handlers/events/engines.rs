@@ -25,7 +25,7 @@ use crate::http::instant::seconds;
 /// Deadline for an engine to start its stream.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 /// Delay before reconnecting to an engine, and interval for checking for new nodes.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of a line.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
@@ -37,7 +37,7 @@ pub(super) struct Engines {
     here: Option<NodeId>,
     /// The filters for other nodes; `None` if none of their events can match.
     filters: Option<String>,
-    extent: TimeRange,
+    time_range: TimeRange,
     known: BTreeSet<NodeId>,
     sources: SelectAll<BoxStream<'static, SourceMessage>>,
     discovery_ticks: Interval,
@@ -51,16 +51,16 @@ pub(super) struct TimeRange {
 }
 
 impl Engines {
-    pub(super) fn new(api: &Api, event_filter: &EventFilter, extent: TimeRange) -> Self {
+    pub(super) fn new(api: &Api, event_filter: &EventFilter, time_range: TimeRange) -> Self {
         let mut engines = Self {
             engine: api.engine.clone(),
             control: api.control.clone(),
             here: api.local_node_if_cluster_wide(),
             filters: event_filter.remote_engine_filters(),
-            extent,
+            time_range,
             known: BTreeSet::new(),
             sources: SelectAll::new(),
-            discovery_ticks: interval(PAUSE),
+            discovery_ticks: interval(RETRY_INTERVAL),
         };
         if let Some(filters) = event_filter.local_engine_filters() {
             engines.listen(None, filters);
@@ -69,7 +69,7 @@ impl Engines {
         // Set the start time to now, so that a node that is discovered later also sends its events
         // since the start of this request.
         let now = engines.control.now();
-        engines.extent.since = engines.extent.since.or(Some(now));
+        engines.time_range.since = engines.time_range.since.or(Some(now));
         engines
     }
 
@@ -87,13 +87,13 @@ impl Engines {
 
     async fn next(&mut self) -> Option<SourceMessage> {
         loop {
-            let until = self.extent.until;
-            let continues = until.is_none_or(|until| self.control.now() < until);
+            let until = self.time_range.until;
+            let is_open = until.is_none_or(|until| self.control.now() < until);
             tokio::select! {
                 messages = self.sources.next(), if !self.sources.is_empty() => if messages.is_some() {
                     return messages;
                 },
-                _ = self.discovery_ticks.tick(), if continues => self.discover_nodes(),
+                _ = self.discovery_ticks.tick(), if is_open => self.discover_nodes(),
                 else => return None,
             }
         }
@@ -121,7 +121,7 @@ impl Engines {
             control: self.control.clone(),
             node,
             filters,
-            extent: self.extent,
+            time_range: self.time_range,
             lines: None,
             has_started: false,
         };
@@ -140,7 +140,7 @@ struct Source {
     /// The engine's node, or `None` for the local node.
     node: Option<NodeId>,
     filters: String,
-    extent: TimeRange,
+    time_range: TimeRange,
     lines: Option<BoxStream<'static, Bytes>>,
     has_started: bool,
 }
@@ -158,14 +158,14 @@ impl Source {
             if let Some(lines) = &mut self.lines {
                 if let Some(line) = lines.next().await {
                     let at = serde_json::from_slice(&line).map_or(0, |at: EventTime| at.nanos);
-                    self.extent.since = Some(Timestamp(at) + Nanos(1));
+                    self.time_range.since = Some(Timestamp(at) + Nanos(1));
                     return Some(SourceMessage::Event { at, line });
                 }
                 self.lines = None;
                 if self.has_ended() {
                     return None;
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_INTERVAL).await;
             }
             let opened = self.open().await;
             if !std::mem::replace(&mut self.has_started, true) {
@@ -176,7 +176,7 @@ impl Source {
                 Ok(Some(lines)) => self.lines = Some(lines),
                 Ok(None) => return None,
                 Err(()) if self.has_ended() => return None,
-                Err(()) => sleep(PAUSE).await,
+                Err(()) => sleep(RETRY_INTERVAL).await,
             }
         }
     }
@@ -184,7 +184,7 @@ impl Source {
     fn has_ended(&self) -> bool {
         let state = self.control.local_state();
         let is_gone = self.node.is_some_and(|node| state.node(node).is_none());
-        let until = self.extent.until;
+        let until = self.time_range.until;
         is_gone || until.is_some_and(|until| self.control.now() >= until)
     }
 
@@ -200,7 +200,10 @@ impl Source {
             }
         };
         let mut path = format!("/events?filters={}", encode(&self.filters));
-        for (name, at) in [("since", self.extent.since), ("until", self.extent.until)] {
+        for (name, at) in [
+            ("since", self.time_range.since),
+            ("until", self.time_range.until),
+        ] {
             if let Some(at) = at {
                 path.push_str(&format!("&{name}={}", seconds(at)));
             }

@@ -27,12 +27,12 @@ impl EventFilter {
     pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
         let allowed = filters::EVENTS;
         let filters = Filters::parse(query.get("filters"), allowed)?;
-        let is_wanted = |kind: &str| {
+        let is_requested = |kind: &str| {
             let mut types = filters.values("type").iter();
             filters.has(kind) || types.any(|it| it == kind) || query.loose_flag("tasks")
         };
         Ok(Self {
-            unknown_to_docker: UNKNOWN_TO_DOCKER.map(is_wanted),
+            unknown_to_docker: UNKNOWN_TO_DOCKER.map(is_requested),
             filters,
         })
     }
@@ -44,7 +44,7 @@ impl EventFilter {
 
     /// Returns the cluster events whose loss this client would notice.
     pub(super) fn interest(&self, since: Option<Timestamp>) -> Interest {
-        let may_fit = |kind: &str| {
+        let may_match = |kind: &str| {
             let applies =
                 |key: &str| key == kind || (kind == TASK && matches!(key, "service" | "node"));
             self.selects_cluster_events()
@@ -54,17 +54,17 @@ impl EventFilter {
                     .all(|key| !self.filters.has(key) || applies(key))
         };
         Interest {
-            objects: may_fit("volume")
-                || OURS.into_iter().any(|kind| kind != TASK && may_fit(kind)),
-            tasks: may_fit(TASK),
+            objects: may_match("volume")
+                || OURS.into_iter().any(|kind| kind != TASK && may_match(kind)),
+            tasks: may_match(TASK),
             since,
         }
     }
 
     fn has_kind(&self, kind: &str) -> bool {
         let mut requested = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
-        requested.all(|(unknown, is_wanted)| *unknown != kind || is_wanted)
-            && self.filters.fits("type", |wanted| wanted == kind)
+        requested.all(|(unknown, is_requested)| *unknown != kind || is_requested)
+            && self.filters.fits("type", |value| value == kind)
     }
 
     /// Returns the filters for the local engine, if its events are selected.

@@ -42,39 +42,41 @@ pub(crate) async fn stream(api: &Api, req: &BufferedRequest) -> HandlerResult {
         let text = req.query.get(name).filter(|text| !text.is_empty());
         text.map(|text| instant(text, now)).transpose()
     };
-    let extent = TimeRange {
+    let time_range = TimeRange {
         since: bound("since")?,
         until: bound("until")?,
     };
     let event_filter = EventFilter::read(&req.query)?;
     // Without `since` or `until`, the client gets only new events.
-    let with_past = extent.since.is_some() || extent.until.is_some();
+    let with_past = time_range.since.is_some() || time_range.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);
-    let dropped_until = reader.end_at_gap(event_filter.interest(extent.since));
-    let engines = Engines::new(api, &event_filter, extent);
+    let dropped_until = reader.end_at_gap(event_filter.interest(time_range.since));
+    let engines = Engines::new(api, &event_filter, time_range);
     let pending_sources = engines.len();
     let context = api.request.clone();
     let is_visible = move |message: &SourceMessage| ready(may_see(&context, message));
-    let (filling, of_engines) = backlog::queue(engines.messages().filter(is_visible));
-    api.engine.spawn(filling);
-    let ours = event_filter
+    let (fill_queue, engine_events) = backlog::queue(engines.messages().filter(is_visible));
+    api.engine.spawn(fill_queue);
+    let cluster_events = event_filter
         .selects_cluster_events()
         .then(|| ClusterEvents {
             context: api.request.clone(),
             reader,
             event_filter,
-            extent,
-            ends_at: extent
+            time_range,
+            ends_at: time_range
                 .until
                 .map(|until| Instant::now() + (until - now).to_std()),
         });
-    let ours = stream::unfold(ours, |ours| async move { ours?.next().await });
-    let messages = stream::select(ours, of_engines);
+    let cluster_events = stream::unfold(cluster_events, |cluster_events| async move {
+        cluster_events?.next().await
+    });
+    let messages = stream::select(cluster_events, engine_events);
     let lines = ordered(
         messages,
         pending_sources,
         RESPONSE_START_DEADLINE,
-        extent.since.unwrap_or(now),
+        time_range.since.unwrap_or(now),
     );
     let lines = lines.take_until(Box::pin(api.engine.shutdown().cancelled_owned()));
     let frames = lines.flat_map(|line| {
@@ -127,7 +129,7 @@ struct ClusterEvents {
     context: RequestContext,
     reader: Reader,
     event_filter: EventFilter,
-    extent: TimeRange,
+    time_range: TimeRange,
     /// The end of the requested time range. The events that are buffered by then are still sent.
     ends_at: Option<Instant>,
 }
@@ -135,7 +137,7 @@ struct ClusterEvents {
 impl ClusterEvents {
     /// Returns the next message, and this source unless that message is its last.
     async fn next(mut self) -> Option<(SourceMessage, Option<Self>)> {
-        let TimeRange { since, until } = self.extent;
+        let TimeRange { since, until } = self.time_range;
         loop {
             let event = match self.ends_at {
                 None => self.reader.next().await,
@@ -148,8 +150,8 @@ impl ClusterEvents {
             let Some(event) = event else {
                 let gap = self.reader.gap()?;
                 let at = since.map_or(gap, |since| gap.max(since)).0;
-                let matters = until.is_none_or(|until| at <= until.0);
-                return matters.then_some((SourceMessage::Gap { at }, None));
+                let is_in_range = until.is_none_or(|until| at <= until.0);
+                return is_in_range.then_some((SourceMessage::Gap { at }, None));
             };
             let at = event.time_nano;
             if since.is_none_or(|since| at >= since.0)

@@ -161,9 +161,9 @@ mod tests {
 
     #[tokio::test]
     async fn past_events_of_all_sources_are_merged_in_order() {
-        let (others_are_through, wait) = tokio::sync::oneshot::channel();
+        let (early_done, wait) = tokio::sync::oneshot::channel();
         let early = stream::iter([SourceMessage::Started, event(2)]).chain(stream::once(async {
-            others_are_through.send(()).unwrap();
+            early_done.send(()).unwrap();
             event(3)
         }));
         let late = stream::once(async {

@@ -84,44 +84,50 @@ async fn resolve_again(
     let (name, _) = pinned.split_once('@')?;
     let repository = Repository::new(api, headers, name);
     let tag = image::familiar(name);
-    let (of_digest, of_tag) = tokio::join!(
+    let (digest_holders, tag_holders) = tokio::join!(
         api.control.image_holders(pinned),
         api.control.image_holders(&tag)
     );
-    let kind = pin_kind(digest, &repository.name, &of_digest);
+    let kind = pin_kind(digest, &repository.name, &digest_holders);
     let is_pulled = |holder: &ImageHolder| holder.origin(&repository.name) == ImageOrigin::Registry;
     let is_rebuilt = |holder: &ImageHolder| !holder.is_known_as(digest) && !is_pulled(holder);
     let is_settled = match kind {
         PinKind::RegistryDigest => true,
         PinKind::Fallback => false,
         PinKind::Build => {
-            !of_tag.is_empty() && of_tag.iter().all(|holder| holder.is_known_as(digest))
+            !tag_holders.is_empty() && tag_holders.iter().all(|holder| holder.is_known_as(digest))
         }
-        PinKind::Unknown => !of_tag.iter().any(is_rebuilt) || repository.has_manifest(digest).await,
+        PinKind::Unknown => {
+            !tag_holders.iter().any(is_rebuilt) || repository.has_manifest(digest).await
+        }
     };
     if is_settled {
         return None;
     }
-    let mut kept = |why: &str| {
+    let mut keep_with_warning = |why: &str| {
         warnings.push(format!("keeping image {pinned}: {why}"));
         None
     };
-    let resolution = match resolve(api, &repository, name, &of_tag).await {
+    let resolution = match resolve(api, &repository, name, &tag_holders).await {
         Ok(resolution) => resolution,
-        Err(error) => return kept(&format!("cannot resolve {name}: {}", error.body.message)),
+        Err(error) => {
+            return keep_with_warning(&format!("cannot resolve {name}: {}", error.body.message));
+        }
     };
     let resolved: ResolvedImage = match serde_json::from_value(resolution.description) {
         Ok(resolved) => resolved,
-        Err(error) => return kept(&format!("invalid response from the registry: {error}")),
+        Err(error) => {
+            return keep_with_warning(&format!("invalid response from the registry: {error}"));
+        }
     };
     // The registry's image replaces a local build only after a user has pushed or pulled that image
     // on some node.
     let resolved_digest: Option<Digest> = resolved.descriptor.digest.parse().ok();
-    let is_adopted = of_tag.iter().any(|holder| {
+    let is_adopted = tag_holders.iter().any(|holder| {
         is_pulled(holder) || resolved_digest.is_some_and(|digest| holder.is_known_as(digest))
     });
     if resolution.is_from_registry && kind != PinKind::Fallback && !is_adopted {
-        return kept(&format!(
+        return keep_with_warning(&format!(
             "no manager has a build named {name}, and the image of that name in registry {} may be \
              unrelated: choose one with --image",
             repository.host

@@ -44,18 +44,18 @@ struct ImageRows(BTreeMap<(String, String), Image>);
 
 impl ImageRows {
     fn add(&mut self, hostname: &str, images: Vec<HeldImage>) {
-        for held in images {
-            let mut names = held.names;
+        for held_image in images {
+            let mut names = held_image.names;
             if names.is_empty() {
                 names.push(String::new());
             }
             for name in names {
-                let row = self.0.entry((name.clone(), held.id.clone()));
+                let row = self.0.entry((name.clone(), held_image.id.clone()));
                 let row = row.or_insert_with(|| Image {
-                    id: held.id.clone(),
+                    id: held_image.id.clone(),
                     name,
-                    bytes: held.bytes,
-                    created_at: held.created_at,
+                    bytes: held_image.bytes,
+                    created_at: held_image.created_at,
                     nodes: Vec::new(),
                 });
                 row.nodes.push(hostname.to_owned());
@@ -119,15 +119,20 @@ async fn prune_node(
 pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     api.check_policy(|policy| policy.change_image(name)).await?;
     let mut removed = ImageRemoved::default();
-    for stock in images_by_node(api).await? {
-        let Ok(images) = &stock.images else { continue };
-        if !images.iter().any(|held| matches_reference(held, name)) {
+    for node_images in images_by_node(api).await? {
+        let Ok(images) = &node_images.images else {
+            continue;
+        };
+        if !images
+            .iter()
+            .any(|held_image| matches_reference(held_image, name))
+        {
             continue;
         }
-        let hostname = stock.hostname;
+        let hostname = node_images.hostname;
         match api
             .control
-            .remove_image(stock.node, &stock.addr, name)
+            .remove_image(node_images.node, &node_images.addr, name)
             .await
         {
             Ok(()) => removed.nodes.push(hostname),
@@ -143,10 +148,15 @@ pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     reply::ok(&removed)
 }
 
-fn matches_reference(held: &HeldImage, name: &str) -> bool {
+fn matches_reference(held_image: &HeldImage, name: &str) -> bool {
     let familiar = image::familiar(name);
-    let hex = held.id.strip_prefix("sha256:").unwrap_or(&held.id);
-    held.names.contains(&familiar) || held.id == name || (name.len() >= 12 && hex.starts_with(name))
+    let hex = held_image
+        .id
+        .strip_prefix("sha256:")
+        .unwrap_or(&held_image.id);
+    held_image.names.contains(&familiar)
+        || held_image.id == name
+        || (name.len() >= 12 && hex.starts_with(name))
 }
 
 async fn images_by_node(api: &Api) -> Result<Vec<NodeImages>, ApiError> {

@@ -284,16 +284,16 @@ impl<'a> Resolver<'a> {
     fn resolve_to_holder(&self, selected: &ImageHolder) -> Resolution {
         // Warn about a different image that the user may have meant: a newer one, or the one on
         // this node.
-        let rival = self.holders.iter().find(|other| {
+        let conflicting = self.holders.iter().find(|other| {
             let is_newer =
                 other.copied_from().is_none() && other.created_at() > selected.created_at();
             (is_newer || Some(other.node) == self.here) && !other.has_same_image(selected)
         });
-        let warning = rival.map(|rival| {
+        let warning = conflicting.map(|conflicting| {
             format!(
                 "node {} has a different {name} ({}); using {name}@{} from node {}",
-                rival.hostname,
-                rival.image,
+                conflicting.hostname,
+                conflicting.image,
                 selected.image,
                 selected.hostname,
                 name = self.name

@@ -198,7 +198,7 @@ mod tests {
         }
     }
 
-    fn cut(is_raw: bool, wire: &[u8]) -> Vec<Entry> {
+    fn decode_bytewise(is_raw: bool, wire: &[u8]) -> Vec<Entry> {
         let mut decoder = EntryDecoder::new(is_raw);
         let mut found = Vec::new();
         for byte in wire {
@@ -213,11 +213,11 @@ mod tests {
     fn entries_are_reassembled_across_chunk_boundaries() {
         let mut wire = frame(&format!("{AT} one two\n"));
         wire.extend(frame("no time\n"));
-        let wanted = [output(AT, "one two\n"), output("", "no time\n")];
-        assert_eq!(cut(false, &wire), wanted);
+        let expected = [output(AT, "one two\n"), output("", "no time\n")];
+        assert_eq!(decode_bytewise(false, &wire), expected);
         let raw = format!("{AT} one\r\n{AT} $ ");
         assert_eq!(
-            cut(true, raw.as_bytes()),
+            decode_bytewise(true, raw.as_bytes()),
             [output(AT, "one\r\n"), output(AT, "$ ")]
         );
     }

@@ -21,7 +21,7 @@ use super::source::{Entries, Extent, Missing, Reader, Source, SourcedEntry};
 use crate::http::instant::seconds;
 
 /// Retry delay for a log that was interrupted or is not readable yet.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The set of tasks whose logs are followed.
 struct LogFollower {
@@ -34,7 +34,7 @@ struct LogFollower {
     /// The containers of each task whose logs have been opened or skipped.
     known: BTreeMap<TaskId, Vec<ContainerId>>,
     /// Whether there may be containers that are not followed yet.
-    continues: bool,
+    expects_containers: bool,
     logs: SelectAll<BoxStream<'static, SourcedEntry>>,
 }
 
@@ -48,35 +48,35 @@ pub(super) fn follow(
 ) -> impl Stream<Item = SourcedEntry> + Send {
     let mut states = reader.control.watch_state();
     let state = states.borrow_and_update().clone();
-    let mut following = LogFollower {
+    let mut follower = LogFollower {
         subject,
         max_logs,
         reader,
         extent,
         states,
         known: BTreeMap::new(),
-        continues: true,
+        expects_containers: true,
         logs: SelectAll::new(),
     };
-    following.discover(&state, true);
+    follower.discover(&state, true);
     // Logs of later containers are read from the start.
-    following.extent.tail = None;
-    following.extent.since = None;
-    stream::unfold(following, |mut following| async move {
-        let written = following.next().await?;
-        Some((written, following))
+    follower.extent.tail = None;
+    follower.extent.since = None;
+    stream::unfold(follower, |mut follower| async move {
+        let sourced = follower.next().await?;
+        Some((sourced, follower))
     })
 }
 
 impl LogFollower {
     async fn next(&mut self) -> Option<SourcedEntry> {
         loop {
-            let continues = self.continues;
+            let expects_containers = self.expects_containers;
             tokio::select! {
-                written = self.logs.next(), if !self.logs.is_empty() => if written.is_some() {
-                    return written;
+                sourced = self.logs.next(), if !self.logs.is_empty() => if sourced.is_some() {
+                    return sourced;
                 },
-                changed = self.states.changed(), if continues => {
+                changed = self.states.changed(), if expects_containers => {
                     changed.ok()?;
                     let state = self.states.borrow_and_update().clone();
                     self.discover(&state, false);
@@ -111,7 +111,7 @@ impl LogFollower {
             let existing = replaced.iter().chain(&current);
             *known = existing.map(|it| it.id.clone()).collect();
         }
-        self.continues = match self.subject {
+        self.expects_containers = match self.subject {
             LogSubject::Service(service) => state.service(service).is_some(),
             LogSubject::Node(node) => state.node(node).is_some(),
             LogSubject::Task(id) => state
@@ -138,7 +138,7 @@ fn follow_container(
     reader: Reader,
     extent: Extent,
 ) -> impl Stream<Item = SourcedEntry> + Send {
-    let followed = LogCursor {
+    let cursor = LogCursor {
         source: Arc::new(source),
         reader,
         extent,
@@ -146,10 +146,10 @@ fn follow_container(
         was_notified: false,
         is_first: true,
     };
-    stream::unfold(followed, |mut followed| async move {
-        let entry = followed.next().await?;
-        let source = followed.source.clone();
-        Some((SourcedEntry { source, entry }, followed))
+    stream::unfold(cursor, |mut cursor| async move {
+        let entry = cursor.next().await?;
+        let source = cursor.source.clone();
+        Some((SourcedEntry { source, entry }, cursor))
     })
 }
 
@@ -161,7 +161,7 @@ impl LogCursor {
                 // order, its last entries could be missed.
                 let has_ended = self.has_ended();
                 if !std::mem::take(&mut self.is_first) {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 match self.reader.open(&self.source, &self.extent).await {
                     Ok(entries) => self.entries = Some(entries),

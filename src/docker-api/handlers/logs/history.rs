@@ -66,7 +66,7 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
         .map(|log| log.matching(pattern.clone()))
         .collect();
     if !follows {
-        return Ok(request.answer(api, merge(logs, request.style, opened.missing).await));
+        return Ok(request.stream_response(api, merge(logs, request.style, opened.missing).await));
     }
     // A message from the daemon would make clients disconnect.
     let notice = (!opened.missing.is_empty()).then(|| Entry {
@@ -77,7 +77,7 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let notice = stream::iter(notice.map(|entry| request.style.write(&entry, "")));
     let past = merge(logs, request.style, Vec::new()).await;
     let future = follow_from(&request, &services, scope, pattern, now + Nanos(1));
-    Ok(request.answer(api, past.chain(notice).chain(future)))
+    Ok(request.stream_response(api, past.chain(notice).chain(future)))
 }
 
 /// The logs to merge, and a description of each that could not be read.
@@ -163,12 +163,14 @@ fn follow_from(
     });
     let control = request.reader.control.clone();
     let style = request.style;
-    let pieces = stream::select_all(logs).filter_map(move |written| {
-        let is_wanted = written.entry.matches(pattern.as_ref())
-            && scope.has_revision_of(&control.local_state(), &written.source.task);
-        std::future::ready(is_wanted.then(|| style.write(&written.entry, &written.source.details)))
+    let chunks = stream::select_all(logs).filter_map(move |sourced| {
+        let is_selected = sourced.entry.matches(pattern.as_ref())
+            && scope.has_revision_of(&control.local_state(), &sourced.source.task);
+        std::future::ready(
+            is_selected.then(|| style.write(&sourced.entry, &sourced.source.details)),
+        )
     });
-    pieces.boxed()
+    chunks.boxed()
 }
 
 fn services_in<'a>(state: &'a State, scope: &Scope) -> Vec<&'a Arc<Service>> {
@@ -206,11 +208,11 @@ fn read_scope(state: &State, query: &Query) -> Result<Scope, ApiError> {
                 .and_then(|it| it.revisions.last())
                 .map(|it| it.number);
             let name = service.map_or(name, |it| it.name());
-            if let Some((wanted, newest)) = scope.revision.zip(newest)
-                && wanted > newest
+            if let Some((requested, newest)) = scope.revision.zip(newest)
+                && requested > newest
             {
                 let why =
-                    format!("service {name} has no revision {wanted}: its newest is {newest}");
+                    format!("service {name} has no revision {requested}: its newest is {newest}");
                 return Err(ApiError::new(StatusCode::NOT_FOUND, why));
             }
             scope.services.push(name.to_owned());

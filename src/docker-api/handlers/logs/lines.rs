@@ -67,11 +67,11 @@ pub(crate) async fn last_lines(api: &Api, query: &LogQuery) -> Vec<LogLine> {
     sources.retain(|source| !retained.contains(&source.container.to_string()));
     // Listing the retained logs can take as long as reading.
     search.deadline = Instant::now() + DEADLINE;
-    let ends = stream::iter(sources)
-        .map(|source| search.end_of(source))
+    let tails = stream::iter(sources)
+        .map(|source| search.tail_of(source))
         .buffer_unordered(CONCURRENCY);
-    let last = ends.fold(Vec::new(), |mut lines: Vec<LogLine>, end| {
-        search.keep_last(&mut lines, end);
+    let last = tails.fold(Vec::new(), |mut lines: Vec<LogLine>, tail| {
+        search.keep_last(&mut lines, tail);
         std::future::ready(lines)
     });
     let mut lines = last.await;
@@ -105,15 +105,15 @@ pub(crate) fn follow_lines(
     });
     let control = api.control.clone();
     let text = query.text.to_lowercase();
-    let written = stream::select_all(logs.collect::<Vec<_>>());
+    let sourced = stream::select_all(logs.collect::<Vec<_>>());
     let scope = scope(query);
-    let lines = written.filter_map(move |written| {
-        let is_wanted = scope.has_revision_of(&control.local_state(), &written.source.task);
+    let lines = sourced.filter_map(move |sourced| {
+        let is_selected = scope.has_revision_of(&control.local_state(), &sourced.source.task);
         let line = labelled(
-            line(written.source.task.id, &written.entry, control.now()),
-            &written.source,
+            line(sourced.source.task.id, &sourced.entry, control.now()),
+            &sourced.source,
         );
-        std::future::ready((is_wanted && contains(&line, &text)).then_some(line))
+        std::future::ready((is_selected && contains(&line, &text)).then_some(line))
     });
     lines.boxed()
 }
@@ -208,14 +208,14 @@ impl Search {
     async fn add_retained(&self, lines: &mut Vec<LogLine>, mut listing: Listing) {
         listing.logs.sort_by_key(|log| Reverse(log.last_at()));
         let read = async {
-            let mut ends = stream::iter(listing.logs)
-                .map(|log| async move { (log.last_at(), self.end_of_retained(log).await) })
+            let mut tails = stream::iter(listing.logs)
+                .map(|log| async move { (log.last_at(), self.tail_of_retained(log).await) })
                 .buffered(RETAINED_CONCURRENCY);
-            while let Some((last_at, end)) = ends.next().await {
+            while let Some((last_at, tail)) = tails.next().await {
                 if lines.len() >= self.most && lines.first().is_some_and(|it| it.at > last_at) {
                     break;
                 }
-                self.keep_last(lines, end);
+                self.keep_last(lines, tail);
             }
         };
         if timeout_at(self.deadline, read).await.is_err() {
@@ -228,9 +228,9 @@ impl Search {
         }));
     }
 
-    async fn end_of_retained(&self, log: Retained) -> VecDeque<LogLine> {
+    async fn tail_of_retained(&self, log: Retained) -> VecDeque<LogLine> {
         let owner = log.owner().clone();
-        let mut before = log.first_at();
+        let mut previous_at = log.first_at();
         let mut entries = log.entries(Range {
             tail: self.text.is_empty().then_some(self.most),
             ..Range::default()
@@ -244,8 +244,8 @@ impl Search {
                     break;
                 }
             };
-            let line = line(owner.task, &entry, before);
-            before = line.at;
+            let line = line(owner.task, &entry, previous_at);
+            previous_at = line.at;
             if contains(&line, &self.text) {
                 lines.push_back(LogLine {
                     source_name: owner.task_name.clone(),
@@ -273,7 +273,7 @@ impl Search {
     }
 
     /// Returns as much of a log's tail as arrived in time, with a notice if it is incomplete.
-    async fn end_of(&self, source: Source) -> VecDeque<LogLine> {
+    async fn tail_of(&self, source: Source) -> VecDeque<LogLine> {
         let task = source.task.id;
         let now = self.reader.control.now();
         let depth = if self.text.is_empty() {
@@ -308,13 +308,13 @@ impl Search {
                     return;
                 }
             };
-            let mut before = Timestamp(0);
+            let mut previous_at = Timestamp(0);
             while let Some(entry) = entries.next().await {
                 let line = match entry {
-                    Ok(entry) => labelled(line(task, &entry, before), &source),
+                    Ok(entry) => labelled(line(task, &entry, previous_at), &source),
                     Err(why) => missing(&why),
                 };
-                before = line.at;
+                previous_at = line.at;
                 if contains(&line, &self.text) {
                     lines.push_back(line);
                 }
@@ -330,14 +330,14 @@ impl Search {
     }
 }
 
-/// Converts an entry to a line. An entry without a timestamp gets `before`, the time of the
+/// Converts an entry to a line. An entry without a timestamp gets `previous_at`, the time of the
 /// previous entry.
-fn line(task: TaskId, entry: &Entry, before: Timestamp) -> LogLine {
+fn line(task: TaskId, entry: &Entry, previous_at: Timestamp) -> LogLine {
     LogLine {
         task,
         source_name: String::new(),
         container: String::new(),
-        at: entry.time().unwrap_or(before),
+        at: entry.time().unwrap_or(previous_at),
         text: strip_control_sequences(&String::from_utf8_lossy(&entry.text)),
         is_missing: entry.origin == Origin::Daemon,
     }
@@ -357,7 +357,7 @@ fn contains(line: &LogLine, text: &str) -> bool {
 
 /// Strips ANSI escape sequences and control characters.
 fn strip_control_sequences(text: &str) -> String {
-    let mut shown = String::new();
+    let mut stripped = String::new();
     let mut chars = text.trim_end().chars().take(MAX_CHARACTERS);
     while let Some(char) = chars.next() {
         match char {
@@ -366,12 +366,12 @@ fn strip_control_sequences(text: &str) -> String {
                 let is_sequence = chars.next() == Some('[');
                 while is_sequence && chars.next().is_some_and(|it| !it.is_ascii_alphabetic()) {}
             }
-            '\t' => shown.push(char),
+            '\t' => stripped.push(char),
             char if char.is_control() => {}
-            char => shown.push(char),
+            char => stripped.push(char),
         }
     }
-    shown
+    stripped
 }
 
 #[cfg(test)]
@@ -380,13 +380,13 @@ mod tests {
 
     #[test]
     fn ansi_escape_sequences_are_stripped() {
-        for (written, shown) in [
+        for (sourced, stripped) in [
             ("plain\ttext \r\n", "plain\ttext"),
             ("\u{1b}[1;31mred\u{1b}[0m and not", "red and not"),
             ("\u{1b}[", ""),
             ("\u{1b}cgone\u{7}", "gone"),
         ] {
-            assert_eq!(strip_control_sequences(written), shown, "{written:?}");
+            assert_eq!(strip_control_sequences(sourced), stripped, "{sourced:?}");
         }
         assert_eq!(
             strip_control_sequences(&"x".repeat(5000)).len(),

@@ -68,8 +68,8 @@ pub(super) async fn merge(
         merged.enqueue(index);
     }
     stream::unfold(merged, |mut merged| async move {
-        let written = merged.next().await?;
-        Some((written, merged))
+        let chunk = merged.next().await?;
+        Some((chunk, merged))
     })
 }
 
@@ -230,8 +230,8 @@ mod tests {
             is_raw: true,
         };
         let missing = missing.iter().map(|why| (*why).to_owned()).collect();
-        let pieces: Vec<Bytes> = merge(logs, style, missing).await.collect().await;
-        String::from_utf8(pieces.concat()).unwrap()
+        let chunks: Vec<Bytes> = merge(logs, style, missing).await.collect().await;
+        String::from_utf8(chunks.concat()).unwrap()
     }
 
     #[tokio::test]

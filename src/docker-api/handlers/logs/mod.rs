@@ -63,7 +63,7 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
         Missing::Unreadable(why) => Some(format!("{name}: {why}")),
     });
     let merged = merge::merge(logs, request.style, missing.collect()).await;
-    Ok(request.answer(api, merged))
+    Ok(request.stream_response(api, merged))
 }
 
 pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
@@ -101,7 +101,7 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
         ))),
         None => {
             let merged = merge::merge(logs, request.style, Vec::new()).await;
-            Ok(request.answer(api, merged))
+            Ok(request.stream_response(api, merged))
         }
     }
 }
@@ -187,20 +187,20 @@ impl LogRequest {
         let reader = self.reader.clone();
         let extent = self.extent.clone();
         let style = self.style;
-        let written = follow::follow(subject, usize::MAX, reader, extent);
-        let pieces = written.map(move |it| style.write(&it.entry, &it.source.details));
-        self.answer(api, pieces)
+        let entries = follow::follow(subject, usize::MAX, reader, extent);
+        let chunks = entries.map(move |it| style.write(&it.entry, &it.source.details));
+        self.stream_response(api, chunks)
     }
 
-    /// Builds a response that streams `pieces` until they end or the server shuts down.
-    fn answer(
+    /// Builds a response that streams `chunks` until they end or the server shuts down.
+    fn stream_response(
         &self,
         api: &Api,
-        pieces: impl Stream<Item = Bytes> + Send + 'static,
+        chunks: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Response<Body> {
         let shutdown = api.engine.shutdown().cancelled_owned();
-        let pieces = pieces.take_until(Box::pin(shutdown));
-        let body: Body = StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync();
+        let chunks = chunks.take_until(Box::pin(shutdown));
+        let body: Body = StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk)))).boxed_unsync();
         let mut response = Response::new(body);
         let kind = if self.style.is_raw || self.version < MULTIPLEXED_SINCE {
             "application/vnd.docker.raw-stream"

@@ -97,7 +97,9 @@ fn is_selected(state: &State, containers: &Containers, owner: &LogOwner) -> bool
     match containers {
         Containers::All => true,
         Containers::Main => name.is_empty() || is_main(name),
-        Containers::Named(wanted) => wanted == name || (name.is_empty() && is_main(wanted)),
+        Containers::Named(requested) => {
+            requested == name || (name.is_empty() && is_main(requested))
+        }
     }
 }
 

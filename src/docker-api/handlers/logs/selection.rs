@@ -85,7 +85,7 @@ impl Selection {
     fn includes(&self, name: &str, role: ContainerRole) -> bool {
         match &self.containers {
             Containers::Main => role == ContainerRole::Main,
-            Containers::Named(wanted) => wanted == name,
+            Containers::Named(requested) => requested == name,
             Containers::All => true,
         }
     }

@@ -27,7 +27,7 @@ use crate::engine::Engine;
 
 /// Deadline for an engine to start a stream.
 const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(5);
-const MAX_REFUSAL_BYTES: usize = 64 << 10;
+const MAX_ERROR_BODY_BYTES: usize = 64 << 10;
 const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 
 /// Entries in time order. An error ends the stream.
@@ -184,7 +184,9 @@ impl Reader {
         match response.status() {
             StatusCode::NOT_FOUND => Err(Missing::Gone),
             status if status.is_success() => Ok(entries(response.into_body(), source)),
-            _ => Err(Missing::Unreadable(refusal(response.into_body()).await)),
+            _ => Err(Missing::Unreadable(
+                read_error_message(response.into_body()).await,
+            )),
         }
     }
 
@@ -203,10 +205,10 @@ impl Reader {
 }
 
 /// Extracts the message from an engine's error response.
-async fn refusal(body: Incoming) -> String {
+async fn read_error_message(body: Incoming) -> String {
     let read = tokio::time::timeout(
         RESPONSE_START_DEADLINE,
-        Limited::new(body, MAX_REFUSAL_BYTES).collect(),
+        Limited::new(body, MAX_ERROR_BODY_BYTES).collect(),
     );
     let bytes = match read.await {
         Ok(Ok(read)) => read.to_bytes(),
@@ -220,7 +222,7 @@ async fn refusal(body: Incoming) -> String {
 }
 
 fn entries(body: Incoming, source: &Source) -> Entries {
-    let entries = cut(body, source.is_raw);
+    let entries = decode_entries(body, source.is_raw);
     if source.has_attributes {
         Box::pin(entries.map_ok(Entry::split_attributes))
     } else {
@@ -228,13 +230,13 @@ fn entries(body: Incoming, source: &Source) -> Entries {
     }
 }
 
-fn cut(body: Incoming, is_raw: bool) -> Entries {
+fn decode_entries(body: Incoming, is_raw: bool) -> Entries {
     let read = (Some(body), EntryDecoder::new(is_raw));
     Box::pin(stream::unfold(read, |(mut body, mut decoder)| async move {
         loop {
             if let Some(entry) = decoder.take() {
                 return Some(match entry.origin {
-                    Origin::Daemon => (Err(in_words(&entry)), (None, EntryDecoder::new(true))),
+                    Origin::Daemon => (Err(entry_text(&entry)), (None, EntryDecoder::new(true))),
                     _ => (Ok(entry), (body, decoder)),
                 });
             }
@@ -245,8 +247,8 @@ fn cut(body: Incoming, is_raw: bool) -> Entries {
                     }
                 }
                 Some(Err(error)) => {
-                    let broken = Err(format!("the log stream was interrupted: {error}"));
-                    return Some((broken, (None, EntryDecoder::new(true))));
+                    let interrupted = Err(format!("the log stream was interrupted: {error}"));
+                    return Some((interrupted, (None, EntryDecoder::new(true))));
                 }
                 None => {
                     let rest = decoder.rest()?;
@@ -257,6 +259,6 @@ fn cut(body: Incoming, is_raw: bool) -> Entries {
     }))
 }
 
-fn in_words(entry: &Entry) -> String {
+fn entry_text(entry: &Entry) -> String {
     String::from_utf8_lossy(&entry.text).trim().to_owned()
 }

@@ -26,9 +26,9 @@ use crate::Body;
 use crate::context::Api;
 
 /// Idle timeout. Prometheus keeps its connection open between scrapes.
-const IDLE: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Delay before binding again if the port is in use.
-const RETRY: Duration = Duration::from_secs(5);
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a response is cached, so that unauthenticated clients cannot keep a manager busy.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
@@ -49,7 +49,7 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
                 }
                 Err(error) => {
                     tracing::warn!(%address, %error, "cannot serve /metrics on this address");
-                    sleep(RETRY).await;
+                    sleep(BIND_RETRY_DELAY).await;
                 }
             }
         }
@@ -78,16 +78,16 @@ async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
 
 async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream, slot: &Slot) {
     let service = service_fn(|request| {
-        let answer = slot
+        let respond = slot
             .clone()
             .serve(request, ApiError::into_response, |request| {
-                answer(api, cache, request)
+                respond(api, cache, request)
             });
-        async move { Ok::<_, Infallible>(answer.await) }
+        async move { Ok::<_, Infallible>(respond.await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(IDLE)
+        .header_read_timeout(IDLE_TIMEOUT)
         .serve_connection(TokioIo::new(slot.track(stream)), service);
     tokio::select! {
         () = api.shutdown.cancelled() => {}
@@ -97,15 +97,15 @@ async fn serve(api: &Api, cache: &ResponseCache, stream: TcpStream, slot: &Slot)
     }
 }
 
-async fn answer(api: &Api, cache: &ResponseCache, request: Request<Incoming>) -> Response<Body> {
+async fn respond(api: &Api, cache: &ResponseCache, request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::GET || request.uri().path() != "/metrics" {
         let mut response = Response::new(reply::whole("this port serves only GET /metrics\n"));
         *response.status_mut() = StatusCode::NOT_FOUND;
         return response;
     }
     let by_task = Query::parse(request.uri().query()).loose_flag("tasks");
-    let [of_services, of_tasks] = cache;
-    let last = if by_task { of_tasks } else { of_services };
+    let [service_cache, task_cache] = cache;
+    let last = if by_task { task_cache } else { service_cache };
     // Concurrent requests wait here and share the result.
     let mut last = last.lock().await;
     let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < CACHE_TTL) {

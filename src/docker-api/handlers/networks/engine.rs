@@ -41,7 +41,9 @@ pub(super) async fn pass_to_engine(api: &Api, req: &BufferedRequest, name: &str)
         require_admin(api)?;
     }
     let found = inspect(api, name).await;
-    if is_hidden || api.engine.is_fake() || found.is_some_and(|network| is_docker_swarms(&network))
+    if is_hidden
+        || api.engine.is_fake()
+        || found.is_some_and(|network| is_docker_swarm_network(&network))
     {
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,
@@ -59,7 +61,7 @@ pub(super) async fn is_engine_network(api: &Api, name: &str) -> bool {
     const SHORT_ID: usize = 12;
     let found = inspect(api, name).await;
     found.is_some_and(|network| {
-        !is_docker_swarms(&network) && (network["Name"] == name || name.len() >= SHORT_ID)
+        !is_docker_swarm_network(&network) && (network["Name"] == name || name.len() >= SHORT_ID)
     })
 }
 
@@ -83,7 +85,9 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
         .await;
     match response {
         Ok((StatusCode::OK, Value::Array(mut networks))) => {
-            networks.retain(|network| !is_ours(network) && !is_docker_swarms(network));
+            networks.retain(|network| {
+                !implements_cluster_network(network) && !is_docker_swarm_network(network)
+            });
             networks.iter_mut().for_each(complete_network);
             networks
         }
@@ -112,7 +116,7 @@ pub(super) async fn inspect(api: &Api, name: &str) -> Option<Value> {
     status.is_success().then_some(network)
 }
 
-fn is_ours(network: &Value) -> bool {
+fn implements_cluster_network(network: &Value) -> bool {
     network["Labels"].get(LABEL_CLUSTER).is_some()
         || network["Name"]
             .as_str()
@@ -122,6 +126,6 @@ fn is_ours(network: &Value) -> bool {
 
 /// Returns whether a network belongs to Docker Swarm. An engine in swarm mode also lists that
 /// swarm's networks.
-fn is_docker_swarms(network: &Value) -> bool {
+fn is_docker_swarm_network(network: &Value) -> bool {
     network["Scope"] == "swarm"
 }

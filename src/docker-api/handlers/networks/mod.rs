@@ -46,15 +46,15 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;
     let mut networks: Vec<_> = compute::in_place(|| {
-        let dangling = dangling.map(|wanted| (wanted, catalog.in_use()));
-        let is_wanted = |id| {
+        let dangling = dangling.map(|is_dangling| (is_dangling, catalog.in_use()));
+        let is_selected = |id| {
             dangling
                 .as_ref()
-                .is_none_or(|(wanted, used)| *wanted != used.contains(&id))
+                .is_none_or(|(is_dangling, used)| *is_dangling != used.contains(&id))
         };
         catalog
             .networks()
-            .filter(|network| is_wanted(network.id()))
+            .filter(|network| is_selected(network.id()))
             .map(wire::network::render_any)
             .filter(|network| matches_filters(network, &filters))
             .filter_map(|network| serde_json::to_value(network).ok())
@@ -125,19 +125,19 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         return pass_to_engine(api, req, name).await;
     };
     let verbose = req.query.loose_flag("verbose");
-    let mut shown = compute::in_place(|| catalog.describe(network, api.here(), verbose));
+    let mut rendered = compute::in_place(|| catalog.describe(network, api.here(), verbose));
     if let Some(instance) = instance(api, network).await {
-        let containers = shown.containers.get_or_insert_default();
+        let containers = rendered.containers.get_or_insert_default();
         containers.extend(instance.containers.unwrap_or_default());
         // A network with a node-local driver has different addresses and options on each node, so
         // show this node's.
         if matches!(network, AnyNetwork::Local(_)) {
-            shown.ipam = instance.ipam;
-            shown.options = instance.options;
-            shown.enable_ipv6 = instance.enable_ipv6;
+            rendered.ipam = instance.ipam;
+            rendered.options = instance.options;
+            rendered.enable_ipv6 = instance.enable_ipv6;
         }
     }
-    reply::ok(&shown)
+    reply::ok(&rendered)
 }
 
 pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

@@ -36,11 +36,11 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
         let used = compute::run(|| in_use(&state)).await;
         for network in state.all_networks() {
             let id = network.id();
-            let shown = wire::network::render_any(&network);
-            let namespace = state.namespace_of(&shown.name);
+            let rendered = wire::network::render_any(&network);
+            let namespace = state.namespace_of(&rendered.name);
             let is_prunable = api.caller.role_in(namespace) >= Some(ClientRole::Operator)
                 && filters.fits("namespace", |it| it == namespace);
-            if !is_prunable || used.contains(&id) || !is_selected(&shown, &filters, until) {
+            if !is_prunable || used.contains(&id) || !is_selected(&rendered, &filters, until) {
                 continue;
             }
             match api
@@ -48,7 +48,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
                 .await
                 .map_err(ApiError::from)
             {
-                Ok(_) => networks_deleted.push(shown.name),
+                Ok(_) => networks_deleted.push(rendered.name),
                 // The network has come into use, or another request has removed it.
                 Err(error) if error.status.is_client_error() => {}
                 Err(error) => return Err(error),
@@ -104,10 +104,12 @@ async fn prune_engine(
 
 fn is_selected(network: &wire::Network, filters: &Filters, until: Option<Timestamp>) -> bool {
     let labels = network.labels.clone().unwrap_or_default();
-    let spared = filters.values("label!");
+    let excluded_labels = filters.values("label!");
     !network.ingress
         && !network.config_only
         && until.is_none_or(|until| network.created < until)
         && filters.matches_labels("label", &labels)
-        && !spared.iter().any(|label| has_label(&labels, label))
+        && !excluded_labels
+            .iter()
+            .any(|label| has_label(&labels, label))
 }

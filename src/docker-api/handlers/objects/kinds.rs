@@ -35,8 +35,8 @@ impl ObjectSpec for NamespaceSpec {
     }
 
     fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
-        let wanted = state.namespaces().filter(|it| is_wanted(&it.spec));
-        wanted.map(|it| namespace::render(it, state)).collect()
+        let matching = state.namespaces().filter(|it| is_wanted(&it.spec));
+        matching.map(|it| namespace::render(it, state)).collect()
     }
 
     fn resolve(&mut self, state: &State) -> Result<Vec<String>, ApiError> {
@@ -89,8 +89,8 @@ impl ObjectSpec for SelectorServiceSpec {
     }
 
     fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
-        let wanted = state.selector_services().filter(|it| is_wanted(&it.spec));
-        wanted.map(|it| selector::render(it, state)).collect()
+        let matching = state.selector_services().filter(|it| is_wanted(&it.spec));
+        matching.map(|it| selector::render(it, state)).collect()
     }
 
     fn resolve(&mut self, state: &State) -> Result<Vec<String>, ApiError> {
@@ -153,8 +153,8 @@ impl ObjectSpec for NetworkPolicySpec {
     }
 
     fn render(state: &State, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self::Rendered> {
-        let wanted = state.network_policies().filter(|it| is_wanted(&it.spec));
-        network_policy::render_all(wanted.map(|it| &**it), state)
+        let matching = state.network_policies().filter(|it| is_wanted(&it.spec));
+        network_policy::render_all(matching.map(|it| &**it), state)
     }
 
     /// A policy is often created before the services that it protects, so it is no mistake if it

@@ -71,11 +71,11 @@ async fn perform<S: ObjectSpec>(
         ObjectAction::List => {
             let filters = Filters::parse(req.query.get("filters"), filters::OBJECTS)?;
             let state = api.read().await?;
-            let fits = |spec: &S| {
+            let matches_filters = |spec: &S| {
                 filters.matches_substring("name", spec.name())
                     && filters.matches_labels("label", spec.labels())
             };
-            compute::run(|| reply::ok(&S::render(&state, fits))).await
+            compute::run(|| reply::ok(&S::render(&state, matches_filters))).await
         }
         ObjectAction::Inspect(name) => {
             let state = api.read().await?;

@@ -34,12 +34,12 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
     });
     let service = service.transpose()?;
     let host = req.query.get("host");
-    let is_wanted = |other_service: ServiceId, other_host: &str| {
+    let is_selected = |other_service: ServiceId, other_host: &str| {
         service.is_none_or(|it| it == other_service)
             && host.is_none_or(|it| it.eq_ignore_ascii_case(other_host))
     };
     let now = api.control.cluster_time(&state);
-    let mut routes = compute::run(|| list_routes(&state, now, is_wanted)).await;
+    let mut routes = compute::run(|| list_routes(&state, now, is_selected)).await;
     if with_traffic && !routes.is_empty() {
         let nodes = state.nodes().filter(|node| node.responds());
         let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();

@@ -238,9 +238,9 @@ async fn change(
     admission::ports::check_reserved(&spec, &api.control.local_state())?;
     // A client that knows only Docker's fields drops swarmr's extensions, so keep the stored ones.
     let client_knows_extension = spec.swarmr.is_some();
-    if !client_knows_extension && let Some(mut own) = service.spec.swarmr.clone() {
-        own.keep_ports_of(spec.ports());
-        spec.swarmr = Some(own);
+    if !client_knows_extension && let Some(mut extension) = service.spec.swarmr.clone() {
+        extension.keep_ports_of(spec.ports());
+        spec.swarmr = Some(extension);
     }
     admission::autoscale::scale_changed(&mut spec, service, client_knows_extension)?;
     admission::namespaces::apply_defaults(&mut spec, &api.local_state())?;
@@ -320,7 +320,7 @@ async fn resolve_networks(api: &Api, spec: &mut ServiceSpec) -> Result<(), ApiEr
         if matches!(
             state.find_any_network(&network.target),
             Err(FindError::NotFound { .. })
-        ) && let Some(name) = nodes_network(api, &network.target).await
+        ) && let Some(name) = predefined_network_name(api, &network.target).await
         {
             network.target = name;
         }
@@ -330,7 +330,7 @@ async fn resolve_networks(api: &Api, spec: &mut ServiceSpec) -> Result<(), ApiEr
 
 /// Returns the name of a predefined node-local network from its ID in the local engine, which is
 /// what Docker's client sends.
-async fn nodes_network(api: &Api, id: &str) -> Option<String> {
+async fn predefined_network_name(api: &Api, id: &str) -> Option<String> {
     let path = format!("/networks/{}", encode(id));
     let req = api
         .engine

@@ -75,14 +75,14 @@ fn bare_engine_warnings(mounts: &[Mount], is_alongside_swarm: bool) -> Vec<Strin
 }
 
 async fn check_nodes(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {
-    let req = futures::stream::iter(nodes).map(|node| {
+    let queries = futures::stream::iter(nodes).map(|node| {
         let sources = sources.clone();
         async move {
             let missing = api.control.missing_paths(node.id, &node.addr, sources);
             (name(&node).to_owned(), missing.await.unwrap_or_default())
         }
     });
-    let mut responses = std::pin::pin!(req.buffer_unordered(CONCURRENCY));
+    let mut responses = std::pin::pin!(queries.buffer_unordered(CONCURRENCY));
     let mut missing_by_path: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let all = async {
         while let Some((node, missing)) = responses.next().await {

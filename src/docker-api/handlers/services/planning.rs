@@ -31,7 +31,7 @@ pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
     reply::ok(&explanation(api, &unrestricted, &service).await)
 }
 
-/// Explains a service that the caller may see, in the state of the `whole` cluster.
+/// Explains a service that the caller may see, in the state of the `unrestricted` cluster.
 pub(crate) async fn explanation(api: &Api, unrestricted: &State, service: &Service) -> Explanation {
     let service = unrestricted.service(service.id).map_or(service, |it| &**it);
     let mut explanation = compute::run(|| api.control.explain(unrestricted, service)).await;
@@ -53,11 +53,11 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(Arc::clone(&unrestricted));
     let mut image_warnings = Vec::new();
-    let mut of_spec = Vec::new();
+    let mut spec_warnings = Vec::new();
     let (id, name, missing, op) = match name {
         None => {
             let admitted = new_service(api, req).await?;
-            of_spec = admitted.warnings;
+            spec_warnings = admitted.warnings;
             let spec = Box::new(admitted.spec);
             let id = ServiceId::from_bits(api.control.fresh_id());
             let name = spec.name.clone();
@@ -79,7 +79,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
                 }
                 None => {
                     let (mut change, warnings) = change(api, req, &service).await?;
-                    of_spec = warnings;
+                    spec_warnings = warnings;
                     image_warnings =
                         resolve_forced_update(api, req, &service.spec, &mut change).await?;
                     let missing = mounts::missing(api, spec_after(&service, &change));
@@ -98,7 +98,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
     api.authorize_unrestricted(&op, &unrestricted)?;
     RequestContext::admit(&op, &unrestricted)?;
     let may_mount = api.authorize(&op).is_ok();
-    let written = match &op {
+    let new_spec = match &op {
         Op::CreateService { spec, .. } => Some(&**spec),
         Op::UpdateService { change, .. } => match &**change {
             ServiceChange::Spec(spec) => Some(spec),
@@ -106,9 +106,9 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
         },
         _ => None,
     };
-    if let Some(spec) = written {
-        of_spec.extend(reference_warnings(&state, spec));
-        of_spec.extend(volumes::warnings(&state, id, spec));
+    if let Some(spec) = new_spec {
+        spec_warnings.extend(reference_warnings(&state, spec));
+        spec_warnings.extend(volumes::warnings(&state, id, spec));
     }
     let dry_run = compute::dry_run(|| api.control.rehearse(&unrestricted, op, (id, &name))).await;
     let mut dry_run = dry_run.map_err(|rejected| api.conceal_rejection(rejected))?;
@@ -116,7 +116,7 @@ pub(crate) async fn plan(api: &Api, req: &BufferedRequest, name: Option<&str>) -
     if may_mount {
         dry_run.warnings.extend(missing.await);
     }
-    dry_run.warnings.extend(of_spec);
+    dry_run.warnings.extend(spec_warnings);
     dry_run.warnings.extend(image_warnings);
     reply::ok(&dry_run)
 }

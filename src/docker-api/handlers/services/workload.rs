@@ -40,16 +40,16 @@ pub(super) fn update(
         ..stored.clone()
     };
     let is_forced = sent.task_template.force_update != stored.task_template.force_update;
-    let is_kept = extension.is_none_or(|sent| is_same(&json(&stored.swarmr), &sent))
+    let is_unchanged = extension.is_none_or(|sent| is_same(&json(&stored.swarmr), &sent))
         && has_same_settings(stored, sent);
     let is_scaled = spec.replicas() != stored.replicas();
-    if is_kept && is_forced && !is_scaled {
+    if is_unchanged && is_forced && !is_scaled {
         return Ok(Op::SteerService {
             id,
             steer: ServiceAction::Restart { seen: version },
         });
     }
-    if !is_kept || is_forced {
+    if !is_unchanged || is_forced {
         // Any difference gets the error that names the document.
         spec.task_template.force_update ^= 1;
     }

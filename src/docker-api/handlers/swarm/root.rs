@@ -42,32 +42,36 @@ impl RotationRequest {
         }
     }
 
-    /// Returns the requested change of the root, if any. `forced` is the new `ForceRotate`.
+    /// Returns the requested change of the root, if any. `force_rotate` is the new `ForceRotate`.
     pub(crate) fn change(
         self,
         cluster: &Cluster,
-        forced: u64,
+        force_rotate: u64,
     ) -> Result<Option<RootChange>, ApiError> {
         if self.keep {
             return Ok(Some(RootChange::Keep));
         }
-        let ours = self.certificate.is_empty() && self.key.is_empty();
-        if ours && !self.is_emergency && forced == cluster.spec.ca_config.force_rotate {
+        let generates_root = self.certificate.is_empty() && self.key.is_empty();
+        if generates_root
+            && !self.is_emergency
+            && force_rotate == cluster.spec.ca_config.force_rotate
+        {
             return Ok(None);
         }
         let now = SystemTime::now();
-        let present = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
-            .map_err(|error| failed(&in_words(&error)))?;
-        let next = if ours {
-            Ca::create(&cluster.id.to_string(), now).map_err(|error| failed(&in_words(&error)))?
+        let current_ca = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
+            .map_err(|error| rotation_error(&in_words(&error)))?;
+        let next = if generates_root {
+            Ca::create(&cluster.id.to_string(), now)
+                .map_err(|error| rotation_error(&in_words(&error)))?
         } else {
             self.given()?
         };
-        if next.digest() == present.digest() {
+        if next.digest() == current_ca.digest() {
             // Docker's clients abort a rotation by sending the current root.
             return Ok(cluster.rotation.is_some().then_some(RootChange::Keep));
         }
-        let cross_signed_pem = present
+        let cross_signed_pem = current_ca
             .cross_sign(&next, now)
             .map_err(|error| invalid(&in_words(&error)))?;
         Ok(Some(RootChange::Replace(NextRoot {
@@ -99,7 +103,7 @@ fn invalid(why: &str) -> ApiError {
     ))
 }
 
-fn failed(why: &str) -> ApiError {
+fn rotation_error(why: &str) -> ApiError {
     ApiError::new(
         StatusCode::INTERNAL_SERVER_ERROR,
         format!("cannot rotate the root CA: {why}"),

@@ -62,10 +62,10 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
     let node = node
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
     // The archive would look complete, but hold old or other data.
-    let is_in_doubt = state.is_binding_stale(name)
+    let is_ambiguous = state.is_binding_stale(name)
         || state.newer_copy(name).is_some()
         || state.is_volume_recreated(name);
-    if is_in_doubt && query.get("node").is_none_or(str::is_empty) {
+    if is_ambiguous && query.get("node").is_none_or(str::is_empty) {
         return Err(conflict(format!(
             "the copy that volume {name} is bound to may not have its latest data; see `swarmr status`, and \
              choose a copy with --node"
@@ -75,24 +75,24 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
         Quiesce::No => api.authorize(&change(name, VolumeAction::Backup { node }))?,
         Quiesce::Stop | Quiesce::Pause => api.check_policy(|it| it.change_volume(name)).await?,
     }
-    let mut job = Job::connect(api, &state, name, node).await?;
-    let (begun, beginning) = oneshot::channel();
+    let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
+    let (started_sender, started) = oneshot::channel();
     let (chunks, mut body) = mpsc::channel(QUEUE);
     tokio::spawn(async move {
-        match job.begin_backup(quiesce).await {
+        match transfer.begin_backup(quiesce).await {
             Ok(running) => {
-                let _ = begun.send(Ok(running));
-                let relayed = job.relay(&chunks).await;
-                let result = job.finish(relayed).await;
+                let _ = started_sender.send(Ok(running));
+                let relayed = transfer.relay(&chunks).await;
+                let result = transfer.finish(relayed).await;
                 if let Err(error) = &result {
                     tracing::warn!(error = error.body.message, "a volume backup failed");
                 }
                 let _ = chunks.send(result.map(|()| None)).await;
             }
-            Err(error) => drop(begun.send(job.finish(Err(error)).await)),
+            Err(error) => drop(started_sender.send(transfer.finish(Err(error)).await)),
         }
     });
-    let running: Vec<String> = beginning.await.map_err(internal)??;
+    let running: Vec<String> = started.await.map_err(internal)??;
     // Only the end marker `Ok(None)` completes the response. An error or a closed channel aborts
     // the connection.
     let frames = stream::poll_fn(move |context| {
@@ -147,16 +147,16 @@ async fn restore_from(
     })?;
     // Refuse before the upload. The operation is authorized again when it is recorded.
     api.authorize(&change(name, VolumeAction::Restore { node }))?;
-    let mut job = Job::connect(api, &state, name, node).await?;
-    let restored = job.restore(stop, force, body).await;
-    job.finish(restored).await?;
+    let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
+    let restored = transfer.restore(stop, force, body).await;
+    transfer.finish(restored).await?;
     // Wait for the node to release the volume, which it does after deleting the previous files. The
     // outcome of that cleanup does not affect the result.
-    let _ = job.receive().await;
+    let _ = transfer.receive().await;
     let state = api.control.local_state();
-    let hostname = job.hostname;
-    let elsewhere = state.volume_node(name).filter(|bound| *bound != node);
-    let warning = elsewhere.map(|bound| {
+    let hostname = transfer.hostname;
+    let other_node = state.volume_node(name).filter(|bound| *bound != node);
+    let warning = other_node.map(|bound| {
         format!(
             "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
             state.volume_host(name, bound)
@@ -202,7 +202,7 @@ fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, Ap
 }
 
 /// One backup or restore.
-struct Job {
+struct ArchiveTransfer {
     api: Api,
     name: String,
     node: NodeId,
@@ -218,11 +218,12 @@ struct Job {
 /// A piece of an archive, or `None` at its successful end.
 type Chunk = Result<Option<Bytes>, ApiError>;
 
-impl Job {
+impl ArchiveTransfer {
     async fn connect(api: &Api, state: &State, name: &str, node: NodeId) -> Result<Self, ApiError> {
         let hostname = state.volume_host(name, node);
         let stream = api.control.reach_volumes(node).await;
-        let (reader, writer) = tokio::io::split(stream.map_err(|why| lost(&hostname, why))?);
+        let (reader, writer) =
+            tokio::io::split(stream.map_err(|why| node_unreachable(&hostname, why))?);
         Ok(Self {
             api: api.clone(),
             name: name.to_owned(),
@@ -239,12 +240,12 @@ impl Job {
 
     async fn send(&mut self, message: &ArchiveMessage) -> Result<(), ApiError> {
         let sent = framing::send(&mut self.writer, message).await;
-        sent.map_err(|error| lost(&self.hostname, error))
+        sent.map_err(|error| node_unreachable(&self.hostname, error))
     }
 
     async fn receive(&mut self) -> Result<ArchiveMessage, ApiError> {
         let (status, reason) = match framing::receive(&mut self.reader).await {
-            Err(error) => return Err(lost(&self.hostname, error)),
+            Err(error) => return Err(node_unreachable(&self.hostname, error)),
             Ok(ArchiveMessage::Error(error)) => match error {
                 ArchiveError::Invalid(reason) => return Err(ApiError::bad_request(reason)),
                 ArchiveError::NotFound(reason) => (StatusCode::NOT_FOUND, reason),
@@ -521,7 +522,7 @@ const fn steer(id: ServiceId, steer: ServiceAction) -> Op {
     Op::SteerService { id, steer }
 }
 
-fn lost(hostname: &str, why: impl std::fmt::Display) -> ApiError {
+fn node_unreachable(hostname: &str, why: impl std::fmt::Display) -> ApiError {
     ApiError::engine_unreachable(format!("cannot reach node {hostname}: {why}"))
 }
 

@@ -24,7 +24,7 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     let state = api.read().await?;
     let only = node(req, &state)?;
     let purges = req.query.strict_flag("purge")?;
-    let earlier = if purges {
+    let retained_copies = if purges {
         retained(&state, name, only, None)
     } else {
         Vec::new()
@@ -32,7 +32,7 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     let has_copy = state
         .volume_copies(name)
         .any(|it| only.is_none_or(|only| only == it));
-    if !has_copy && !earlier.is_empty() {
+    if !has_copy && !retained_copies.is_empty() {
         return purge(api, req, name).await;
     }
     api.propose(change(name, VolumeAction::Remove { node: only }))
@@ -40,9 +40,9 @@ pub(crate) async fn remove(api: &Api, req: &BufferedRequest, name: &str) -> Hand
     // The removal was checked against a later state, which may list more copies.
     let latest = api.read().await?;
     remove_copies(api, &latest, name, only, purges).await?;
-    if !earlier.is_empty() {
-        propose_again(api, change(name, VolumeAction::Purge)).await?;
-        purge_all(api, &state, name, &earlier).await?;
+    if !retained_copies.is_empty() {
+        propose_follow_up(api, change(name, VolumeAction::Purge)).await?;
+        purge_all(api, &state, name, &retained_copies).await?;
     }
     reply::empty(StatusCode::NO_CONTENT)
 }
@@ -83,16 +83,17 @@ pub(super) async fn clear_move_target(
     name: &str,
     target: NodeId,
 ) -> Result<(), ApiError> {
-    let is_in_the_way = state
+    let has_conflicting_copy = state
         .reported_copy(name, target)
         .is_some_and(|copy| !copy.record.is_some_and(CopyRecord::is_disposable));
     // If the bound copy is lost or in doubt, the move is refused, and the target's may be the best.
     let has_source = state.volume_node(name).is_some_and(|source| {
         source != target && state.node(source).is_some_and(|it| it.responds())
     });
-    let is_source_sound = state.bound_copy_problem(name).is_none() && !state.is_binding_stale(name);
-    if is_in_the_way && has_source && is_source_sound {
-        propose_again(
+    let is_source_healthy =
+        state.bound_copy_problem(name).is_none() && !state.is_binding_stale(name);
+    if has_conflicting_copy && has_source && is_source_healthy {
+        propose_follow_up(
             api,
             change(name, VolumeAction::Remove { node: Some(target) }),
         )
@@ -121,11 +122,11 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
         );
         return Err(refused(name, problem).into());
     }
-    let elsewhere = state
+    let other_holder = state
         .volume_holders(name)
         .into_iter()
         .find(|it| *it != node);
-    if let Some(other) = elsewhere.filter(|_| !replace) {
+    if let Some(other) = other_holder.filter(|_| !replace) {
         let problem = format!(
             "node {} has a volume of this name now. Use --force to release that one",
             state.volume_host(name, other)
@@ -147,7 +148,7 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
         !state.deleted_volumes().any(|(_, it)| it.id == deleted.id)
     })
     .await;
-    propose_again(api, change(name, VolumeAction::Bind { node })).await?;
+    propose_follow_up(api, change(name, VolumeAction::Bind { node })).await?;
     reply::empty(StatusCode::OK)
 }
 
@@ -212,7 +213,7 @@ async fn request(
 }
 
 /// Proposes a further operation of a request. Only one operation can have the request's idempotency key.
-async fn propose_again(api: &Api, op: Op) -> Result<(), ApiError> {
+async fn propose_follow_up(api: &Api, op: Op) -> Result<(), ApiError> {
     let mut api = api.clone();
     api.request.write = None;
     api.propose(op).await?;

@@ -92,30 +92,30 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
         .filter_map(|id| state.node(id).cloned())
         .collect();
     let queries = futures::stream::iter(nodes).map(|node| async move {
-        let held = if !node.responds() {
+        let reported = if !node.responds() {
             Err("the node does not respond".to_owned())
         } else {
             api.control.volumes_of(node.id).await
         };
-        (node, held)
+        (node, reported)
     });
     let by_name = volumes.iter_mut().map(|it| (it.name.clone(), it));
     let mut by_name: BTreeMap<String, &mut Volume> = by_name.collect();
     let mut errors = Vec::new();
-    for (node, held) in queries.buffered(CONCURRENCY).collect::<Vec<_>>().await {
-        let held = held.unwrap_or_else(|error| {
+    for (node, reported) in queries.buffered(CONCURRENCY).collect::<Vec<_>>().await {
+        let reported = reported.unwrap_or_else(|error| {
             let hostname = node.description.hostname.clone();
             errors.push(NodeError { hostname, error });
             Vec::new()
         });
-        for held in held {
-            let volume = by_name.get_mut(&held.name);
+        for reported in reported {
+            let volume = by_name.get_mut(&reported.name);
             let copy =
                 volume.and_then(|it| it.copies.iter_mut().find(|copy| copy.node_id == node.id));
             if let Some(copy) = copy {
-                copy.size = held.size;
-                copy.mountpoint = held.mountpoint;
-                copy.labels = held.labels;
+                copy.size = reported.size;
+                copy.mountpoint = reported.mountpoint;
+                copy.labels = reported.labels;
             }
         }
     }
@@ -165,7 +165,7 @@ async fn choose_target(
     candidates: Vec<NodeId>,
 ) -> Result<VolumeAction, ApiError> {
     let state = api.control.local_state();
-    let mut first_refusal = None;
+    let mut first_rejection = None;
     for to in candidates {
         let action = VolumeAction::Move { to };
         // The refusal describes services, so the caller must be allowed to move their volume.
@@ -175,11 +175,11 @@ async fn choose_target(
         })?;
         match compute::dry_run(|| api.control.check_move(&state, name, to)).await {
             Ok(()) => return Ok(action),
-            Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
+            Err(rejection) => first_rejection = first_rejection.or(Some(rejection)),
         }
     }
-    Err(match first_refusal {
-        Some(refusal) => api.conceal_rejection(refusal).into(),
+    Err(match first_rejection {
+        Some(rejection) => api.conceal_rejection(rejection).into(),
         None => ApiError::bad_request("there is no node to move the volume to"),
     })
 }

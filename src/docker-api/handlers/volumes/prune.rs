@@ -25,9 +25,10 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 /// Prunes with the meaning that the request has in the client's API version.
 pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let is_old_client = req.version < ANONYMOUS_ONLY_SINCE;
-    let engine_agrees = is_old_client || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE;
+    let has_same_semantics =
+        is_old_client || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE;
     let control = &api.control;
-    if engine_agrees
+    if has_same_semantics
         && control.managed_volumes().is_empty()
         && control.protected_volumes().is_empty()
     {
@@ -35,7 +36,7 @@ pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {
     }
     let filters = Filters::parse(req.query.get("filters"), &["all", "label", "label!"])?;
     let includes_named = is_old_client || filters.flag("all")?.unwrap_or(false);
-    if engine_agrees && !includes_named {
+    if has_same_semantics && !includes_named {
         return Ok(api.engine.pass(req).await?);
     }
     let request = |method, path: String| async move {

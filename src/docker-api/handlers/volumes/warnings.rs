@@ -16,7 +16,7 @@ pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<
     let mut seen = BTreeSet::new();
     let distinct = uses.iter().filter(|used| seen.insert(&used.name));
     let mut warnings: Vec<String> = distinct
-        .filter_map(|used| of_volume(state, spec, used))
+        .filter_map(|used| volume_warning(state, spec, used))
         .take(WARNINGS_MAX)
         .collect();
     let mut bound = uses
@@ -42,7 +42,7 @@ pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<
     warnings
 }
 
-fn of_volume(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {
+fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {
     let name = &used.name;
     match used.affinity {
         Affinity::Binds if state.volume_node(name).is_none() => {

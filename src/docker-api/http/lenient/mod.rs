@@ -53,7 +53,7 @@ pub(crate) fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
 pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
     serde_path_to_error::deserialize(value).map_err(|error| {
         let path = error.path().to_string();
-        let problem = in_words(&error.into_inner().to_string());
+        let problem = without_rust_types(&error.into_inner().to_string());
         ApiError::bad_request(if path == "." {
             format!("invalid request: {problem}")
         } else {
@@ -63,11 +63,11 @@ pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
 }
 
 /// Rewrites a serde error so that it has no Rust type names.
-fn in_words(problem: &str) -> String {
+fn without_rust_types(problem: &str) -> String {
     let Some((got, expected)) = problem.rsplit_once(", expected ") else {
         return problem.to_owned();
     };
-    let wanted = match expected {
+    let expected_text = match expected {
         "u8" => "a whole number from 0 to 255",
         "u16" => "a whole number from 0 to 65535",
         "u32" => "a whole number from 0 to 4294967295",
@@ -79,7 +79,7 @@ fn in_words(problem: &str) -> String {
         other if other.starts_with("struct ") => "an object",
         _ => return problem.to_owned(),
     };
-    format!("{got}, expected {wanted}")
+    format!("{got}, expected {expected_text}")
 }
 
 /// Parses and deserializes a body.
@@ -211,7 +211,7 @@ mod tests {
             message.contains("EndpointSpec.Ports[0].TargetPort"),
             "{message}"
         );
-        for (body, wanted) in [
+        for (body, expected_text) in [
             (
                 r#"{"Mode":{"Replicated":{"Replicas":"three"}}}"#,
                 "expected a whole number of 0 or more",
@@ -224,7 +224,7 @@ mod tests {
                 .unwrap_err()
                 .body
                 .message;
-            assert!(message.contains(wanted), "{body}: {message}");
+            assert!(message.contains(expected_text), "{body}: {message}");
         }
         let error = read::<ServiceSpec>(b"").unwrap_err().body.message;
         assert!(error.contains("has no body"), "{error}");

@@ -167,7 +167,7 @@ impl Shape {
         path: &str,
         unknown: &mut Vec<String>,
     ) -> Result<(), ApiError> {
-        let wanted = match (self, value) {
+        let expected = match (self, value) {
             (Any, _) | (Flag, Value::Bool(_)) | (Text, Value::String(_)) => return Ok(()),
             (Integer, value) if value.is_i64() => return Ok(()),
             (Unsigned, value) if value.is_u64() => return Ok(()),
@@ -198,7 +198,7 @@ impl Shape {
             (List(_), _) => "a list".to_owned(),
             (Object(_) | Partial(_), _) => "an object".to_owned(),
         };
-        Err(invalid(path, &wanted))
+        Err(invalid(path, &expected))
     }
 
     fn visit_fields(
@@ -262,6 +262,6 @@ fn child(path: &str, key: &str) -> String {
     }
 }
 
-fn invalid(path: &str, wanted: &str) -> ApiError {
-    ApiError::bad_request(format!("invalid request: {path}: expected {wanted}"))
+fn invalid(path: &str, expected: &str) -> ApiError {
+    ApiError::bad_request(format!("invalid request: {path}: expected {expected}"))
 }

@@ -25,7 +25,7 @@ pub(crate) struct Peer {
 
 /// Handles one request, with the client's current role.
 pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -> HandlerResult {
-    let req = format!("{} {}", request.method(), request.uri().path());
+    let request_line = format!("{} {}", request.method(), request.uri().path());
     let from = peer.from.ip();
     let client = match peer.id {
         Some(id) => recognise(api, id).await,
@@ -44,7 +44,11 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
     let Some(client) = client else {
         tracing::warn!(target: AUDIT, from = %peer.from, "rejected a client: its certificate is revoked or is not a client certificate");
         let by = format!("client:{id}");
-        api.record_denial((by, from), &req, "this certificate is no longer valid");
+        api.record_denial(
+            (by, from),
+            &request_line,
+            "this certificate is no longer valid",
+        );
         let mut error = ApiError::new(
             StatusCode::FORBIDDEN,
             "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
@@ -52,8 +56,8 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
         error.body.code = Some(ErrorCode::Denied);
         return Err(error);
     };
-    let mut record = Record {
-        changes: !matches!(*request.method(), Method::GET | Method::HEAD),
+    let mut record = AuditLogGuard {
+        is_write: !matches!(*request.method(), Method::GET | Method::HEAD),
         client: client.clone(),
         from: peer.from,
         status: None,
@@ -68,7 +72,7 @@ pub(crate) async fn answer(api: &Server, peer: Peer, request: Request<Upload>) -
     if let Err(error) = &answer
         && error.body.code == Some(ErrorCode::Denied)
     {
-        api.record_denial((by, from), &req, &error.body.message);
+        api.record_denial((by, from), &request_line, &error.body.message);
     }
     answer
 }
@@ -86,14 +90,14 @@ const AUDIT: &str = "swarmr::audit";
 
 /// Logs a request when it is dropped, whatever the outcome. The method, path and ID are in the
 /// span.
-struct Record {
+struct AuditLogGuard {
     client: Arc<Client>,
     from: SocketAddr,
-    changes: bool,
+    is_write: bool,
     status: Option<StatusCode>,
 }
 
-impl Drop for Record {
+impl Drop for AuditLogGuard {
     fn drop(&mut self) {
         let client = &self.client.name;
         let role = self.client.role;
@@ -102,10 +106,10 @@ impl Drop for Record {
             Some(StatusCode::FORBIDDEN) => {
                 tracing::warn!(target: AUDIT, client, %role, %from, "refused");
             }
-            Some(status) if self.changes => {
+            Some(status) if self.is_write => {
                 tracing::info!(target: AUDIT, client, %role, %from, %status, "write request");
             }
-            None if self.changes => {
+            None if self.is_write => {
                 tracing::info!(target: AUDIT, client, %role, %from, "write request; the client disconnected before the response");
             }
             _ => {}

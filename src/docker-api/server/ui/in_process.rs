@@ -36,21 +36,26 @@ impl Server {
 #[async_trait]
 impl Backend for Server {
     fn connect(&self, caller: &Caller) -> Pipe {
-        let (ours, theirs) = duplex(PIPE_BYTES);
+        let (client_end, server_end) = duplex(PIPE_BYTES);
         let api = Arc::new(self.for_caller(caller.clone()));
         let slot = Connections::new(limits::IN_PROCESS).admit(Owner::Anyone);
         self.engine.spawn(server::connection(
             api,
-            theirs,
+            server_end,
             slot,
             RequestSource::Page,
             IDLE_DEADLINE,
         ));
-        Box::new(ours)
+        Box::new(client_end)
     }
 
-    async fn explain(&self, caller: &Caller, whole: &State, service: &Service) -> Explanation {
-        services::explanation(&self.for_caller(caller.clone()), whole, service).await
+    async fn explain(
+        &self,
+        caller: &Caller,
+        unrestricted: &State,
+        service: &Service,
+    ) -> Explanation {
+        services::explanation(&self.for_caller(caller.clone()), unrestricted, service).await
     }
 
     async fn last_lines(&self, caller: &Caller, query: &LogQuery) -> Vec<LogLine> {
@@ -85,14 +90,14 @@ impl Backend for Server {
 
 /// Handles a request that the web UI sends on a user's behalf.
 pub(crate) async fn serve_in_process(api: &Server, request: Request<Upload>) -> HandlerResult {
-    let req = format!("{} {}", request.method(), request.uri().path());
+    let request_line = format!("{} {}", request.method(), request.uri().path());
     let response = server::dispatch(api, request).await;
     if let Err(error) = &response
         && error.body.code == Some(ErrorCode::Denied)
         && let Some(from) = api.caller.ip()
     {
         let by = (api.caller.name(), from);
-        api.record_denial(by, &req, &error.body.message);
+        api.record_denial(by, &request_line, &error.body.message);
     }
     response
 }

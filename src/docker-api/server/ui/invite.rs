@@ -23,8 +23,8 @@ const MAX_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
 
 pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult {
     let open: PageOpen = lenient::read(&req.body)?;
-    let own = (api.caller.role(), api.caller.namespaces());
-    let (role, namespaces) = swarmr_access::delegate(own, (open.role, open.namespaces))
+    let caller_roles = (api.caller.role(), api.caller.namespaces());
+    let (role, namespaces) = swarmr_access::delegate(caller_roles, (open.role, open.namespaces))
         .map_err(|denied| api.caller.refuse(&denied))?;
     check_grants(&namespaces, &api.control.local_state())?;
     let lifetime = open.lifetime.unwrap_or(PageOpen::LIFETIME);
@@ -41,7 +41,7 @@ pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult
         };
         return Err(why.into());
     }
-    let bases = bases(api).await?;
+    let base_urls = base_urls(api).await?;
     let code = api.front.invite(
         Invitation {
             by: api.caller.name(),
@@ -52,7 +52,7 @@ pub(crate) async fn invite(api: &Server, req: &BufferedRequest) -> HandlerResult
         },
         api.control.now(),
     );
-    let links = bases
+    let links = base_urls
         .iter()
         .map(|base| format!("{base}{PATH}/login?code={code}"));
     reply::json(
@@ -83,22 +83,22 @@ fn check_grants(namespaces: &NamespaceRoles, state: &State) -> Result<(), ApiErr
 
 /// Returns this manager's base URLs for browsers. A caller on the socket gets the loopback one
 /// first.
-async fn bases(api: &Server) -> Result<Vec<String>, ApiError> {
-    let mut bases = Vec::new();
+async fn base_urls(api: &Server) -> Result<Vec<String>, ApiError> {
+    let mut base_urls = Vec::new();
     if matches!(api.caller, Caller::Socket { .. }) {
-        let (ring, response) = oneshot::channel();
+        let (reply_sender, response) = oneshot::channel();
         let failed = |why: String| {
             let why = format!("cannot open a local port for the web UI: {why}");
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
         };
-        let sent = api.listener_requests.send(ring).await;
+        let sent = api.listener_requests.send(reply_sender).await;
         sent.map_err(|_| failed("the daemon is shutting down".to_owned()))?;
         let address = response.await.map_err(|error| failed(error.to_string()))?;
         let address = address.map_err(|error| failed(error.to_string()))?;
-        bases.push(format!("http://{address}"));
+        base_urls.push(format!("http://{address}"));
     }
     let state = api.control.local_state();
-    let elsewhere = state.cluster().and_then(|it| clients::address(api, it));
-    bases.extend(elsewhere.map(|address| format!("https://{address}")));
-    Ok(bases)
+    let remote_address = state.cluster().and_then(|it| clients::address(api, it));
+    base_urls.extend(remote_address.map(|address| format!("https://{address}")));
+    Ok(base_urls)
 }

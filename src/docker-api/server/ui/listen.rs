@@ -18,7 +18,7 @@ use crate::server::{self, RequestSource, Server};
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
 const DEFAULT_PORT: u16 = 2374;
 /// Delay before binding again after a failure.
-const RETRY: Duration = Duration::from_secs(5);
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Channel for requesting the listener. The reply is its address.
 pub(crate) type ListenerRequests = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
@@ -26,7 +26,7 @@ pub(crate) type ListenerRequests = mpsc::Sender<oneshot::Sender<io::Result<Socke
 /// Opens the listener when it is first needed, and serves it until the server shuts down.
 pub(crate) async fn listen(
     api: Arc<Server>,
-    mut rings: mpsc::Receiver<oneshot::Sender<io::Result<SocketAddr>>>,
+    mut requests: mpsc::Receiver<oneshot::Sender<io::Result<SocketAddr>>>,
     tasks: TaskTracker,
 ) {
     let connections = Connections::new(limits::LOOPBACK);
@@ -34,18 +34,18 @@ pub(crate) async fn listen(
     let mut states = api.control.watch_state();
     let mut next_try = Instant::now();
     loop {
-        let is_wanted = listener.is_none() && has_users(&api);
+        let needs_listener = listener.is_none() && has_users(&api);
         tokio::select! {
             () = api.shutdown.cancelled() => return,
             Ok(()) = states.changed(), if listener.is_none() => {}
-            () = sleep_until(next_try), if is_wanted => match bind().await {
+            () = sleep_until(next_try), if needs_listener => match bind().await {
                 Ok(open) => listener = Some(open),
                 Err(error) => {
                     tracing::warn!(%error, "cannot open a local port for the web UI");
-                    next_try = Instant::now() + RETRY;
+                    next_try = Instant::now() + BIND_RETRY_DELAY;
                 }
             },
-            Some(ring) = rings.recv() => {
+            Some(reply_sender) = requests.recv() => {
                 let opened = match listener.take() {
                     Some(open) => Ok(open),
                     None => bind().await,
@@ -56,7 +56,7 @@ pub(crate) async fn listen(
                     address
                 });
                 // The requester may have disconnected.
-                drop(ring.send(address));
+                drop(reply_sender.send(address));
             }
             accepted = accept(listener.as_ref()) => match accepted {
                 Ok((stream, from)) => {

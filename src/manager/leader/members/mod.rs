@@ -28,13 +28,18 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
 const PREPARE_DEADLINE: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: CancellationToken) {
+pub(super) async fn run(
+    store: Store,
+    me: NodeId,
+    failures: Failures,
+    term_ended: CancellationToken,
+) {
     let mut states = store.watch();
     loop {
         let state = states.borrow_and_update().clone();
         let next = decide(&state, &store.status().members, me);
         let outcome = tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             outcome = execute(&store, &state, &next) => outcome,
         };
         match &outcome {
@@ -51,7 +56,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
                         "cannot change the Raft membership yet"
                     );
                     tokio::select! {
-                        () = over.cancelled() => return,
+                        () = term_ended.cancelled() => return,
                         () = tokio::time::sleep(RETRY_AFTER) => {}
                     }
                 }
@@ -59,7 +64,7 @@ pub(super) async fn run(store: Store, me: NodeId, failures: Failures, over: Canc
             continue;
         }
         tokio::select! {
-            () = over.cancelled() => return,
+            () = term_ended.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(Duration::from_secs(2)) => {}
         }
@@ -130,14 +135,14 @@ async fn execute(store: &Store, state: &Arc<State>, next: &MembershipChange) -> 
 /// Returns a Raft member ID that was never used. It exceeds the current members' IDs and the log
 /// index, from which the IDs of removed members were also derived.
 fn next_raft_id(store: &Store, state: &State) -> u64 {
-    let given = store
+    let max_id = store
         .status()
         .members
         .iter()
         .map(|member| member.id)
         .max()
         .unwrap_or(0);
-    state.index().max(given) + 1
+    state.index().max(max_id) + 1
 }
 
 async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> anyhow::Result<()> {

@@ -20,7 +20,7 @@ const CHANGES_PER_PLAN: usize = 20_000;
 const SUSPENSION: Duration = Duration::from_secs(30);
 /// Number of consecutive plans without any effect after which their services are suspended. A few
 /// are normal when writes race with the planner.
-const FUTILE_PLANS_MAX: u32 = 20;
+const NO_OP_PLANS_MAX: u32 = 20;
 
 #[derive(Debug)]
 pub(super) struct Planner {
@@ -30,7 +30,7 @@ pub(super) struct Planner {
     /// The services of the batch that was handed out last.
     in_flight: BTreeSet<ServiceId>,
     /// Number of plans since a change last took effect, including the current one.
-    futile_plans: u32,
+    no_op_plans: u32,
     suspended: BTreeMap<ServiceId, Suspension>,
     /// Services that were resumed. Their failure is cleared once a plan completes without them
     /// being suspended again.
@@ -52,7 +52,7 @@ impl Planner {
             queue: WorkQueue::new_leader(),
             pending: VecDeque::new(),
             in_flight: BTreeSet::new(),
-            futile_plans: 0,
+            no_op_plans: 0,
             suspended: BTreeMap::new(),
             resumed: BTreeMap::new(),
             failures,
@@ -74,9 +74,9 @@ impl Planner {
     /// Records that the last batch was committed, and that `taken` of its changes took effect.
     pub(super) fn committed(&mut self, state: &State, taken: u64) {
         if taken > 0 {
-            self.futile_plans = 0;
-        } else if self.futile_plans >= FUTILE_PLANS_MAX {
-            self.futile_plans = 0;
+            self.no_op_plans = 0;
+        } else if self.no_op_plans >= NO_OP_PLANS_MAX {
+            self.no_op_plans = 0;
             self.refused(state, "the scheduler's changes have no effect");
         }
     }
@@ -93,7 +93,7 @@ impl Planner {
     /// are still in the work queue, and are planned again.
     pub(super) fn abandon_plan(&mut self) {
         self.pending.clear();
-        self.futile_plans = 0;
+        self.no_op_plans = 0;
     }
 
     /// Returns when `next_batch` is due if the state does not change.
@@ -105,7 +105,7 @@ impl Planner {
     }
 
     fn plan(&mut self, state: &State, now: Timestamp) {
-        if self.futile_plans == 0 {
+        if self.no_op_plans == 0 {
             for activity in std::mem::take(&mut self.resumed).into_values() {
                 self.failures.clear(&activity);
             }
@@ -127,10 +127,10 @@ impl Planner {
                 }
             }
         };
-        self.futile_plans = if plan.changes.is_empty() {
+        self.no_op_plans = if plan.changes.is_empty() {
             0
         } else {
-            self.futile_plans + 1
+            self.no_op_plans + 1
         };
         self.pending = plan.changes.into_iter().take(CHANGES_PER_PLAN).collect();
     }

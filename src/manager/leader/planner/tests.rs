@@ -86,8 +86,11 @@ impl Cluster {
     }
 
     fn failing(&self) -> Vec<String> {
-        let lasting = self.planner.failures.lasting(Instant::now() + SUSPENSION);
-        lasting.into_iter().map(|it| it.activity).collect()
+        let persistent = self
+            .planner
+            .failures
+            .persistent(Instant::now() + SUSPENSION);
+        persistent.into_iter().map(|it| it.activity).collect()
     }
 }
 
@@ -150,7 +153,7 @@ fn a_refused_service_is_reported_and_skipped_until_it_changes() {
 fn plans_without_effect_are_not_repeated_for_ever() {
     let mut cluster = Cluster::new();
     cluster.scale(1, 2);
-    for _ in 0..FUTILE_PLANS_MAX {
+    for _ in 0..NO_OP_PLANS_MAX {
         assert!(!cluster.next_batch().is_empty());
         cluster.planner.committed(&cluster.state, 0);
     }

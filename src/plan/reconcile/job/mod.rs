@@ -60,7 +60,7 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
 fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
     let Some(job) = &reconciler.job else { return };
     let is_final = !reconciler.semantics().reopens_finished_jobs;
-    let standing = job
+    let standing_run = job
         .standing_run()
         .filter(|_| !is_final)
         .map(|run| run.number);
@@ -69,7 +69,7 @@ fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
         .filter(|task| task.is_wanted() && !has_completed(task))
         .filter_map(|task| {
             let run = task.slot.run()?;
-            let over = !job.is_live(run) && Some(run) != standing;
+            let has_run_ended = !job.is_live(run) && Some(run) != standing_run;
             // Scheduled runs stay in the history, so keep their tasks and logs.
             let kept = job.run(run).is_some_and(|run| is_final || !run.standing);
             let desired = if kept {
@@ -77,7 +77,7 @@ fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
             } else {
                 DesiredState::Remove
             };
-            over.then_some((task.id, desired))
+            has_run_ended.then_some((task.id, desired))
         })
         .collect();
     for (task, desired) in leftovers {

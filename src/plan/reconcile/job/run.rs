@@ -50,9 +50,9 @@ pub(super) fn settle(
     run: &Run,
     may_begin: bool,
 ) -> Option<End> {
-    let (slots, left) = match &reconciler.service.spec.mode {
+    let (slots, remaining) = match &reconciler.service.spec.mode {
         Mode::ReplicatedJob(job) => {
-            let most = job.max_concurrent();
+            let max_concurrent = job.max_concurrent();
             let total = job.total_completions();
             let slots = slots_below(reconciler, run, total);
             let counts = repair_slots(reconciler, &slots);
@@ -61,7 +61,7 @@ pub(super) fn settle(
                 .saturating_sub(counts.done)
                 .saturating_sub(counts.given_up)
                 .saturating_sub(counts.live);
-            let free_slots = most.saturating_sub(counts.live).min(missing);
+            let free_slots = max_concurrent.saturating_sub(counts.live).min(missing);
             if may_begin {
                 fill_lowest(reconciler, run, total, free_slots.min(TASKS_AT_ONCE));
             }
@@ -93,7 +93,7 @@ pub(super) fn settle(
         }
         Mode::Replicated(_) | Mode::Global(_) => return None,
     };
-    (left == 0).then(|| end(reconciler, &slots))
+    (remaining == 0).then(|| end(reconciler, &slots))
 }
 
 /// Returns whether two outcomes have the same result and counts, ignoring their times.
@@ -118,14 +118,14 @@ fn slots_below(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64) ->
 /// other nodes are stopped.
 fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = reconciler.service.spec_at(run.spec_version);
-    let needs = Requirements::of(reconciler.state, spec.unwrap_or(&reconciler.service.spec));
+    let requirements = Requirements::of(reconciler.state, spec.unwrap_or(&reconciler.service.spec));
     let state = reconciler.state;
     let service = reconciler.service;
     let now = reconciler.now;
     let qualifies = |node: &Node| {
         node.keeps_tasks(now)
             && !node.is_draining(now)
-            && needs.is_suitable(node)
+            && requirements.is_suitable(node)
             && volumes::allow_global(state, service, node.id)
     };
     let slots: Vec<Slot> = reconciler
@@ -147,7 +147,7 @@ fn nodes(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> 
             nodes.insert(id);
         } else if reconciler.state.node(id).is_none() {
             replicas::remove(reconciler, slot);
-        } else if let Some(until) = outage_ends(reconciler, slot, id, &needs) {
+        } else if let Some(until) = outage_ends(reconciler, slot, id, &requirements) {
             // The task on the failed node is kept. The run waits for it only briefly, because
             // otherwise one lost node would hold up all runs.
             if until > now {
@@ -169,12 +169,12 @@ fn outage_ends(
     reconciler: &ServiceReconciler<'_>,
     slot: Slot,
     node: NodeId,
-    needs: &Requirements<'_>,
+    requirements: &Requirements<'_>,
 ) -> Option<Timestamp> {
     let node = reconciler.state.node(node)?;
     let is_kept = node_loss::may_return(node, reconciler.now)
         && !node.is_drained()
-        && needs.is_suitable(node)
+        && requirements.is_suitable(node)
         && volumes::allow_global(reconciler.state, reconciler.service, node.id)
         && reconciler.in_slot(slot).any(|task| task.is_serving());
     is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
@@ -278,10 +278,10 @@ fn fill(reconciler: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
 
 /// Returns the outcome of a run in which every slot has completed or has no attempts left.
 fn end(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
-    let count = |standing| {
+    let count = |slot_state| {
         let slots = slots.iter();
         slots
-            .filter(|slot| classify(reconciler, **slot) == standing)
+            .filter(|slot| classify(reconciler, **slot) == slot_state)
             .count() as u64
     };
     let failed = slots

@@ -18,7 +18,7 @@ impl ServiceReconciler<'_> {
         let task = self.task(id);
         let moves = task.is_some_and(|task| task.desired < desired);
         if moves {
-            self.lower(id, desired);
+            self.advance_desired(id, desired);
             self.changes.push(Change::SetDesired { task: id, desired });
         }
     }
@@ -90,7 +90,7 @@ impl ServiceReconciler<'_> {
     ) -> TaskId {
         let new = self.new_task(old.slot, new);
         let id = new.id;
-        self.lower(old.id, old_desired);
+        self.advance_desired(old.id, old_desired);
         self.changes.push(Change::ReplaceTask {
             old: old.id,
             old_desired: old.desired.max(old_desired),
@@ -244,7 +244,7 @@ impl ServiceReconciler<'_> {
         new
     }
 
-    fn lower(&mut self, id: TaskId, desired: DesiredState) {
+    fn advance_desired(&mut self, id: TaskId, desired: DesiredState) {
         let Some(task) = self.task_index.change(id) else {
             return;
         };

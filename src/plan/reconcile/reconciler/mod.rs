@@ -99,8 +99,8 @@ impl<'a> ServiceReconciler<'a> {
         let limit = state.cluster().and_then(|it| it.spec.task_history_limit());
         let most = limit.unwrap_or(usize::MAX).max(1);
         let unsettled = reconciler.task_index.only(most).filter(|(_, only)| {
-            let quiet = only.is_some_and(|task| reconciler.is_settled(task, delay));
-            !quiet
+            let settled = only.is_some_and(|task| reconciler.is_settled(task, delay));
+            !settled
         });
         reconciler.unsettled = unsettled.map(|(slot, _)| slot).collect();
         Some(reconciler)
@@ -111,11 +111,12 @@ impl<'a> ServiceReconciler<'a> {
     /// delay, must also have elapsed since it started running, and the rollout must not be waiting
     /// for it to be ready again.
     fn is_settled(&self, task: &Task, delay: Nanos) -> bool {
-        let over = match task.running_since {
+        let is_past_delay = match task.running_since {
             Some(since) => !task.came_by_a_step() || since + delay <= self.now,
             None => !task.came_by_a_step() && task.restarts.count == 0,
         };
-        over && task.desired == DesiredState::Running
+        is_past_delay
+            && task.desired == DesiredState::Running
             && !task.has_ended()
             && !flight::has_lost_readiness(self, task)
             && !flight::is_awaited(self, task)

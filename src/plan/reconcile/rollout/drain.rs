@@ -36,21 +36,21 @@ pub(crate) fn pair(reconciler: &ServiceReconciler<'_>, slot: Slot) -> Option<Pai
     let mut alive: Vec<Arc<Task>> = reconciler.desired_tasks(slot);
     alive.retain(|task| !task.has_ended() && !restart::has_lost_node(reconciler, task));
     let new = alive.pop().filter(|task| task.in_move)?;
-    let old = alive.into_iter().rev().find(|task| runs(task))?;
+    let old = alive.into_iter().rev().find(|task| is_running(task))?;
     Some(Pair { old, new })
 }
 
 /// Completes the moves whose new task is ready. Cancels those that are obsolete, because a newer
 /// spec is being rolled out or the new task has lost its placement.
 pub(crate) fn settle(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
-    let rolls = update::advances(reconciler);
+    let is_rolling_out = update::advances(reconciler);
     for slot in reconciler.unsettled(slots) {
         let Some(Pair { old, new }) = pair(reconciler, slot) else {
             continue;
         };
-        if runs(&new) && new.is_ready() && reconciler.matures_at(&new).is_none() {
+        if is_running(&new) && new.is_ready() && reconciler.matures_at(&new).is_none() {
             reconciler.set_desired(old.id, DesiredState::Shutdown);
-        } else if new.node.is_none() || (rolls && !reconciler.is_clean(&new)) {
+        } else if new.node.is_none() || (is_rolling_out && !reconciler.is_clean(&new)) {
             reconciler.set_desired(new.id, DesiredState::Shutdown);
         }
     }
@@ -73,7 +73,7 @@ pub(crate) fn step(
     let mut best_nodes = BestNodes::default();
     for task in leaving {
         let limits = (&mut flight, &mut budget);
-        let left = move_task(
+        let result = move_task(
             reconciler,
             capacity,
             &task,
@@ -82,7 +82,7 @@ pub(crate) fn step(
             &mut best_nodes,
         )
         .or_else(|why| evict_overdue(reconciler, &task, &mut budget, why));
-        if let Err(why) = left {
+        if let Err(why) = result {
             record_blocker(reconciler, &task, why);
         }
     }
@@ -123,7 +123,7 @@ pub(crate) fn step_job(
 ) {
     let mut best_nodes = BestNodes::default();
     for task in leaving(reconciler, slots) {
-        if let Err(why) = leave_at_once(reconciler, capacity, &task, &mut best_nodes) {
+        if let Err(why) = move_immediately(reconciler, capacity, &task, &mut best_nodes) {
             record_blocker(reconciler, &task, why);
         }
     }
@@ -160,8 +160,8 @@ fn leaving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>>
         .collect();
     leaving.sort_by_key(|task| {
         (
-            runs(task),
-            runs(task) && task.is_ready(),
+            is_running(task),
+            is_running(task) && task.is_ready(),
             task.slot,
             task.meta.created_at,
         )
@@ -186,12 +186,12 @@ fn move_task(
     if let Some(newer) = newer {
         return Err(DrainBlocker::Successor(newer.id));
     }
-    if !runs(task) || !task.is_ready() {
+    if !is_running(task) || !task.is_ready() {
         budget.check(reconciler, task)?;
-        return leave_at_once(reconciler, capacity, task, best_nodes);
+        return move_immediately(reconciler, capacity, task, best_nodes);
     }
-    let rolls = update::advances(reconciler);
-    if rolls && !reconciler.is_clean(task) {
+    let is_rolling_out = update::advances(reconciler);
+    if is_rolling_out && !reconciler.is_clean(task) {
         return Err(DrainBlocker::Turn);
     }
     if let Some(until) = failed_until(reconciler, task) {
@@ -201,7 +201,7 @@ fn move_task(
     // Find a node first, so that a task that cannot be placed does not count towards the
     // parallelism limit.
     let node = best_nodes.best(reconciler, capacity, task, version)?;
-    check_turn(reconciler, flight)?;
+    check_parallelism(reconciler, flight)?;
     // If the quota has no room for a second task, the old one has to stop first.
     let order = match quota::exceeded(reconciler, capacity, version) {
         None => policy.order,
@@ -260,14 +260,14 @@ fn replace_on(
     new: Successor,
     node: NodeId,
 ) {
-    let has_room = quota::exceeded(reconciler, capacity, new.spec_version).is_none();
+    let has_quota = quota::exceeded(reconciler, capacity, new.spec_version).is_none();
     let new = reconciler.replace(old, old_desired, new);
-    if has_room {
+    if has_quota {
         reconciler.assign(new, node, capacity);
     }
 }
 
-fn leave_at_once(
+fn move_immediately(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     task: &Task,
@@ -325,7 +325,7 @@ fn failed_until(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<Times
     (failed && last.id != task.id && until > reconciler.now).then_some(until)
 }
 
-fn runs(task: &Task) -> bool {
+fn is_running(task: &Task) -> bool {
     task.status.state == TaskState::Running
 }
 
@@ -340,14 +340,14 @@ fn flight(
     let mut flight = InFlightSlots::new(policy.parallelism);
     for slot in slots {
         let desired_tasks = reconciler.desired_tasks(*slot);
-        let serves = desired_tasks
-            .iter()
-            .any(|task| runs(task) && task.is_ready() && !restart::has_lost_node(reconciler, task));
+        let serves = desired_tasks.iter().any(|task| {
+            is_running(task) && task.is_ready() && !restart::has_lost_node(reconciler, task)
+        });
         let counts = !serves && policy.order == UpdateOrder::StopFirst;
         // The new task of a start-first move that has lost its readiness again.
         let lags =
             |task: &Task| desired_tasks.len() > 1 && task.in_move && flight::is_unready(task);
-        let away = desired_tasks.iter().find(|task| {
+        let in_flight_task = desired_tasks.iter().find(|task| {
             flight::is_in_flight(task) || lags(task) || (counts && !is_unschedulable(task))
         });
         let free_at = desired_tasks
@@ -355,7 +355,7 @@ fn flight(
             .filter_map(|task| free_at(task, policy.delay))
             .max()
             .filter(|until| *until > reconciler.now);
-        let progress = match (away, free_at) {
+        let progress = match (in_flight_task, free_at) {
             (Some(task), _) => Progress::InFlight(task.id),
             (None, Some(until)) => Progress::Delay(until),
             (None, None) => Progress::Done,
@@ -366,7 +366,7 @@ fn flight(
 }
 
 /// Returns what blocks a move if the parallelism limit allows no further slot in flight.
-fn check_turn(
+fn check_parallelism(
     reconciler: &ServiceReconciler<'_>,
     flight: &InFlightSlots,
 ) -> Result<(), DrainBlocker> {

@@ -71,11 +71,11 @@ impl InFlightSlots {
 
     /// Counts one more slot as in flight if the limit allows it, and returns whether it did.
     pub(crate) const fn try_take_slot(&mut self) -> bool {
-        let room = self.has_room();
-        if room {
+        let has_slot = self.has_room();
+        if has_slot {
             self.taken += 1;
         }
-        room
+        has_slot
     }
 
     /// Returns whether every slot's new task is running or was abandoned.

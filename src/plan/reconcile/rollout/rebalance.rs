@@ -33,9 +33,9 @@ use crate::reconcile::wait::Wait;
 /// A flapping node therefore gets none.
 const STABLE_FOR: Nanos = Nanos::from_secs(60);
 /// Minimum time between two moves of a service, which allows at most twelve a minute.
-const PACE: Nanos = Nanos::from_secs(5);
+const MIN_MOVE_INTERVAL: Nanos = Nanos::from_secs(5);
 /// How long a service's rebalancing pauses after a failed move.
-const AFTER_FAILURE: Nanos = Nanos::from_secs(60);
+const FAILURE_BACKOFF: Nanos = Nanos::from_secs(60);
 
 /// Starts the next move, if one is due.
 pub(crate) fn step(
@@ -44,9 +44,10 @@ pub(crate) fn step(
     slots: &[Slot],
 ) {
     let extension = reconciler.service.spec.swarmr.as_ref();
-    let always = extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto));
+    let is_automatic = extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto));
     let requested = reconciler.service.rebalance;
-    if !(always || requested) || !matches!(reconciler.service.spec.mode, Mode::Replicated(_)) {
+    if !(is_automatic || requested) || !matches!(reconciler.service.spec.mode, Mode::Replicated(_))
+    {
         return;
     }
     let Some(running) = all_serving(reconciler, slots) else {
@@ -130,15 +131,19 @@ fn all_serving(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> Option<Vec
 /// Returns the end of the pause after the last move, if it has not passed.
 fn paused_until(reconciler: &ServiceReconciler<'_>) -> Option<Timestamp> {
     let delay = update::policy(reconciler).delay;
-    let pace = if delay > PACE { delay } else { PACE };
+    let interval = if delay > MIN_MOVE_INTERVAL {
+        delay
+    } else {
+        MIN_MOVE_INTERVAL
+    };
     reconciler
         .tasks()
         .filter(|task| task.in_move)
         .filter_map(|task| {
             if task.ended_by_itself() {
-                return Some(task.status.applied_at + AFTER_FAILURE);
+                return Some(task.status.applied_at + FAILURE_BACKOFF);
             }
-            Some(task.running_since? + pace)
+            Some(task.running_since? + interval)
         })
         .max()
         .filter(|until| *until > reconciler.now)
@@ -174,16 +179,18 @@ impl<'a> Nodes<'a> {
             *counts.entry(node).or_default() += 1;
         }
         let spec = &reconciler.service.spec;
-        let needs = Requirements::of(reconciler.state, spec);
+        let requirements = Requirements::of(reconciler.state, spec);
         let levels = crate::nodes::spread::levels(spec);
         let affinity = Affinity::of(reconciler, capacity, spec);
         let networks = reconciler.state.networks_of(spec);
         let candidate = |node: &'a Arc<Node>| {
             let tasks = counts.get(&node.id).copied().unwrap_or(0);
             let stable_at = node.takes_tasks_since() + STABLE_FOR;
-            let fits = needs.reject(node, capacity.usage(node.id), tasks).is_none()
+            let fits = requirements
+                .reject(node, capacity.usage(node.id), tasks)
+                .is_none()
                 && affinity.reject(node).is_none()
-                && needs.admission.penalty(node) == 0
+                && requirements.admission.penalty(node) == 0
                 && !node.description.condition.is_impaired()
                 && capacity.exhausted_for(&networks, node.id).is_none();
             let stable_at = Some(stable_at).filter(|at| !requested && *at > reconciler.now);
@@ -330,12 +337,12 @@ mod tests {
             (&[(5, false), (1, true)], 2, &[3, 3]),
             (&[(1, true), (0, false), (5, true)], 2, &[3, 0, 3]),
         ];
-        for (nodes, moves, even) in rows {
+        for (nodes, moves, balanced) in rows {
             let nodes: Vec<_> = nodes
                 .iter()
                 .map(|(n, accepts_tasks)| (none, *n, *accepts_tasks))
                 .collect();
-            assert_eq!(settle(candidates(&nodes)), (moves, even.to_vec()));
+            assert_eq!(settle(candidates(&nodes)), (moves, balanced.to_vec()));
         }
     }
 
@@ -344,9 +351,9 @@ mod tests {
         let a: &[&str] = &["a"];
         let b: &[&str] = &["b"];
         // Zone b has only one node. It gets half of all tasks, and no later move undoes that.
-        let (moves, even) = settle(candidates(&[(a, 4, true), (a, 4, true), (b, 0, true)]));
-        assert_eq!((moves, even), (4, vec![2, 2, 4]));
-        let (moves, even) = settle(candidates(&[(a, 4, true), (a, 0, true), (b, 4, true)]));
-        assert_eq!((moves, even), (2, vec![2, 2, 4]));
+        let (moves, balanced) = settle(candidates(&[(a, 4, true), (a, 4, true), (b, 0, true)]));
+        assert_eq!((moves, balanced), (4, vec![2, 2, 4]));
+        let (moves, balanced) = settle(candidates(&[(a, 4, true), (a, 0, true), (b, 4, true)]));
+        assert_eq!((moves, balanced), (2, vec![2, 2, 4]));
     }
 }

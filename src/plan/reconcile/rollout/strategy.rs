@@ -134,8 +134,8 @@ fn limits(spec: &ServiceSpec, rolling_back: bool) -> Option<&RollingExtension> {
     }
     let policy = spec.rollback_policy();
     let is_default = policy.parallelism == Some(1) && policy.order == UpdateOrder::StopFirst;
-    let own = extension.rollback.as_ref().filter(is_set);
-    own.or(update.filter(|_| is_default))
+    let rollback_limits = extension.rollback.as_ref().filter(is_set);
+    rollback_limits.or(update.filter(|_| is_default))
 }
 
 fn is_wanted(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
@@ -237,11 +237,17 @@ impl Pacer {
         stepped: bool,
     ) {
         dirty.sort_by_key(|task| {
-            let runs = task.status.state == TaskState::Running && !reconciler.is_lost(task);
+            let is_running = task.status.state == TaskState::Running && !reconciler.is_lost(task);
             let age = Reverse(if stepped { task.spec_version } else { 0 });
-            let downwards = self.strategy == Strategy::Ordered && runs;
+            let downwards = self.strategy == Strategy::Ordered && is_running;
             let from_the_top = Reverse(downwards.then_some(task.slot));
-            (runs, runs && task.is_ready(), age, from_the_top, task.slot)
+            (
+                is_running,
+                is_running && task.is_ready(),
+                age,
+                from_the_top,
+                task.slot,
+            )
         });
     }
 
@@ -252,15 +258,15 @@ impl Pacer {
         old: &Task,
         flight: &mut InFlightSlots,
     ) -> Option<UpdateOrder> {
-        let runs = old.is_wanted() && old.status.state == TaskState::Running;
+        let is_running = old.is_wanted() && old.status.state == TaskState::Running;
         let is_available = reconciler.is_available(old);
         let order = match self.strategy {
             Strategy::Parallel | Strategy::Recreate => self.order,
-            Strategy::Bounded(bounds) => self.within(bounds, runs, is_available)?,
+            Strategy::Bounded(bounds) => self.within(bounds, is_running, is_available)?,
             // Its successor could not start before its node returns.
             Strategy::Ordered if old.occupies_node() && reconciler.is_lost(old) => return None,
             // Replacing it costs nothing, and other slots may need it to become ready.
-            Strategy::Ordered if !runs => {
+            Strategy::Ordered if !is_running => {
                 flight.note(reconciler, Progress::InFlight(old.id));
                 return Some(UpdateOrder::StopFirst);
             }
@@ -282,12 +288,12 @@ impl Pacer {
 
     /// Chooses an order that keeps the bounds. Old tasks that are unavailable do not count against
     /// their own replacement, so they never block the update that would fix them.
-    fn within(&self, bounds: Bounds, runs: bool, is_available: bool) -> Option<UpdateOrder> {
+    fn within(&self, bounds: Bounds, is_running: bool, is_available: bool) -> Option<UpdateOrder> {
         let start_first = (self.surge < bounds.surge).then_some(UpdateOrder::StartFirst);
         let stop_first = |is_allowed: bool| is_allowed.then_some(UpdateOrder::StopFirst);
         if is_available {
             start_first.or(stop_first(self.down < bounds.unavailable))
-        } else if runs {
+        } else if is_running {
             stop_first(self.updated_down < bounds.unavailable).or(start_first)
         } else {
             stop_first(self.updated_down + self.surge < bounds.total())

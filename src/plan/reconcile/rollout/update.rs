@@ -62,7 +62,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let keeps_old = strategy.allows_no_downtime() && probation.is_some();
     policy.delay = probation::delay(reconciler, &policy);
     let mut dirty = Vec::new();
-    let mut closed = Vec::new();
+    let mut blocked = Vec::new();
     let mut moving = 0;
     let mut flight = InFlightSlots::new(strategy.in_flight_limit(&policy));
     for slot in reconciler.unsettled(slots) {
@@ -75,7 +75,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
             SlotState::Dirty(task) if is_open(reconciler, slot) => dirty.push(task),
             // The slot is updated when its node accepts tasks again, or the partition is lowered.
             SlotState::Dirty(task) => {
-                closed.push(task.id);
+                blocked.push(task.id);
                 if flight::is_in_flight(&task) && !flight::is_overdue(reconciler, slot) {
                     flight.note(reconciler, Progress::InFlight(task.id));
                 }
@@ -100,23 +100,23 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         return reconciler.wait(wait);
     }
     let total = slots.len() as u64;
-    let clean = total - dirty.len() as u64 - closed.len() as u64 - moving;
+    let clean = total - dirty.len() as u64 - blocked.len() as u64 - moving;
     let stage = steps::next(reconciler).map(|step| step.stage(total));
     let mut remaining = stage.map_or(u64::MAX, |stage| stage.slots.saturating_sub(clean));
     let unfinished = !dirty.is_empty() || moving > 0;
-    let rests = !unfinished || remaining == 0;
-    let settled = rests && flight.are_all_done();
+    let is_step_done = !unfinished || remaining == 0;
+    let settled = is_step_done && flight.are_all_done();
     let mut waits = flight.waits();
-    let held = reconciler
+    let is_updating = reconciler
         .rollout
         .as_ref()
         .is_some_and(|it| it.state == RolloutState::Updating);
-    let unmet = depends::unmet(reconciler, true).filter(|_| held && !dirty.is_empty());
+    let unmet = depends::unmet(reconciler, true).filter(|_| is_updating && !dirty.is_empty());
     show_dependency(reconciler, unmet.as_ref());
     match unmet {
         Some(unmet) => waits.push(Wait::Dependency(unmet)),
         None => {
-            for task in closed
+            for task in blocked
                 .into_iter()
                 .filter(|_| strategy == Strategy::Recreate)
             {
@@ -124,8 +124,8 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
             }
             if !dirty.is_empty() {
                 let mut pacer = Pacer::new(reconciler, slots, policy.order);
-                take(reconciler, dirty, flight, &mut pacer, &mut remaining);
-                if waits.is_empty() && !rests {
+                replace_outdated(reconciler, dirty, flight, &mut pacer, &mut remaining);
+                if waits.is_empty() && !is_step_done {
                     waits.extend(pacer.wait());
                 }
             }
@@ -139,7 +139,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
         for wait in waits {
             reconciler.wait(wait);
         }
-        if !rests {
+        if !is_step_done {
             steps::resume(reconciler);
         }
         let stage = stage.filter(|_| unfinished);
@@ -254,7 +254,7 @@ fn classify_dirty(
 
 /// Replaces the tasks of as many outdated slots as the strategy allows, and at most `remaining`, the
 /// number of slots left in the current step.
-fn take(
+fn replace_outdated(
     reconciler: &mut ServiceReconciler<'_>,
     mut dirty: Vec<Arc<Task>>,
     mut flight: InFlightSlots,

@@ -71,7 +71,7 @@ impl<'a> Affinity<'a> {
             }
         }
         for other in reconciler.state.services_keeping_apart() {
-            if is_neighbour(reconciler, other) {
+            if is_namespace_peer(reconciler, other) {
                 rules.extend(anti_affinity_rules_of(reconciler, capacity, other, spec));
             }
         }
@@ -101,14 +101,17 @@ impl<'a> Affinity<'a> {
 
     /// Returns a node's penalty under the preferred rules. Lower is better.
     pub(crate) fn penalty(&self, node: &Node) -> i64 {
-        let of_rule = |rule: &Rule<'_>| match rule.kind {
+        let rule_penalty = |rule: &Rule<'_>| match rule.kind {
             RuleKind::Together(Strength::Preferred) => -i64::from(rule.tasks_near(node) > 0),
             RuleKind::Apart(Strength::Preferred) => {
                 i64::try_from(rule.tasks_near(node)).unwrap_or(i64::MAX)
             }
             RuleKind::Together(Strength::Required) | RuleKind::Apart(Strength::Required) => 0,
         };
-        self.rules.iter().map(of_rule).fold(0, i64::saturating_add)
+        self.rules
+            .iter()
+            .map(rule_penalty)
+            .fold(0, i64::saturating_add)
     }
 
     /// Records that a task of the service was placed on `node`.
@@ -156,7 +159,7 @@ impl<'a> Rule<'a> {
             own.count(reconciler, stay.filter_map(|task| active_node_of(task)));
         }
         for other in reconciler.state.services() {
-            if rule.selects(&other.spec.labels) && is_neighbour(reconciler, other) {
+            if rule.selects(&other.spec.labels) && is_namespace_peer(reconciler, other) {
                 own.count_service(reconciler, capacity, other);
             }
         }
@@ -171,8 +174,8 @@ impl<'a> Rule<'a> {
     ) {
         let apart = matches!(self.kind, RuleKind::Apart(_));
         let tasks = reconciler.state.tasks_of(other.id);
-        let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
-        self.count(reconciler, there.filter_map(|task| task.node));
+        let present = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
+        self.count(reconciler, present.filter_map(|task| task.node));
         // Placements of this pass, which are not committed yet, count only for anti-affinity. A
         // service that waits for an affinity is reconciled again once the placement has been
         // applied.
@@ -244,7 +247,7 @@ fn anti_affinity_rules_of<'a>(
 }
 
 /// Returns whether `other` is another service of the same namespace.
-fn is_neighbour(reconciler: &ServiceReconciler<'_>, other: &Service) -> bool {
+fn is_namespace_peer(reconciler: &ServiceReconciler<'_>, other: &Service) -> bool {
     let state = reconciler.state;
     let service = reconciler.service;
     other.id != service.id

@@ -96,19 +96,19 @@ impl<'a> CandidateSet<'a> {
         capacity: &CapacityTracker<'_>,
         spec_version: u64,
     ) {
-        let (tallies, on) = tallies(reconciler, spec_version);
+        let (tallies, nodes) = tallies(reconciler, spec_version);
         self.tallies = tallies;
-        for node in on {
+        for node in nodes {
             let tally = self.tallies.get(&node).copied().unwrap_or_default();
             let Some(candidate) = self.ranking.candidate(node) else {
                 continue;
             };
             // Tasks that must leave their node no longer count towards any branch.
-            let leaves = self
+            let is_leaving = self
                 .ranking
                 .node(candidate)
                 .is_none_or(|node| node.is_draining(reconciler.now) || node.is_down());
-            if !leaves {
+            if !is_leaving {
                 let tasks = i64::try_from(tally.own).unwrap_or(i64::MAX);
                 *self
                     .counted

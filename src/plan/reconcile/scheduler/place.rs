@@ -26,15 +26,15 @@ pub(crate) fn place(reconciler: &mut ServiceReconciler<'_>, capacity: &mut Capac
     place_up_to(reconciler, capacity, &mut { usize::MAX });
 }
 
-/// Like [`place`], but stops once it has placed `left` tasks, and decrements that for each. The
+/// Like [`place`], but stops once it has placed `remaining` tasks, and decrements that for each. The
 /// next call continues with the remaining tasks.
 pub(super) fn place_up_to(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
-    left: &mut usize,
+    remaining: &mut usize,
 ) {
     let tasks = pending(reconciler);
-    place_tasks(reconciler, capacity, tasks, left);
+    place_tasks(reconciler, capacity, tasks, remaining);
 }
 
 /// Returns the tasks that need a node and have not been found to wait for anything.
@@ -48,7 +48,7 @@ pub(super) fn place_tasks(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
-    left: &mut usize,
+    remaining: &mut usize,
 ) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
@@ -59,14 +59,14 @@ pub(super) fn place_tasks(
         }
     }
     for (node, task) in fixed {
-        if *left > 0 && place_on(reconciler, capacity, &task, node) {
-            *left -= 1;
+        if *remaining > 0 && place_on(reconciler, capacity, &task, node) {
+            *remaining -= 1;
         }
     }
     for mut tasks in groups.into_values() {
         tasks.sort_by_key(|task| (task.slot, task.id));
-        let tasks = volumes::place(reconciler, capacity, tasks, left);
-        place_group(reconciler, capacity, tasks, left);
+        let tasks = volumes::place(reconciler, capacity, tasks, remaining);
+        place_group(reconciler, capacity, tasks, remaining);
     }
 }
 
@@ -116,11 +116,11 @@ fn place_on(
     node: NodeId,
 ) -> bool {
     let spec = reconciler.placing_spec_of(task);
-    let needs = Requirements::of(reconciler.state, spec);
+    let requirements = Requirements::of(reconciler.state, spec);
     let affinity = Affinity::of(reconciler, capacity, spec);
     let own = other_replicas_on(reconciler, task, node);
     let rejection = match reconciler.state.node(node) {
-        Some(node) => needs
+        Some(node) => requirements
             .reject(node, capacity.usage(node.id), own)
             .or_else(|| affinity.reject(node)),
         None => Some(NodeRejection::NotAvailable),
@@ -129,7 +129,13 @@ fn place_on(
     let networks = &demand.networks;
     if let Some(rejection) = rejection {
         let waiting = Waiting::NoSuitableNode(vec![(rejection, 1)]);
-        hold_unplaceable(reconciler, capacity, (&needs, &affinity), task, waiting);
+        hold_unplaceable(
+            reconciler,
+            capacity,
+            (&requirements, &affinity),
+            task,
+            waiting,
+        );
         false
     } else if let Some(network) = capacity.exhausted_for(networks, node) {
         reconciler.hold(task.id, Waiting::AddressesExhausted(network));
@@ -177,16 +183,16 @@ fn place_group(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
-    left: &mut usize,
+    remaining: &mut usize,
 ) {
-    let Some(first) = tasks.first().filter(|_| *left > 0) else {
+    let Some(first) = tasks.first().filter(|_| *remaining > 0) else {
         return;
     };
     let spec = reconciler.placing_spec_of(first);
     let version = first.spec_version;
     let demand = reconciler.demand(version);
     let mut candidates = CandidateSet::new(reconciler, capacity, spec, version);
-    candidates.reserve(tasks.len().min(*left));
+    candidates.reserve(tasks.len().min(*remaining));
     // Assigning a task would copy it while another reference to it exists.
     let attempts = tasks.into_iter().map(|task| Attempt::of(reconciler, &task));
     let attempts: Vec<Attempt> = attempts.collect();
@@ -194,7 +200,7 @@ fn place_group(
     let mut unused = None;
     for attempt in attempts {
         let id = attempt.task;
-        if *left == 0 {
+        if *remaining == 0 {
             break;
         }
         if let Some(waiting) = attempt.engine_restart {
@@ -208,7 +214,7 @@ fn place_group(
             Ok(chosen) => {
                 if assign_within_quota(reconciler, capacity, (id, version), chosen.node) {
                     candidates.placed(capacity, chosen.candidate, chosen.rank);
-                    *left -= 1;
+                    *remaining -= 1;
                 } else {
                     unused = Some(chosen);
                 }
@@ -268,18 +274,18 @@ pub(crate) fn tallies(
     spec_version: u64,
 ) -> (ById<NodeId, Tally>, Vec<NodeId>) {
     let mut tallies = ById::<NodeId, Tally>::default();
-    let mut on = Vec::new();
+    let mut nodes = Vec::new();
     for (task, before) in reconciler.tasks_before() {
         if let Some(node) = task.node {
             let new = || {
-                on.push(node);
+                nodes.push(node);
                 Tally::default()
             };
             let tally = tallies.get_or_insert_with(node, new);
             tally.count(reconciler, task, before, spec_version);
         }
     }
-    (tallies, on)
+    (tallies, nodes)
 }
 
 /// Counts the service's tasks on `node` for the max-replicas-per-node limit, when a task of a
@@ -293,10 +299,10 @@ fn other_replicas_on(reconciler: &ServiceReconciler<'_>, placed: &Task, node: No
     let slots = of_runs
         .filter(|slot| *slot != placed.slot)
         .chain([placed.slot]);
-    let there = slots
+    let on_node = slots
         .flat_map(|slot| reconciler.in_slot(slot))
         .filter(|task| task.node == Some(node));
-    there
+    on_node
         .filter(|task| counts_toward_limit(reconciler, task))
         .count() as u64
 }
@@ -321,8 +327,8 @@ pub(crate) fn own_by_node(reconciler: &ServiceReconciler<'_>) -> BTreeMap<NodeId
 /// Returns the number of the service's tasks on `node` that count towards the max-replicas-per-node
 /// limit.
 pub(crate) fn replicas_on(reconciler: &ServiceReconciler<'_>, node: NodeId) -> u64 {
-    let there = reconciler.tasks().filter(|task| task.node == Some(node));
-    there
+    let on_node = reconciler.tasks().filter(|task| task.node == Some(node));
+    on_node
         .filter(|task| counts_toward_limit(reconciler, task))
         .count() as u64
 }

@@ -82,12 +82,12 @@ pub(super) fn resume(reconciler: &mut ServiceReconciler<'_>, capacity: &mut Capa
     }
 }
 
-/// Makes room for at most `left` tasks that fit nowhere, and decrements it for each.
+/// Makes room for at most `remaining` tasks that fit nowhere, and decrements it for each.
 pub(super) fn preempt(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     victims: &mut Victims<'_>,
-    left: &mut usize,
+    remaining: &mut usize,
 ) {
     let mut tasks: Vec<(Arc<Task>, Scope)> = reconciler
         .tasks()
@@ -96,7 +96,7 @@ pub(super) fn preempt(
     tasks.sort_by_key(|(task, _)| task.slot);
     let mut infeasible = BTreeSet::new();
     for (task, scope) in tasks {
-        if *left == 0 || victims.is_exhausted() {
+        if *remaining == 0 || victims.is_exhausted() {
             return;
         }
         let kind = (task.spec_version, scope);
@@ -120,7 +120,7 @@ pub(super) fn preempt(
         }
         victims.spend(&best);
         nominate(reconciler, capacity, &task, best.node);
-        *left -= 1;
+        *remaining -= 1;
     }
 }
 
@@ -152,14 +152,14 @@ fn best_selection<'v>(
         let is_possible = !avoided.contains(&node.id)
             && capacity.exhausted_for(&demand.networks, node.id).is_none()
             && fits(&Usage::default());
-        let is_needed = |other: &Service| needs(spec, other);
+        let is_needed = |other: &Service| depends_on_service(spec, other);
         is_possible.then(|| victims.select(capacity, node, &fits, &is_needed))?
     });
     selections.min_by_key(Selection::cost)
 }
 
 /// Returns whether tasks of `spec` could not be placed or started without the tasks of `other`.
-fn needs(spec: &ServiceSpec, other: &Service) -> bool {
+fn depends_on_service(spec: &ServiceSpec, other: &Service) -> bool {
     spec.swarmr.as_ref().is_some_and(|extension| {
         let mut rules = extension.affinities.iter();
         let mut dependencies = extension.depends_on.iter();

@@ -16,7 +16,7 @@ pub(crate) fn exceeded(
     exceeded_without(reconciler, capacity, version, [])
 }
 
-/// Like [`exceeded`], for the time when the service's tasks in `gone` have stopped.
+/// Like [`exceeded`], for the time when the service's tasks in `excluded` have stopped.
 pub(crate) fn exceeded_without<'t>(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,

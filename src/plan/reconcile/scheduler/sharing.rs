@@ -46,9 +46,9 @@ pub(crate) fn place<'a>(
             *in_progress = Some(reconciler.service.id);
             preemption::resume(reconciler, capacity);
         }
-        take_turns(state, &mut level, capacity, |it, capacity, left| {
+        take_turns(state, &mut level, capacity, |it, capacity, remaining| {
             *in_progress = Some(it.service.id);
-            place::place_up_to(it, capacity, left);
+            place::place_up_to(it, capacity, remaining);
         });
         level.retain(|it| preemption::is_wanted(it));
         if level.is_empty() {
@@ -58,9 +58,9 @@ pub(crate) fn place<'a>(
             capacity.note_stops(reconciler.changes());
         }
         let mut victims = Victims::below(state, now, priority);
-        take_turns(state, &mut level, capacity, |it, capacity, left| {
+        take_turns(state, &mut level, capacity, |it, capacity, remaining| {
             *in_progress = Some(it.service.id);
-            preemption::preempt(it, capacity, &mut victims, left);
+            preemption::preempt(it, capacity, &mut victims, remaining);
         });
     }
 }
@@ -118,12 +118,12 @@ fn take_turns<'a>(
             return;
         };
         let reconciler = &mut *services[queue.services[0]];
-        let mut left = others.first().map_or(usize::MAX, |next| {
+        let mut remaining = others.first().map_or(usize::MAX, |next| {
             let used = capacity.namespace_usage(queue.namespace);
             turn_length(reconciler, used, &total, next.share * queue.weight)
         });
-        act(reconciler, capacity, &mut left);
-        if left > 0 {
+        act(reconciler, capacity, &mut remaining);
+        if remaining > 0 {
             queue.services.pop_front();
         }
         let used = capacity.namespace_usage(queue.namespace);

@@ -30,7 +30,7 @@ use crate::reconcile::rollout::{handover, strategy};
 pub(crate) fn fall_back(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
-    (needs, affinity): (&Requirements<'_>, &Affinity<'_>),
+    (requirements, affinity): (&Requirements<'_>, &Affinity<'_>),
     task: &Task,
     waiting: Waiting,
 ) -> Result<NodeId, Waiting> {
@@ -39,7 +39,7 @@ pub(crate) fn fall_back(
     }
     let blocker = find_blocker(reconciler, task, |excluded| {
         let mut nodes = excluded.iter().filter_map(|other| other.node);
-        nodes.any(|node| fits_without(reconciler, capacity, needs, affinity, excluded, node))
+        nodes.any(|node| fits_without(reconciler, capacity, requirements, affinity, excluded, node))
             && is_within_quota(reconciler, capacity, task, excluded)
     });
     let old = blocker.ok_or(waiting)?;
@@ -137,11 +137,11 @@ fn is_within_quota(
     quota::exceeded_without(reconciler, capacity, task.spec_version, excluded).is_none()
 }
 
-/// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
+/// Returns whether node `at` is eligible once the tasks in `excluded` have stopped.
 fn fits_without(
     reconciler: &ServiceReconciler<'_>,
     capacity: &CapacityTracker<'_>,
-    needs: &Requirements<'_>,
+    requirements: &Requirements<'_>,
     affinity: &Affinity<'_>,
     excluded: &[Arc<Task>],
     at: NodeId,
@@ -154,5 +154,5 @@ fn fits_without(
         usage.remove(&other.reserved, other.claims.as_deref(), other.is_wanted());
     }
     let own = replicas_on(reconciler, at);
-    needs.reject(node, &usage, own).is_none() && affinity.reject(node).is_none()
+    requirements.reject(node, &usage, own).is_none() && affinity.reject(node).is_none()
 }

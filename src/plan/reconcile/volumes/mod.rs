@@ -46,9 +46,9 @@ pub(crate) fn is_bound(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool 
 pub(crate) fn pinning_volume(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<String> {
     let node = task.node?;
     let mut uses = of(reconciler, task).into_iter();
-    let held =
+    let pinning =
         uses.find(|used| used.bound_node() == Some(node) || is_bindable(reconciler, used, node));
-    held.map(|used| used.name)
+    pinning.map(|used| used.name)
 }
 
 /// Returns whether a running task's volume may be bound to `node` now. A copy that is outdated
@@ -145,13 +145,13 @@ pub(crate) fn global_wait(state: &State, service: &Service) -> Option<VolumeWait
         .flatten();
     let mut bound = uses.filter_map(|used| Some((used.bound_node()?, used.name)));
     bound.find_map(|(node, name)| {
-        let moving = state
+        let volume_move = state
             .volume_move(&name)
             .filter(|it| it.stopping_since.is_some());
-        let moving = moving.map(|it| VolumeProblem::Moving {
+        let volume_move = volume_move.map(|it| VolumeProblem::Moving {
             to: state.volume_host(&name, it.to),
         });
-        let problem = moving.or_else(|| state.volume_node_problem(node))?;
+        let problem = volume_move.or_else(|| state.volume_node_problem(node))?;
         Some(state.volume_wait(&name, node, problem))
     })
 }

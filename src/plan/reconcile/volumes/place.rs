@@ -16,24 +16,24 @@ use crate::reconcile::scheduler::filters::Filters;
 use crate::reconcile::scheduler::{place as general, surge};
 
 /// How long after a restore the nodes may take to reconnect and to report their volumes.
-const REPORTS_WITHIN: Nanos = Nanos::from_secs(10);
+const VOLUME_REPORT_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// A volume that restricts a task's placement: the task must run on one of `nodes`, which have the
 /// volume. `nodes` is never empty.
 #[derive(Debug)]
-struct Required {
+struct RequiredNodes {
     volume: String,
     nodes: Vec<NodeId>,
 }
 
 /// Places the tasks whose volumes determine their node, or records what they wait for. Returns the
 /// remaining tasks, which can go anywhere. All `tasks` have the same spec. It places at most
-/// `left` tasks, and decrements that for each.
+/// `remaining` tasks, and decrements that for each.
 pub(crate) fn place(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
-    left: &mut usize,
+    remaining: &mut usize,
 ) -> Vec<Arc<Task>> {
     let Some(first) = tasks
         .first()
@@ -45,7 +45,7 @@ pub(crate) fn place(
     let demand = reconciler.demand(first.spec_version);
     let mut unrestricted = Vec::new();
     for task in tasks {
-        if *left == 0 {
+        if *remaining == 0 {
             break;
         }
         match choose(reconciler, capacity, &filters, &task) {
@@ -56,7 +56,7 @@ pub(crate) fn place(
                     let placed = (task.id, task.spec_version);
                     if general::assign_within_quota(reconciler, capacity, placed, node) {
                         filters.placed(reconciler.state, node);
-                        *left -= 1;
+                        *remaining -= 1;
                     }
                 }
             },
@@ -78,9 +78,9 @@ pub(crate) fn preferred_node(
         return Ok(None);
     }
     let filters = Filters::new(reconciler, capacity, reconciler.placing_spec_of(task));
-    let held = super::pinning_volume(reconciler, task).zip(task.node);
-    let required = match held {
-        Some((volume, node)) => Some(Required {
+    let pinning = super::pinning_volume(reconciler, task).zip(task.node);
+    let required = match pinning {
+        Some((volume, node)) => Some(RequiredNodes {
             volume,
             nodes: vec![node],
         }),
@@ -90,7 +90,7 @@ pub(crate) fn preferred_node(
         Some(required) => filters
             .best_among(reconciler.state, capacity, &required)
             .map(Some),
-        None => Ok(filters.free_holder(reconciler.state, capacity, &uses)),
+        None => Ok(filters.unused_node_with_copy(reconciler.state, capacity, &uses)),
     }
 }
 
@@ -149,7 +149,7 @@ fn choose(
         return Err(waiting);
     }
     match filters.without_other_copy(state, capacity, &uses)? {
-        None => Ok(filters.free_holder(state, capacity, &uses)),
+        None => Ok(filters.unused_node_with_copy(state, capacity, &uses)),
         node => Ok(node),
     }
 }
@@ -158,7 +158,8 @@ fn choose(
 /// another node after the backup.
 fn wait_for_reports(reconciler: &mut ServiceReconciler<'_>, uses: &[VolumeUse]) -> Option<Waiting> {
     let state = reconciler.state;
-    let until = Some(state.recovered_at()? + REPORTS_WITHIN).filter(|it| *it > reconciler.now)?;
+    let until =
+        Some(state.recovered_at()? + VOLUME_REPORT_TIMEOUT).filter(|it| *it > reconciler.now)?;
     let unbound = uses
         .iter()
         .find(|it| it.affinity == VolumeAffinity::Binds)?;
@@ -171,19 +172,19 @@ fn wait_for_reports(reconciler: &mut ServiceReconciler<'_>, uses: &[VolumeUse]) 
 }
 
 /// Returns the nodes to which a task's volumes restrict it, or why it cannot run anywhere now.
-fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiting> {
+fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<RequiredNodes>, Waiting> {
     let wait = |name: &str, node, problem| {
         Waiting::Volume(Box::new(state.volume_wait(name, node, problem)))
     };
-    let mut required: Option<Required> = None;
+    let mut required: Option<RequiredNodes> = None;
     for used in uses {
         let name = used.name.as_str();
-        if let Some(moving) = state
+        if let Some(volume_move) = state
             .volume_move(name)
             .filter(|it| it.stopping_since.is_some())
         {
-            let to = state.volume_host(name, moving.to);
-            return Err(wait(name, moving.from, VolumeProblem::Moving { to }));
+            let to = state.volume_host(name, volume_move.to);
+            return Err(wait(name, volume_move.from, VolumeProblem::Moving { to }));
         }
         if let Some(node) = used.bound_node()
             && state.volume_node(name) == Some(node)
@@ -204,7 +205,7 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
         match (&mut required, nodes.first().copied()) {
             (_, None) => {}
             (None, Some(_)) => {
-                required = Some(Required {
+                required = Some(RequiredNodes {
                     volume: used.name.clone(),
                     nodes,
                 })
@@ -257,10 +258,10 @@ fn previous_node(
     let last = earlier
         .find(|other| other.running_since.is_some() || other.status.state == TaskState::Complete)?;
     let node = last.node?;
-    let had = super::of(reconciler, last);
+    let previous_uses = super::of(reconciler, last);
     let is_kept = |used: &VolumeUse| {
         used.is_local()
-            && had.iter().any(|it| it.name == used.name)
+            && previous_uses.iter().any(|it| it.name == used.name)
             && !reconciler.state.is_outdated_copy(&used.name, node)
     };
     uses.iter().any(is_kept).then_some(node)
@@ -329,7 +330,7 @@ impl Filters<'_> {
         &self,
         state: &State,
         capacity: &CapacityTracker<'_>,
-        required: &Required,
+        required: &RequiredNodes,
     ) -> Result<NodeId, Waiting> {
         self.best(state, capacity, required.nodes.iter().copied())
             .ok_or_else(|| {
@@ -344,7 +345,7 @@ impl Filters<'_> {
 
     /// Returns the best eligible node that has a copy of one of the volumes and runs no other
     /// replica of the service.
-    fn free_holder(
+    fn unused_node_with_copy(
         &self,
         state: &State,
         capacity: &CapacityTracker<'_>,

@@ -74,7 +74,7 @@ impl Agents {
         self.jitter = Some(Ids::new(seed, 0));
     }
 
-    pub(crate) fn set_up(&mut self, node: NodeId, up: bool, now: Timestamp) {
+    pub(crate) fn set_node_up(&mut self, node: NodeId, up: bool, now: Timestamp) {
         if up {
             self.down.remove(&node);
         } else {
@@ -125,7 +125,7 @@ impl Agents {
     }
 
     /// Simulates one second on all agents and returns their reports.
-    pub(crate) fn act(&mut self, state: &State, now: Timestamp) -> Vec<TaskReport> {
+    pub(crate) fn tick(&mut self, state: &State, now: Timestamp) -> Vec<TaskReport> {
         let mut reports = Vec::new();
         let mut known = BTreeSet::new();
         for node in state.nodes() {

@@ -10,7 +10,7 @@ use crate::specs::{Settings, spec};
 use crate::world::{START, World};
 
 /// Monitors a service with a target of 100 connections per second for each task.
-struct Watch {
+struct AutoscaleMonitor {
     min: u64,
     max: u64,
     window: Nanos,
@@ -19,7 +19,7 @@ struct Watch {
     replicas: u64,
 }
 
-impl Watch {
+impl AutoscaleMonitor {
     fn check(&mut self, world: &World, load: f64) {
         let replicas = replicas(world);
         assert!(
@@ -74,22 +74,22 @@ proptest! {
         let mut world = World::new(seed);
         world.add_node(&Machine::named("n2"));
         world.create_service(spec("web", &words));
-        let mut watch = Watch { min, max, window, loads: Vec::new(), replicas: min };
+        let mut monitor = AutoscaleMonitor { min, max, window, loads: Vec::new(), replicas: min };
         let mut last = 0.0;
         for (requests_per_s, seconds, crashes) in phases {
             last = f64::from(requests_per_s);
             load(&mut world, last);
-            world.advance(Nanos::from_secs(seconds), |world| watch.check(world, last));
+            world.advance(Nanos::from_secs(seconds), |world| monitor.check(world, last));
             if crashes {
                 world.crash_leader();
             }
         }
         // With constant load, the replica count converges and stays there.
-        let rest = Nanos::from_secs(3 * window_s + 120);
-        world.advance(rest, |world| watch.check(world, last));
+        let settle_time = Nanos::from_secs(3 * window_s + 120);
+        world.advance(settle_time, |world| monitor.check(world, last));
         let settled = replicas(&world);
-        world.advance(rest, |world| assert_eq!(replicas(world), settled));
-        prop_assert!(watch.is_enough(settled, last), "{settled} tasks for {last}");
+        world.advance(settle_time, |world| assert_eq!(replicas(world), settled));
+        prop_assert!(monitor.is_enough(settled, last), "{settled} tasks for {last}");
         let most = (last / 100.0).ceil().max((last / 90.0).floor());
         prop_assert!(settled == min || settled as f64 <= most, "{settled} tasks for {last}");
     }

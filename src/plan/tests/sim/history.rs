@@ -36,12 +36,12 @@ pub(crate) enum Event {
     Inventory(usize, bool),
     RollBack(usize),
     RollBackTo(usize, u64),
-    Steer(usize, Verb),
+    ApplyAction(usize, Verb),
     Rebalance(usize),
     RemoveService(usize),
     Fail(usize),
     Complete(usize),
-    Behave(u8, Image),
+    SetImageBehaviour(u8, Image),
     LimitHistory(i64),
     /// Runs a job now.
     Run(usize),
@@ -110,12 +110,12 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
         1 => (which.clone(), any::<bool>()).prop_map(|(node, all)| Event::Inventory(node, all)),
         1 => which.clone().prop_map(Event::RollBack),
         1 => (which.clone(), 1..5u64).prop_map(|(service, to)| Event::RollBackTo(service, to)),
-        4 => (which.clone(), verb).prop_map(|(service, verb)| Event::Steer(service, verb)),
+        4 => (which.clone(), verb).prop_map(|(service, verb)| Event::ApplyAction(service, verb)),
         1 => which.clone().prop_map(Event::Rebalance),
         1 => which.clone().prop_map(Event::RemoveService),
         3 => which.clone().prop_map(Event::Fail),
         1 => which.clone().prop_map(Event::Complete),
-        3 => (1..5u8, behaviour).prop_map(|(image, behaviour)| Event::Behave(image, behaviour)),
+        3 => (1..5u8, behaviour).prop_map(|(image, behaviour)| Event::SetImageBehaviour(image, behaviour)),
         1 => (-1..4i64).prop_map(Event::LimitHistory),
         1 => which.clone().prop_map(Event::Run),
         1 => (which.clone(), any::<bool>()).prop_map(|(service, on)| Event::Suspend(service, on)),
@@ -143,7 +143,7 @@ pub(crate) fn host_with_devices(name: &str) -> Machine {
 
 impl World {
     /// Applies one event, as far as it is applicable, and lets the leader react.
-    pub(crate) fn apply_event(&mut self, event: &Event, mut seen: impl FnMut(&Self)) {
+    pub(crate) fn apply_event(&mut self, event: &Event, mut on_change: impl FnMut(&Self)) {
         match event {
             Event::AddNode => {
                 let name = format!("n{}", self.state.nodes().count() + 1);
@@ -172,15 +172,15 @@ impl World {
             }),
             Event::Create(shape) => {
                 let name = format!("s{}", self.id());
-                let mut words = shape.words();
+                let mut settings = shape.settings();
                 let services: Vec<_> = self.state.services().cloned().collect();
                 if let Some((n, condition)) = shape.depends
                     && let Some(other) = services.get(n % services.len().max(1))
                 {
                     let dependency = format!("{}:{condition}", other.name());
-                    words.insert("depends".to_owned(), dependency);
+                    settings.insert("depends".to_owned(), dependency);
                 }
-                self.create_service(spec(&name, &words));
+                self.create_service(spec(&name, &settings));
             }
             Event::Update(n, image) => self.nth_service(*n, |world, service| {
                 let mut spec = (*service.spec).clone();
@@ -238,7 +238,7 @@ impl World {
                     steer,
                 });
             }),
-            Event::Steer(n, verb) => self.nth_service(*n, |world, service| {
+            Event::ApplyAction(n, verb) => self.nth_service(*n, |world, service| {
                 world.steer(service, *verb);
             }),
             Event::Rebalance(n) => self.nth_service(*n, |world, service| {
@@ -251,7 +251,7 @@ impl World {
             }),
             Event::Fail(n) => self.end_nth(*n, TaskState::Failed),
             Event::Complete(n) => self.end_nth(*n, TaskState::Complete),
-            Event::Behave(image, behaviour) => {
+            Event::SetImageBehaviour(image, behaviour) => {
                 self.agents.set_image(&format!("app:{image}"), *behaviour);
             }
             Event::LimitHistory(limit) => self.limit_history(*limit),
@@ -271,11 +271,11 @@ impl World {
                 self.crash_halfway(usize::from(*count));
             }
             Event::Advance(seconds) => {
-                return self.advance(Nanos::from_secs(i64::from(*seconds)), seen);
+                return self.advance(Nanos::from_secs(i64::from(*seconds)), on_change);
             }
         }
         self.plan();
-        seen(self);
+        on_change(self);
     }
 
     pub(crate) fn steer(&mut self, service: &Service, verb: Verb) {

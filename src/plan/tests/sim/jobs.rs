@@ -57,9 +57,9 @@ impl Jobs {
         if let Mode::ReplicatedJob(job) = &service.spec.mode {
             // A slot beyond the total starts afresh if the job is scaled up again.
             let total = job.total_completions();
-            let given_up = |slot: &Slot| slot.number().is_some_and(|number| number >= total);
+            let is_abandoned = |slot: &Slot| slot.number().is_some_and(|number| number >= total);
             self.done
-                .retain(|(id, slot)| *id != service.id || !given_up(slot));
+                .retain(|(id, slot)| *id != service.id || !is_abandoned(slot));
         }
         for task in world.state.tasks_of(service.id) {
             // A removed slot, for example after scaling down, starts afresh.
@@ -113,19 +113,19 @@ fn records_are_bounded(service: &Service, job: &Job) {
         .map_or(Schedule::HISTORY_RUNS, Schedule::history_runs);
     let live = job.live_runs().count() as u64;
     let count = job.records.len() as u64;
-    let most = kept.max(1) + live;
-    assert!(count <= most, "{count} records, {kept} kept, {live} live");
+    let limit = kept.max(1) + live;
+    assert!(count <= limit, "{count} records, {kept} kept, {live} live");
 }
 
 fn check_concurrent_runs(service: &Service, job: &Job) {
     let live: Vec<u64> = job.live_runs().map(|run| run.number).collect();
     let schedule = service.spec.schedule();
-    let most = match schedule.map(|schedule| schedule.concurrency) {
+    let limit = match schedule.map(|schedule| schedule.concurrency) {
         Some(Concurrency::Allow) => 10,
         Some(Concurrency::Forbid | Concurrency::Replace) | None => 1,
     };
     assert!(
-        live.len() <= most,
+        live.len() <= limit,
         "runs {live:?} are active at the same time"
     );
 }
@@ -166,10 +166,10 @@ pub(crate) fn rest(world: &World, service: &Service) {
         );
     }
     for run in job.runs() {
-        let slots_with = |wanted: &dyn Fn(&Task) -> bool| -> u64 {
+        let slots_with = |predicate: &dyn Fn(&Task) -> bool| -> u64 {
             let tasks = world.state.tasks_of(service.id);
             let slots: BTreeSet<Slot> = tasks
-                .filter(|task| task.slot.run() == Some(run.number) && wanted(task))
+                .filter(|task| task.slot.run() == Some(run.number) && predicate(task))
                 .map(|task| task.slot)
                 .collect();
             slots.len() as u64
@@ -191,9 +191,9 @@ pub(crate) fn rest(world: &World, service: &Service) {
             "the run is active but has no live tasks: {run:#?}"
         );
         if let Mode::ReplicatedJob(mode) = &service.spec.mode {
-            let left = mode.total_completions() - done;
+            let remaining = mode.total_completions() - done;
             // This is only an upper bound, because abandoned slots have no live task.
-            assert!(live <= left, "{live} of {left}");
+            assert!(live <= remaining, "{live} of {remaining}");
         }
     }
 }

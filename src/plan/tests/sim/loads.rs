@@ -12,7 +12,7 @@ use crate::show::clock;
 use crate::world::World;
 
 /// Seconds between two evaluations.
-pub(crate) const EVERY_S: i64 = 5;
+pub(crate) const EVALUATION_INTERVAL_S: i64 = 5;
 
 /// The load on a service's tasks by metric: `cpu`, `memory`, `requests`, `callers` or a custom
 /// name. A missing metric is unknown.
@@ -47,10 +47,10 @@ impl World {
         let measured = self.measured();
         let services: Vec<ServiceId> = self.state.services().map(|it| it.id).collect();
         let advice = |id| autoscale(&self.state, id, &measured, self.time())?.change;
-        let found: Vec<_> = services.into_iter().filter_map(advice).collect();
-        let any = !found.is_empty();
+        let scalings: Vec<_> = services.into_iter().filter_map(advice).collect();
+        let any = !scalings.is_empty();
         if any {
-            self.propose(Op::ScaleServices(found));
+            self.propose(Op::ScaleServices(scalings));
         }
         any
     }
@@ -128,5 +128,5 @@ fn scaling_metrics(service: &Service, load: &Load, tasks: usize) -> ScalingMetri
 
 /// Returns whether the leader evaluates the load at this time.
 pub(crate) fn is_due(since_start: Nanos) -> bool {
-    since_start.0 % (EVERY_S * 1_000_000_000) == 0
+    since_start.0 % (EVALUATION_INTERVAL_S * 1_000_000_000) == 0
 }

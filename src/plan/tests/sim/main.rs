@@ -4,7 +4,7 @@
 //! histories and checks the invariants after every step.
 
 mod agents;
-mod apart;
+mod anti_affinity;
 mod assignments;
 mod autoscale;
 mod clock_jumps;

@@ -17,7 +17,7 @@ use crate::specs::{Settings, spec};
 use crate::world::World;
 
 /// More role changes than any cluster in these tests needs to converge.
-const CHANGES: usize = 60;
+const MAX_ROLE_CHANGES: usize = 60;
 
 impl World {
     pub(crate) fn set_desired_managers(&mut self, managers: u8) -> Reply {
@@ -46,7 +46,7 @@ impl World {
                 output.push_str(&line);
                 let changes = output.lines().count();
                 assert!(
-                    changes <= CHANGES,
+                    changes <= MAX_ROLE_CHANGES,
                     "the managers do not converge:\n{output}"
                 );
             }
@@ -67,7 +67,7 @@ impl World {
     /// Performs the next change of the managers that needs no time to pass, and returns its log
     /// line.
     fn change_managers(&mut self) -> Option<String> {
-        if self.follow_roles() {
+        if self.apply_membership_change() {
             return Some(String::new());
         }
         let autopilot_status = self.autopilot_status();
@@ -75,10 +75,10 @@ impl World {
         let votes = |node: &Node| node.member.is_some();
         let known = self.state.node(id).expect("a node of the cluster");
         // A manager that has no vote yet may be demoted at any time.
-        let is_given_up = known.is_manager() && !votes(known);
+        let is_failed_promotion = known.is_manager() && !votes(known);
         let differs = |it: &Node| it.is_manager() != votes(it) && !it.is_down();
         let other = |it: &Arc<Node>| it.id != id && differs(it);
-        let is_alone = is_given_up || !self.state.nodes().any(other);
+        let is_alone = is_failed_promotion || !self.state.nodes().any(other);
         assert!(is_alone, "two changes at once: {autopilot_status:?}");
         let reply = self.set_role(id, role);
         assert!(
@@ -93,7 +93,7 @@ impl World {
 
     /// Performs one Raft membership change, as the leader's `members` module does. Raft allows it
     /// only if a majority of the new group is responsive.
-    fn follow_roles(&mut self) -> bool {
+    fn apply_membership_change(&mut self) -> bool {
         let allowed = |node: &&Arc<Node>| {
             let node: &Node = node;
             let after = voters(self).filter(|it| it.id != node.id);
@@ -147,7 +147,7 @@ enum Event {
     Allow(usize, bool),
     Zone(usize, u8),
     Availability(usize, Availability),
-    Want(u8),
+    SetDesiredManagers(u8),
     /// Seconds.
     Wait(u8),
     /// Performs this many of the pending changes.
@@ -166,11 +166,11 @@ fn event() -> impl Strategy<Value = Event> {
         4 => node.clone().prop_map(Event::Down),
         4 => node.clone().prop_map(Event::Up),
         1 => node.clone().prop_map(Event::Remove),
-        1 => (node.clone(), any::<bool>()).prop_map(|(node, may)| Event::Allow(node, may)),
+        1 => (node.clone(), any::<bool>()).prop_map(|(node, allowed)| Event::Allow(node, allowed)),
         1 => (node.clone(), 0..4_u8).prop_map(|(node, zone)| Event::Zone(node, zone)),
         1 => (node, prop::sample::select(availabilities))
             .prop_map(|(node, availability)| Event::Availability(node, availability)),
-        1 => prop::sample::select(vec![1, 3, 5, 7]).prop_map(Event::Want),
+        1 => prop::sample::select(vec![1, 3, 5, 7]).prop_map(Event::SetDesiredManagers),
         3 => (1..100_u8).prop_map(Event::Wait),
         4 => (1..5_u8).prop_map(Event::Steps),
     ]
@@ -211,8 +211,8 @@ fn apply_event(world: &mut World, event: Event) {
                 world.propose(Op::RemoveNode { id, force: true });
             }
         }
-        Event::Allow(n, may) => {
-            let value = if may { "yes" } else { Autopilot::NEVER };
+        Event::Allow(n, allowed) => {
+            let value = if allowed { "yes" } else { Autopilot::NEVER };
             world.label_node(nth(world, n), Autopilot::LABEL, value);
         }
         Event::Zone(n, zone) => {
@@ -221,7 +221,7 @@ fn apply_event(world: &mut World, event: Event) {
         Event::Availability(n, availability) => {
             world.set_availability(nth(world, n), availability);
         }
-        Event::Want(managers) => {
+        Event::SetDesiredManagers(managers) => {
             world.set_desired_managers(managers);
         }
         Event::Wait(seconds) => {
@@ -237,22 +237,24 @@ fn apply_event(world: &mut World, event: Event) {
 }
 
 /// Asserts the properties of a cluster that has converged.
-fn verify(world: &World) {
+fn assert_converged(world: &World) {
     let autopilot_status = world.autopilot_status();
     let count = voters(world).count();
     assert!(count % 2 == 1, "{count} managers: {autopilot_status:?}");
-    let is_fit = |node: &&Node| {
+    let is_eligible = |node: &&Node| {
         node.status.state == NodeState::Ready && Autopilot::allows(&node.spec.labels)
     };
-    let fit: Vec<&Node> = world
+    let eligible: Vec<&Node> = world
         .state
         .nodes()
         .map(|it| it.as_ref())
-        .filter(is_fit)
+        .filter(is_eligible)
         .collect();
-    let (managers, spares): (Vec<&Node>, Vec<&Node>) =
-        fit.iter().copied().partition(|node| node.member.is_some());
-    let most = autopilot_status.wanted.min(fit.len());
+    let (managers, spares): (Vec<&Node>, Vec<&Node>) = eligible
+        .iter()
+        .copied()
+        .partition(|node| node.member.is_some());
+    let most = autopilot_status.wanted.min(eligible.len());
     let most_odd = if most.is_multiple_of(2) {
         most.saturating_sub(1)
     } else {
@@ -264,7 +266,7 @@ fn verify(world: &World) {
         "{autopilot_status:?}"
     );
     assert!(
-        managers.len() == count || keeps_a_lost_one || fit.is_empty(),
+        managers.len() == count || keeps_a_lost_one || eligible.is_empty(),
         "{autopilot_status:?}"
     );
 
@@ -277,14 +279,15 @@ fn verify(world: &World) {
     let zones = ["", "0", "1", "2", "3"];
     let tolerated_failures = count / 2;
     let spares: Vec<&Node> = spares.into_iter().filter(|it| it.takes_tasks()).collect();
-    let could = zones.map(|zone| {
+    let capacity_by_zone = zones.map(|zone| {
         let all = in_zone(&managers, zone) + in_zone(&spares, zone);
         all.min(tolerated_failures)
     });
     let crowded = zones
         .iter()
         .any(|zone| in_zone(&managers, zone) > tolerated_failures);
-    let could_be_better = managers.len() == count && could.iter().sum::<usize>() >= count;
+    let could_be_better =
+        managers.len() == count && capacity_by_zone.iter().sum::<usize>() >= count;
     assert!(!(crowded && could_be_better), "zones: {autopilot_status:?}");
 }
 
@@ -306,9 +309,9 @@ fn a_node_with_an_older_swarmr_is_not_chosen() {
     }
     world.set_desired_managers(3);
     let output = world.watch_managers(Nanos::from_secs(60));
-    let rests = "n1: 3 desired, 1 available: n2 runs an older version of swarmr\n";
+    let steady_output = "n1: 3 desired, 1 available: n2 runs an older version of swarmr\n";
     assert!(
-        output.lines().count() == 1 && output.ends_with(rests),
+        output.lines().count() == 1 && output.ends_with(steady_output),
         "{output}"
     );
 }
@@ -327,9 +330,9 @@ proptest! {
             apply_event(&mut world, event);
         }
         world.watch_managers(Nanos::from_secs(3_600));
-        let rests = world.watch_managers(Nanos::from_secs(3_600));
-        assert_eq!(rests.lines().count(), 1, "{rests}");
-        verify(&world);
+        let steady_output = world.watch_managers(Nanos::from_secs(3_600));
+        assert_eq!(steady_output.lines().count(), 1, "{steady_output}");
+        assert_converged(&world);
     }
 }
 

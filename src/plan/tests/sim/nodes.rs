@@ -78,7 +78,7 @@ impl World {
 
     pub(crate) fn observe(&mut self, node: NodeId, state: NodeState) {
         self.agents
-            .set_up(node, state == NodeState::Ready, self.now);
+            .set_node_up(node, state == NodeState::Ready, self.now);
         self.propose(Op::ObserveNodes(vec![NodeObservation {
             node,
             state: Some((state, String::new())),
@@ -88,7 +88,7 @@ impl World {
     }
 
     pub(crate) fn stop_daemon(&mut self, node: NodeId) -> Reply {
-        self.agents.set_up(node, false, self.now);
+        self.agents.set_node_up(node, false, self.now);
         self.propose(Op::ObserveNodes(vec![NodeObservation {
             node,
             state: Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned())),

@@ -45,7 +45,7 @@ fn cluster(seed: u64, nodes: &[NodeParams]) -> World {
     world
 }
 
-fn words(pairs: &[(&str, String)]) -> Settings {
+fn settings(pairs: &[(&str, String)]) -> Settings {
     let pairs = pairs.iter();
     pairs
         .map(|(key, value)| ((*key).to_owned(), value.clone()))
@@ -95,19 +95,19 @@ proptest! {
     ) {
         let mut world = cluster(seed, &nodes);
         prop_assume!(world.state.nodes().any(|node| node.takes_tasks()));
-        let mut words = words(&[
+        let mut settings = settings(&[
             ("replicas", "0".to_owned()),
             ("spread", "node.labels.zone".to_owned()),
             ("strategy", strategy.to_owned()),
         ]);
-        world.create_service(spec("web", &words));
+        world.create_service(spec("web", &settings));
         let web = world.only_service();
         let mut most = 0;
         for count in counts {
             // Only scale up. As in Docker, scaling down balances nodes and not branches.
             most = most.max(count);
-            words.insert("replicas".to_owned(), most.to_string());
-            world.change_service(web, ServiceChange::Spec(spec("web", &words)));
+            settings.insert("replicas".to_owned(), most.to_string());
+            world.change_service(web, ServiceChange::Spec(spec("web", &settings)));
             world.advance(Nanos::from_secs(4), |_| {});
             let zones = by_label(&world, web, "zone");
             prop_assert!(within_one(zones.values().copied()), "{zones:?}");
@@ -124,7 +124,7 @@ proptest! {
     ) {
         let node_params: Vec<NodeParams> = (0..nodes).map(|_| (size, None, 0, true)).collect();
         let mut world = cluster(seed, &node_params);
-        world.create_service(spec("web", &words(&[
+        world.create_service(spec("web", &settings(&[
             ("replicas", count.to_string()),
             ("cpus", cpus.to_string()),
             ("strategy", "binpack".to_owned()),
@@ -167,7 +167,7 @@ proptest! {
         }
         let settled = || {
             let mut world = cluster(seed, &nodes);
-            world.create_service(spec("web", &words(&wanted)));
+            world.create_service(spec("web", &settings(&wanted)));
             world.advance(Nanos::from_secs(6), |_| {});
             world
         };
@@ -176,26 +176,26 @@ proptest! {
         let before = running(&world, web);
         let explanation = explain(&world.state, web, world.now);
         prop_assert_eq!(explanation.waiting.is_empty(), before as u64 == replicas);
-        for remedy in explanation.waiting.iter().flat_map(|waiting| &waiting.remedies) {
+        for suggestion in explanation.waiting.iter().flat_map(|waiting| &waiting.remedies) {
             // There is no other service that could free CPUs.
-            if remedy.fixes.iter().any(|fix| matches!(fix, Fix::FreeCpus { .. })) {
+            if suggestion.fixes.iter().any(|fix| matches!(fix, Fix::FreeCpus { .. })) {
                 continue;
             }
             let mut world = settled();
-            for fix in &remedy.fixes {
-                follow(&mut world, &remedy.node, fix);
+            for fix in &suggestion.fixes {
+                apply_fix(&mut world, &suggestion.node, fix);
             }
             world.advance(Nanos::from_secs(60), |_| {});
             // With anti-affinity, a task that moves may block another.
             let least = if apart { 1 } else { before + 1 };
             let runs = running(&world, web);
-            prop_assert!(runs >= least, "{remedy:?} did not help: {}", world.show());
+            prop_assert!(runs >= least, "{suggestion:?} did not help: {}", world.show());
         }
     }
 }
 
 /// Applies a suggested fix.
-fn follow(world: &mut World, node: &str, fix: &Fix) {
+fn apply_fix(world: &mut World, node: &str, fix: &Fix) {
     let web = world.only_service();
     let mut spec = (*world.state.service(web).expect("web").spec).clone();
     let id = world.state.find_node(node).expect("the node").id;

@@ -32,8 +32,8 @@ impl World {
                 };
                 let _ = writeln!(text, "  {:<3} {reasons}", verdict.node);
             }
-            for remedy in waiting.remedies {
-                let _ = writeln!(text, "  -> {remedy}");
+            for suggestion in waiting.remedies {
+                let _ = writeln!(text, "  -> {suggestion}");
             }
         }
         if text.is_empty() {

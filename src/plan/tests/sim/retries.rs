@@ -34,11 +34,11 @@ fn world(seed: u64, level: ClusterVersion) -> World {
 fn rejected_service() -> World {
     let mut world = world(1, ClusterVersion::THIRD);
     world.agents.set_image(IMAGE, Image::Missing);
-    let words = [("image", IMAGE), ("replicas", "1")];
-    let words: Settings = words
+    let settings = [("image", IMAGE), ("replicas", "1")];
+    let settings: Settings = settings
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into();
-    world.create_service(spec("web", &words));
+    world.create_service(spec("web", &settings));
     world.plan();
     world
 }
@@ -91,17 +91,17 @@ proptest! {
         delay in prop::sample::select(vec![0_usize, 1, 5, 20]),
         backoff in prop::sample::select(vec!["1", "2"]),
     ) {
-        let mut words = shape.words();
+        let mut settings = shape.settings();
         // A schedule starts new attempts of its own.
         for key in ["cron", "max-delay"] {
-            words.remove(key);
+            settings.remove(key);
         }
-        words.insert("image".to_owned(), IMAGE.to_owned());
-        words.insert("restart-delay".to_owned(), format!("{delay}s"));
-        words.insert("backoff".to_owned(), backoff.to_owned());
+        settings.insert("image".to_owned(), IMAGE.to_owned());
+        settings.insert("restart-delay".to_owned(), format!("{delay}s"));
+        settings.insert("backoff".to_owned(), backoff.to_owned());
         let mut world = world(seed, level);
         world.agents.set_image(IMAGE, failure);
-        world.create_service(spec("web", &words));
+        world.create_service(spec("web", &settings));
         let mut failures: BTreeMap<Slot, BTreeMap<TaskId, Timestamp>> = BTreeMap::new();
         world.advance(Nanos::from_secs(150), |world| {
             for task in world.state.tasks().filter(|task| task.has_failed()) {
@@ -109,7 +109,7 @@ proptest! {
             }
         });
         let pause = delay.max(1);
-        let most = 60 / pause + 1;
+        let limit = 60 / pause + 1;
         for (slot, ends) in &failures {
             let mut ends: Vec<Timestamp> = ends.values().copied().collect();
             ends.sort();
@@ -118,11 +118,11 @@ proptest! {
                 let gap = pair[1] + Nanos::from_millis(1) - pair[0];
                 prop_assert!(gap.to_std().as_secs() >= pause as u64, "slot {slot}: {gap} apart");
             }
-            prop_assert!(busiest_minute(ends) <= most, "slot {slot}");
+            prop_assert!(busiest_minute(ends) <= limit, "slot {slot}");
         }
         let entries = world.log.iter().filter(|it| matches!(it.op, Op::Plan(_) | Op::Report(_)));
         let entries = busiest_minute(entries.map(|it| it.at).collect());
-        prop_assert!(entries <= failures.len().max(1) * most * ENTRIES_PER_ATTEMPT, "{entries}");
+        prop_assert!(entries <= failures.len().max(1) * limit * ENTRIES_PER_ATTEMPT, "{entries}");
     }
 }
 

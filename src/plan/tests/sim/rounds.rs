@@ -6,15 +6,15 @@
 
 use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
 
-/// Returns a configuration that tries `usual` histories by default.
-pub(crate) fn rounds(usual: u32) -> Config {
-    part(usual, 0, 1)
+/// Returns a configuration that tries `default_cases` histories by default.
+pub(crate) fn rounds(default_cases: u32) -> Config {
+    part(default_cases, 0, 1)
 }
 
 /// Returns the configuration for one of several tests that split a property's histories and run in
 /// parallel.
-pub(crate) fn part(usual: u32, number: u32, of: u32) -> Config {
-    let rounds: u32 = parse_env("SWARMR_TEST_ROUNDS").unwrap_or(usual);
+pub(crate) fn part(default_cases: u32, number: u32, of: u32) -> Config {
+    let rounds: u32 = parse_env("SWARMR_TEST_ROUNDS").unwrap_or(default_cases);
     let seed: u64 = parse_env("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     println!("histories of PROPTEST_RNG_SEED={seed}, part {number}");
     Config {

@@ -118,7 +118,7 @@ impl Script {
             ["namespace", name, words @ ..] => self.world.write_namespace(name, words),
             ["pod", verb, name] => self.world.delete_pod(verb, name),
             ["claim", name] => self.world.create_claim(name),
-            ["shares"] => return self.titled(World::shares),
+            ["shares"] => return self.with_time_header(World::shares),
             [verb @ ("ready" | "unready"), name] => {
                 let task = self.world.task_named(name).expect("the task");
                 self.world.agents.set_ready(task, *verb == "ready");
@@ -156,7 +156,7 @@ impl Script {
             ["volume", verb, name, node @ ..] => {
                 self.volume_verb(verb, name, node.first().copied())
             }
-            ["volumes"] => return self.titled(World::volumes),
+            ["volumes"] => return self.with_time_header(World::volumes),
             ["transfers", behaviour] => {
                 self.world.disks.transfer_error =
                     (*behaviour == "fail").then(|| "no space left".to_owned());
@@ -173,7 +173,7 @@ impl Script {
                 self.change(name, ServiceChange::Spec(spec))
             }
             ["service", "plan", name, words @ ..] => return self.dry_run(name, words),
-            ["explain", name] => return self.titled(|world| world.explain(name)),
+            ["explain", name] => return self.with_time_header(|world| world.explain(name)),
             ["service", "scale", scale] => {
                 let (name, count) = scale.split_once('=').expect("NAME=COUNT");
                 let spec = self.updated_spec(name, &[&format!("replicas={count}")]);
@@ -199,7 +199,7 @@ impl Script {
             }
             ["service", "stop", name] => self.steer(name, |_| ServiceAction::Stop),
             ["service", "start", name] => self.steer(name, |_| ServiceAction::Start),
-            ["revisions", name] => return self.titled(|world| world.revisions(name)),
+            ["revisions", name] => return self.with_time_header(|world| world.revisions(name)),
             ["service", "rebalance", name] => {
                 let service = self.world.state.find_service(name).expect("the service").id;
                 self.world.propose(Op::Rebalance { service })
@@ -250,7 +250,7 @@ impl Script {
                 return String::new();
             }
             ["call", name] => self.world.call(name),
-            ["scaling", name] => return self.titled(|world| world.scaling(name)),
+            ["scaling", name] => return self.with_time_header(|world| world.scaling(name)),
             ["advance", time] => {
                 self.world.advance(duration(time), |_| {});
                 return String::new();
@@ -262,11 +262,11 @@ impl Script {
                 let changes = self.world.changes().count();
                 return format!("{changes} changes by the new leader\n");
             }
-            ["show"] => return self.titled(World::show),
+            ["show"] => return self.with_time_header(World::show),
             ["nodes"] => return self.world.nodes(),
             ["count"] => return self.world.count(),
-            ["runs", name] => return self.titled(|world| world.runs(name)),
-            ["history", name] => return self.titled(|world| world.history(name)),
+            ["runs", name] => return self.with_time_header(|world| world.runs(name)),
+            ["history", name] => return self.with_time_header(|world| world.history(name)),
             _ => panic!("no such command: {command}"),
         };
         self.world.plan();
@@ -276,7 +276,7 @@ impl Script {
         }
     }
 
-    fn titled(&self, show: impl FnOnce(&World) -> String) -> String {
+    fn with_time_header(&self, show: impl FnOnce(&World) -> String) -> String {
         format!("--- {}\n{}", clock(self.world.now), show(&self.world))
     }
 

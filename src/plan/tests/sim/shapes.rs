@@ -56,9 +56,9 @@ pub(crate) struct JobShape {
 }
 
 impl JobShape {
-    fn put(&self, words: &mut Settings) {
+    fn put(&self, settings: &mut Settings) {
         let mut put = |key: &str, value: String| {
-            words.insert(key.to_owned(), value);
+            settings.insert(key.to_owned(), value);
         };
         put("concurrent", self.concurrent.to_string());
         if let Some(concurrency) = self.concurrency {
@@ -87,10 +87,10 @@ impl Shape {
         self.near = "";
     }
 
-    pub(crate) fn words(&self) -> Settings {
-        let mut words = Settings::new();
+    pub(crate) fn settings(&self) -> Settings {
+        let mut settings = Settings::new();
         let mut put = |key: &str, value: String| {
-            words.insert(key.to_owned(), value);
+            settings.insert(key.to_owned(), value);
         };
         let mode = match (self.global, &self.job) {
             (false, None) => "replicated",
@@ -171,9 +171,9 @@ impl Shape {
             );
         }
         if let Some(job) = &self.job {
-            job.put(&mut words);
+            job.put(&mut settings);
         }
-        words
+        settings
     }
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn shape() -> impl Strategy<Value = Shape> {
         ),
         prop::bool::weighted(0.3),
     );
-    let beyond = (
+    let extensions = (
         prop::sample::select(vec![0, DEADLINE_S, DEADLINE_S]),
         prop::sample::select(vec!["", "", "50%", "1,60%", "1:3s", "20%:2s,3"]),
         prop::sample::select(vec![0, 4]),
@@ -242,7 +242,7 @@ pub(crate) fn shape() -> impl Strategy<Value = Shape> {
         placement,
         inventory,
         neighbours,
-        (beyond, job),
+        (extensions, job),
     )
         .prop_map(
             |(
@@ -253,7 +253,7 @@ pub(crate) fn shape() -> impl Strategy<Value = Shape> {
                 placement,
                 inventory,
                 neighbours,
-                (beyond, job),
+                (extensions, job),
             )| Shape {
                 global: mode == 0 || mode == 1,
                 job: (mode == 1 || mode == 2).then_some(JobShape {
@@ -282,10 +282,10 @@ pub(crate) fn shape() -> impl Strategy<Value = Shape> {
                 apart: neighbours.1,
                 labelled: neighbours.2,
                 near: neighbours.3,
-                deadline_s: beyond.0,
-                steps: beyond.1,
-                max_delay_s: beyond.2,
-                strict: beyond.3,
+                deadline_s: extensions.0,
+                steps: extensions.1,
+                max_delay_s: extensions.2,
+                strict: extensions.3,
             },
         )
 }

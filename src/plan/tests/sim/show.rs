@@ -132,7 +132,7 @@ impl World {
         tasks.sort_by_key(|task| (task.slot, task.meta.created_at));
         let mut cells: Vec<(String, String)> = Vec::new();
         for task in tasks {
-            let cell = format!("{} {}", self.tag(service, task), stage(task));
+            let cell = format!("{} {}", self.tag(service, task), task_phase(task));
             let slot = self.slot_name(task);
             match cells.last_mut().filter(|(last, _)| *last == slot) {
                 Some((_, text)) => {
@@ -142,7 +142,7 @@ impl World {
             }
         }
         let progress = match &service.rollout {
-            Some(rollout) => word(rollout).to_owned(),
+            Some(rollout) => rollout_state_label(rollout).to_owned(),
             None => self.job_progress(service).unwrap_or_default(),
         };
         let mut line = format!("{progress:<19}");
@@ -230,11 +230,11 @@ impl World {
         let generic = claims.generic.iter().map(ToString::to_string);
         let devices = claims.devices.iter();
         let devices = devices.map(|device| format!("{}={}", device.kind, device.id));
-        let given: Vec<String> = generic.chain(devices).collect();
-        let given = if given.is_empty() {
+        let claimed: Vec<String> = generic.chain(devices).collect();
+        let claimed = if claimed.is_empty() {
             String::new()
         } else {
-            format!("[{}] ", given.join(" "))
+            format!("[{}] ", claimed.join(" "))
         };
         let why = match (&task.waiting, task.status.err.as_str()) {
             (Some(waiting), _) => self.waiting_text(waiting),
@@ -243,7 +243,7 @@ impl World {
             (None, err) => err.to_owned(),
         };
         let line = format!(
-            "  {:<8} {:<8} {:<4} {:<8} {:<9} {given}{why}",
+            "  {:<8} {:<8} {:<4} {:<8} {:<9} {claimed}{why}",
             format!("{}.{}", service.name(), self.slot_name(task)),
             image(service, task),
             task.node
@@ -331,7 +331,7 @@ fn image<'a>(service: &'a Service, task: &Task) -> &'a str {
         .map_or("?", |spec| &spec.task_template.container_spec.image)
 }
 
-fn stage(task: &Task) -> &'static str {
+fn task_phase(task: &Task) -> &'static str {
     match (task.desired, task.status.state) {
         (DesiredState::Shutdown | DesiredState::Remove, _) => "stopping",
         (_, TaskState::New | TaskState::Pending) => "unplaced",
@@ -343,7 +343,7 @@ fn stage(task: &Task) -> &'static str {
     }
 }
 
-fn word(rollout: &Rollout) -> &'static str {
+fn rollout_state_label(rollout: &Rollout) -> &'static str {
     if rollout.hold == Some(Hold::Promotion) {
         return "awaits promotion";
     }

@@ -23,8 +23,8 @@ use crate::workloads::add_workload;
 /// A service's settings so far, with the latest value of each key.
 pub(crate) type Settings = BTreeMap<String, String>;
 
-pub(crate) fn spec(name: &str, words: &Settings) -> ServiceSpec {
-    let word = |key: &str| words.get(key).map(String::as_str);
+pub(crate) fn spec(name: &str, settings: &Settings) -> ServiceSpec {
+    let word = |key: &str| settings.get(key).map(String::as_str);
     let mut spec = ServiceSpec {
         name: name.to_owned(),
         ..ServiceSpec::default()
@@ -44,9 +44,9 @@ pub(crate) fn spec(name: &str, words: &Settings) -> ServiceSpec {
     template.container_spec.image = word("image").unwrap_or("app:1").to_owned();
     template.container_spec.stop_grace_period = word("grace").map(duration);
     template.force_update = word("force").map_or(0, number);
-    template.restart_policy = restart_policy(words);
-    template.placement = placement(words);
-    template.resources = resources(words);
+    template.restart_policy = restart_policy(settings);
+    template.placement = placement(settings);
+    template.resources = resources(settings);
     template.log_driver = word("log-driver").map(|name| LogDriver {
         name: name.to_owned(),
         ..LogDriver::default()
@@ -77,16 +77,16 @@ pub(crate) fn spec(name: &str, words: &Settings) -> ServiceSpec {
             (key.to_owned(), value.to_owned())
         })
         .collect();
-    spec.swarmr = extension(words);
-    spec.endpoint_spec = ports(words);
+    spec.swarmr = extension(settings);
+    spec.endpoint_spec = ports(settings);
     if let Some(dependencies) = word("depends").filter(|it| *it != "none") {
         let parse = |text: &str| text.parse().expect("a dependency such as db:healthy");
         let dependencies = dependencies.split('+').map(parse);
         spec.swarmr.get_or_insert_default().depends_on = dependencies.collect();
     }
     if let Some(images) = word("init").filter(|it| *it != "none") {
-        let named = |(place, image): (usize, &str)| InitContainer {
-            name: format!("i{}", place + 1),
+        let named = |(index, image): (usize, &str)| InitContainer {
+            name: format!("i{}", index + 1),
             image: image.to_owned(),
             ..InitContainer::default()
         };
@@ -103,17 +103,17 @@ pub(crate) fn spec(name: &str, words: &Settings) -> ServiceSpec {
     if word("strict") == Some("yes") {
         spec.swarmr.get_or_insert_default().strict_single = true;
     }
-    spec.update_config = update_config(words, "");
-    spec.rollback_config = update_config(words, "rollback-");
-    add_workload(&mut spec, words);
+    spec.update_config = update_config(settings, "");
+    spec.rollback_config = update_config(settings, "rollback-");
+    add_workload(&mut spec, settings);
     spec
 }
 
-fn resources(words: &Settings) -> Option<ResourceRequirements> {
+fn resources(settings: &Settings) -> Option<ResourceRequirements> {
     let reservations = Resources {
-        nano_cpus: words.get("cpus").map_or(0, |it| units(it)) * 1_000_000_000,
-        memory_bytes: words.get("memory").map_or(0, |it| units(it)) << 30,
-        generic_resources: words
+        nano_cpus: settings.get("cpus").map_or(0, |it| units(it)) * 1_000_000_000,
+        memory_bytes: settings.get("memory").map_or(0, |it| units(it)) << 30,
+        generic_resources: settings
             .get("generic")
             .into_iter()
             .flat_map(|it| list(it))
@@ -141,8 +141,8 @@ fn volume(driver: &str) -> Mount {
 }
 
 /// Parses rules such as `near=app:db,topology:node.labels.zone,preferred`, separated by `;`.
-fn rules(words: &Settings, key: &str) -> Vec<AffinityRule> {
-    let rules = words.get(key).into_iter().flat_map(|it| it.split(';'));
+fn rules(settings: &Settings, key: &str) -> Vec<AffinityRule> {
+    let rules = settings.get(key).into_iter().flat_map(|it| it.split(';'));
     rules
         .filter(|text| !text.is_empty())
         .map(|text| parse::affinity(&text.replace(':', "=")).expect("a rule"))
@@ -150,29 +150,29 @@ fn rules(words: &Settings, key: &str) -> Vec<AffinityRule> {
 }
 
 /// `cron` has `_` for spaces: `cron=*/5_*_*_*_*`.
-fn schedule(words: &Settings) -> Option<Schedule> {
-    let word = |key: &str| words.get(key).map(String::as_str);
-    word("cron").map(|cron| Schedule {
+fn schedule(settings: &Settings) -> Option<Schedule> {
+    let setting = |key: &str| settings.get(key).map(String::as_str);
+    setting("cron").map(|cron| Schedule {
         cron: cron.replace('_', " "),
-        time_zone: word("zone").unwrap_or_default().to_owned(),
-        concurrency: match word("concurrency") {
+        time_zone: setting("zone").unwrap_or_default().to_owned(),
+        concurrency: match setting("concurrency") {
             Some("allow") => Concurrency::Allow,
             Some("replace") => Concurrency::Replace,
             _ => Concurrency::Forbid,
         },
-        missed_window: word("missed-window").map(duration),
-        history_runs: word("runs").map(number),
-        suspended: word("suspended") == Some("yes"),
+        missed_window: setting("missed-window").map(duration),
+        history_runs: setting("runs").map(number),
+        suspended: setting("suspended") == Some("yes"),
         ..Schedule::default()
     })
 }
 
 /// Uses the command-line syntax. In `autoscale-schedule`, `_` stands for a space and `;` separates
 /// schedules.
-fn autoscale(words: &Settings) -> Option<Autoscale> {
-    let text = words.get("autoscale")?;
+fn autoscale(settings: &Settings) -> Option<Autoscale> {
+    let text = settings.get("autoscale")?;
     let mut autoscale = parse::autoscale(text, None).expect("settings")?;
-    let schedules = words.get("autoscale-schedule").into_iter();
+    let schedules = settings.get("autoscale-schedule").into_iter();
     let schedules = schedules.flat_map(|it| it.split(';'));
     autoscale.schedules = schedules
         .map(|text| parse::autoscale_schedule(&text.replace('_', " ")).expect("a schedule"))
@@ -185,86 +185,87 @@ fn autoscale(words: &Settings) -> Option<Autoscale> {
 /// autoscale=max=9,cpu=60% route=web.test=80 steps-by=requests max-error-rate=5% surge=25%
 /// unavailable=1 recreate=yes ordered=yes|parallel partition=2 min-available=2 max-unavailable=1
 /// tolerate=gpu priority=10 preempt=no containers=init:2,sidecar:1`.
-fn extension(words: &Settings) -> Option<Extension> {
-    let word = |key: &str| words.get(key).map(String::as_str);
+fn extension(settings: &Settings) -> Option<Extension> {
+    let setting = |key: &str| settings.get(key).map(String::as_str);
     let update = RollingExtension {
-        progress_deadline: word("deadline").map(duration),
-        steps: word("steps")
+        progress_deadline: setting("deadline").map(duration),
+        steps: setting("steps")
             .into_iter()
             .flat_map(|steps| steps.split(','))
             .map(|step| step.parse().expect("a step such as 10%"))
             .collect(),
-        step_delay: word("step-delay").map(duration),
-        steps_by: word("steps-by")
+        step_delay: setting("step-delay").map(duration),
+        steps_by: setting("steps-by")
             .map(|unit| unit.parse().expect("tasks or requests"))
             .unwrap_or_default(),
-        max_error_rate: word("max-error-rate").map(|rate| parse::error_rate(rate).expect("a rate")),
-        max_surge: amount(words, "surge"),
-        max_unavailable: amount(words, "unavailable"),
-        recreate: word("recreate") == Some("yes"),
+        max_error_rate: setting("max-error-rate")
+            .map(|rate| parse::error_rate(rate).expect("a rate")),
+        max_surge: amount(settings, "surge"),
+        max_unavailable: amount(settings, "unavailable"),
+        recreate: setting("recreate") == Some("yes"),
         ..RollingExtension::default()
     };
     let rollback = RollingExtension {
-        progress_deadline: word("rollback-deadline").map(duration),
+        progress_deadline: setting("rollback-deadline").map(duration),
         ..RollingExtension::default()
     };
     let restart = RestartExtension {
-        max_delay: word("max-delay").map(duration),
-        backoff: word("backoff").map(|factor| factor.parse().expect("a factor such as 2")),
-        reset: word("reset").map(duration),
+        max_delay: setting("max-delay").map(duration),
+        backoff: setting("backoff").map(|factor| factor.parse().expect("a factor such as 2")),
+        reset: setting("reset").map(duration),
         ..RestartExtension::default()
     };
-    let all = |key: &str| words.get(key).into_iter().flat_map(|it| list(it));
+    let all = |key: &str| settings.get(key).into_iter().flat_map(|it| list(it));
     let extension = Extension {
         devices: all("device")
             .map(|text| parse::device(text).expect("a device"))
             .collect(),
-        device_requests: words
+        device_requests: settings
             .get("gpus")
             .map(|text| parse::gpus(text).expect("a number of GPUs"))
             .into_iter()
             .collect(),
-        affinities: rules(words, "near"),
-        anti_affinities: rules(words, "apart"),
-        strategy: match words.get("strategy").map(String::as_str) {
+        affinities: rules(settings, "near"),
+        anti_affinities: rules(settings, "apart"),
+        strategy: match settings.get("strategy").map(String::as_str) {
             Some("binpack") => Strategy::Binpack,
             _ => Strategy::Spread,
         },
         update: (update != RollingExtension::default()).then_some(update),
         rollback: (rollback != RollingExtension::default()).then_some(rollback),
         restart: (restart != RestartExtension::default()).then_some(restart),
-        revisions_limit: words.get("revisions").map(|limit| number(limit)),
-        schedule: schedule(words),
-        autoscale: autoscale(words),
-        routes: word("route")
+        revisions_limit: settings.get("revisions").map(|limit| number(limit)),
+        schedule: schedule(settings),
+        autoscale: autoscale(settings),
+        routes: setting("route")
             .filter(|text| *text != "none")
             .map(|text| text.parse().expect("a route such as web.test=80"))
             .into_iter()
             .collect(),
-        ordered: word("ordered").map(|start| Ordered {
+        ordered: setting("ordered").map(|start| Ordered {
             parallel_start: start == "parallel",
-            partition: word("partition").map_or(0, number),
+            partition: setting("partition").map_or(0, number),
             ..Ordered::default()
         }),
         disruption_budget: Some(DisruptionBudget {
-            min_available: amount(words, "min-available"),
-            max_unavailable: amount(words, "max-unavailable"),
+            min_available: amount(settings, "min-available"),
+            max_unavailable: amount(settings, "max-unavailable"),
             ..DisruptionBudget::default()
         })
         .filter(|budget| *budget != DisruptionBudget::default()),
         tolerations: all("tolerate")
             .map(|text| text.parse().expect("a toleration"))
             .collect(),
-        priority: word("priority").map_or(0, |text| text.parse().expect("a priority")),
-        preempt: word("preempt").map(|text| text == "yes"),
+        priority: setting("priority").map_or(0, |text| text.parse().expect("a priority")),
+        preempt: setting("preempt").map(|text| text == "yes"),
         containers: all("containers").map(container).collect(),
         ..Extension::default()
     };
     (extension != Extension::default()).then_some(extension)
 }
 
-fn amount(words: &Settings, key: &str) -> Option<Amount> {
-    let text = words.get(key)?;
+fn amount(settings: &Settings, key: &str) -> Option<Amount> {
+    let text = settings.get(key)?;
     Some(text.parse().expect("a number or a percentage"))
 }
 
@@ -286,24 +287,24 @@ fn container(text: &str) -> TaskContainer {
     }
 }
 
-fn restart_policy(words: &Settings) -> Option<RestartPolicy> {
-    let word = |key: &str| words.get(key).map(String::as_str);
+fn restart_policy(settings: &Settings) -> Option<RestartPolicy> {
+    let setting = |key: &str| settings.get(key).map(String::as_str);
     let policy = RestartPolicy {
-        condition: word("condition").map(|condition| match condition {
+        condition: setting("condition").map(|condition| match condition {
             "none" => RestartCondition::None,
             "on-failure" => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         }),
-        delay: word("restart-delay").map(duration),
-        max_attempts: word("attempts").map(number),
-        window: word("window").map(duration),
+        delay: setting("restart-delay").map(duration),
+        max_attempts: setting("attempts").map(number),
+        window: setting("window").map(duration),
     };
     (policy != RestartPolicy::default()).then_some(policy)
 }
 
-fn placement(words: &Settings) -> Option<Placement> {
+fn placement(settings: &Settings) -> Option<Placement> {
     let list = |key: &str| {
-        words
+        settings
             .get(key)
             .into_iter()
             .flat_map(|value| value.split(','))
@@ -321,7 +322,9 @@ fn placement(words: &Settings) -> Option<Placement> {
                 }),
             })
             .collect(),
-        max_replicas: words.get("max-per-node").map_or(0, |count| number(count)),
+        max_replicas: settings
+            .get("max-per-node")
+            .map_or(0, |count| number(count)),
         platforms: list("platform")
             .map(|architecture| Platform {
                 architecture: architecture.to_owned(),
@@ -332,9 +335,9 @@ fn placement(words: &Settings) -> Option<Placement> {
     (placement != Placement::default()).then_some(placement)
 }
 
-fn ports(words: &Settings) -> Option<EndpointSpec> {
+fn ports(settings: &Settings) -> Option<EndpointSpec> {
     let port = |key: &str, publish_mode| {
-        words.get(key).map(|port| PortConfig {
+        settings.get(key).map(|port| PortConfig {
             target_port: 80,
             published_port: u16::try_from(number(port)).unwrap_or(0),
             publish_mode,
@@ -348,8 +351,8 @@ fn ports(words: &Settings) -> Option<EndpointSpec> {
     (!ports.is_empty()).then_some(EndpointSpec { mode: None, ports })
 }
 
-fn update_config(words: &Settings, prefix: &str) -> Option<UpdateConfig> {
-    let word = |key: &str| words.get(&format!("{prefix}{key}")).map(String::as_str);
+fn update_config(settings: &Settings, prefix: &str) -> Option<UpdateConfig> {
+    let setting = |key: &str| settings.get(&format!("{prefix}{key}")).map(String::as_str);
     let keys = [
         "parallelism",
         "delay",
@@ -358,21 +361,21 @@ fn update_config(words: &Settings, prefix: &str) -> Option<UpdateConfig> {
         "ratio",
         "order",
     ];
-    if keys.iter().all(|key| word(key).is_none()) {
+    if keys.iter().all(|key| setting(key).is_none()) {
         return None;
     }
     Some(UpdateConfig {
-        parallelism: word("parallelism").map_or(1, number),
-        delay: word("delay").map_or(Nanos::ZERO, duration),
-        failure_action: word("on-failure").map(|action| match action {
+        parallelism: setting("parallelism").map_or(1, number),
+        delay: setting("delay").map_or(Nanos::ZERO, duration),
+        failure_action: setting("on-failure").map(|action| match action {
             "rollback" => FailureAction::Rollback,
             "continue" => FailureAction::Continue,
             _ => FailureAction::Pause,
         }),
-        monitor: word("monitor").map(duration),
-        max_failure_ratio: word("ratio")
+        monitor: setting("monitor").map(duration),
+        max_failure_ratio: setting("ratio")
             .map_or(0.0, |ratio| ratio.parse().expect("a ratio such as 0.5")),
-        order: word("order").map(|order| match order {
+        order: setting("order").map(|order| match order {
             "start-first" => UpdateOrder::StartFirst,
             _ => UpdateOrder::StopFirst,
         }),

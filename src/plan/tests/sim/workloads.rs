@@ -10,14 +10,14 @@ use crate::world::World;
 
 /// Makes a spec a workload's, from settings such as `kind=Deployment min-ready=5s on-delete=yes
 /// claims=data backoff-limit=2 active-deadline=1m`. The image represents the template.
-pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Settings) {
-    let word = |key: &str| words.get(key).map(String::as_str);
-    let Some(kind) = word("kind") else { return };
+pub(crate) fn add_workload(spec: &mut ServiceSpec, settings: &Settings) {
+    let setting = |key: &str| settings.get(key).map(String::as_str);
+    let Some(kind) = setting("kind") else { return };
     let kind: WorkloadKind = serde_json::from_value(kind.into()).expect("a kind of workload");
     let image = &spec.task_template.container_spec.image;
     let limits = JobLimits {
-        backoff_limit: word("backoff-limit").map_or(6, number),
-        deadline: word("active-deadline").map(duration),
+        backoff_limit: setting("backoff-limit").map_or(6, number),
+        deadline: setting("active-deadline").map(duration),
         indexed: false,
     };
     let workload = Workload {
@@ -25,13 +25,13 @@ pub(crate) fn add_workload(spec: &mut ServiceSpec, words: &Settings) {
         name: spec.name.clone(),
         template: image.as_str().into(),
         template_hash: image.clone(),
-        claims: word("claims")
+        claims: setting("claims")
             .into_iter()
             .flat_map(list)
             .map(str::to_owned)
             .collect(),
-        min_ready: word("min-ready").map(duration).unwrap_or_default(),
-        update_on_delete: word("on-delete") == Some("yes"),
+        min_ready: setting("min-ready").map(duration).unwrap_or_default(),
+        update_on_delete: setting("on-delete") == Some("yes"),
         job: (spec.mode.is_job() || limits.deadline.is_some()).then_some(limits),
         ..Workload::default()
     };

@@ -30,7 +30,7 @@ const TICK: Nanos = Nanos::from_secs(1);
 /// step.
 const IDLE_TICKS: u32 = 120;
 /// Number of passes within which the leader must converge after any event.
-const PASSES: usize = 12;
+const MAX_PASSES: usize = 12;
 
 /// While the state is unchanged, the full reconciliation is skipped up to this many times in a row.
 /// A missed wake-up is therefore detected within that many passes.
@@ -47,7 +47,7 @@ pub(crate) struct World {
     pub(crate) now: Timestamp,
     /// The level that new nodes support.
     pub(crate) node_level: ClusterVersion,
-    agenda: WorkQueue,
+    work_queue: WorkQueue,
     /// The plans of the leader's latest passes.
     pub(crate) last: Vec<Plan>,
     /// All commands so far, for replay.
@@ -76,7 +76,7 @@ impl World {
             agents: Agents::new(),
             disks: Disks::default(),
             now: START,
-            agenda: WorkQueue::new_leader(),
+            work_queue: WorkQueue::new_leader(),
             last: Vec::new(),
             log: Vec::new(),
             observer: None,
@@ -138,13 +138,13 @@ impl World {
     /// Lets the leader plan until it finds nothing to do.
     pub(crate) fn plan(&mut self) {
         self.last.clear();
-        for _ in 0..PASSES {
-            let plan = self.agenda.pass(&self.state, self.time());
+        for _ in 0..MAX_PASSES {
+            let plan = self.work_queue.pass(&self.state, self.time());
             let changes = plan.changes.clone();
-            let rests = self.check_against_full_pass(&changes);
+            let is_converged = self.check_against_full_pass(&changes);
             self.last.push(plan.clone());
             if changes.is_empty() {
-                assert!(rests, "the work queue missed a pending reason");
+                assert!(is_converged, "the work queue missed a pending reason");
                 return;
             }
             if let Some(observer) = &mut self.observer {
@@ -158,51 +158,55 @@ impl World {
 
     /// Checks that a plan that is lost before it is committed is computed again.
     fn check_lost_plan(&mut self, changes: &[Change]) {
-        let again = self.agenda.clone().pass(&self.state, self.time()).changes;
+        let again = self
+            .work_queue
+            .clone()
+            .pass(&self.state, self.time())
+            .changes;
         assert_eq!(decisions(changes), decisions(&again), "a plan is forgotten");
     }
 
     /// Checks that the incremental pass decides the same as a full one. Returns whether the full
     /// pass has no changes.
     fn check_against_full_pass(&mut self, changes: &[Change]) -> bool {
-        let (index, left_out) = self.last_full_pass;
-        if changes.is_empty() && index == self.state.index() && left_out < MAX_SKIPPED_FULL_PASSES {
+        let (index, skipped) = self.last_full_pass;
+        if changes.is_empty() && index == self.state.index() && skipped < MAX_SKIPPED_FULL_PASSES {
             self.last_full_pass.1 += 1;
             return true;
         }
         self.last_full_pass = (self.state.index(), 0);
-        let whole = WorkQueue::new_leader()
+        let full_pass = WorkQueue::new_leader()
             .pass(&self.state, self.time())
             .changes;
         assert_eq!(
             decisions(changes),
-            decisions(&whole),
+            decisions(&full_pass),
             "the work queue missed a change"
         );
         if changes.is_empty() {
             let violations = check_slots(&self.state);
             assert!(violations.is_empty(), "{violations:#?}");
         }
-        whole.is_empty()
+        full_pass.is_empty()
     }
 
     /// Advances time. Agents act every second, and the leader plans after every change and at its
-    /// wake times. `seen` is called whenever the leader has converged.
-    pub(crate) fn advance(&mut self, duration: Nanos, mut seen: impl FnMut(&Self)) {
+    /// wake times. `observe` is called whenever the leader has converged.
+    pub(crate) fn advance(&mut self, duration: Nanos, mut observe: impl FnMut(&Self)) {
         let end = self.now + duration;
         // The state's timestamps run ahead of the clock by the nanoseconds that order commands.
         let slack = Nanos::from_millis(1);
         self.plan();
-        seen(self);
-        let mut quiet = 0;
+        observe(self);
+        let mut idle_ticks = 0;
         loop {
             let passed = (self.now - START).0 / TICK.0;
             // After a long idle period, poll the agents less often.
-            let is_quiet = quiet > IDLE_TICKS && self.loads.is_empty();
+            let is_quiet = idle_ticks > IDLE_TICKS && self.loads.is_empty();
             let ticks = if is_quiet { 60 } else { 1 };
             let tick = START + Nanos((passed + ticks) * TICK.0);
             let wake = self
-                .agenda
+                .work_queue
                 .wake_at()
                 .map(|at| self.state.to_steady_time(at));
             let wake = wake.filter(|wake| *wake <= end + slack);
@@ -214,7 +218,7 @@ impl World {
             self.now = next.max(self.now);
             let mut reported = false;
             if next == tick {
-                let reports = self.agents.act(&self.state, self.now);
+                let reports = self.agents.tick(&self.state, self.now);
                 reported = !reports.is_empty();
                 if reported {
                     self.propose(Op::Report(reports));
@@ -225,11 +229,11 @@ impl World {
             }
             let index = self.state.index();
             self.plan();
-            seen(self);
-            quiet = if reported || self.state.index() > index {
+            observe(self);
+            idle_ticks = if reported || self.state.index() > index {
                 0
             } else {
-                quiet + 1
+                idle_ticks + 1
             };
         }
     }
@@ -258,7 +262,7 @@ impl World {
         let seconds = (to - self.now).0 / TICK.0;
         // No container has a step that takes longer than this.
         for _ in 0..seconds.clamp(0, 300) {
-            self.agents.act(&self.state, self.now);
+            self.agents.tick(&self.state, self.now);
         }
         self.now = self.now.max(to);
     }
@@ -270,7 +274,7 @@ impl World {
 
     /// Lets the leader plan, and crashes it after only the first `count` changes are committed.
     pub(crate) fn crash_halfway(&mut self, count: usize) {
-        let mut plan = self.agenda.pass(&self.state, self.time());
+        let mut plan = self.work_queue.pass(&self.state, self.time());
         plan.changes.truncate(count);
         if !plan.changes.is_empty() {
             if let Some(observer) = &mut self.observer {
@@ -285,7 +289,7 @@ impl World {
     pub(crate) fn crash_leader(&mut self) {
         let snapshot = self.state.to_snapshot().expect("a snapshot");
         self.state = State::from_snapshot(&snapshot).expect("the same state");
-        self.agenda = WorkQueue::new_leader();
+        self.work_queue = WorkQueue::new_leader();
         self.down_since.clear();
     }
 

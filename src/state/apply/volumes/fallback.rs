@@ -8,12 +8,12 @@ use crate::State;
 use crate::objects::task::{Task, TaskState};
 
 /// A task that fails within this time after its start counts as not having started.
-const STARTED_AFTER: Nanos = Nanos::from_secs(5);
+const START_FAILURE_WINDOW: Nanos = Nanos::from_secs(5);
 
 impl State {
     /// Starts the reverse move if `task` waited for the last move of its volume, and has now failed to
     /// start. The data is copied back, because the task or another one may have written to it.
-    pub(super) fn return_if_not_started(
+    pub(super) fn revert_move_if_start_failed(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -47,9 +47,9 @@ impl State {
         // If the previous node cannot take the volume, for example because it is drained, the task
         // keeps restarting where it is.
         if self.start_move(index, at, name, fallback).is_ok()
-            && let Some(moving) = self.volume_moves.get_mut(&index)
+            && let Some(volume_move) = self.volume_moves.get_mut(&index)
         {
-            Arc::make_mut(moving).return_reason = Some(reason);
+            Arc::make_mut(volume_move).return_reason = Some(reason);
         }
     }
 }
@@ -58,7 +58,7 @@ impl State {
 fn start_failure(task: &Task, now: Timestamp) -> Option<&str> {
     if task
         .running_since
-        .is_some_and(|since| now - since > STARTED_AFTER)
+        .is_some_and(|since| now - since > START_FAILURE_WINDOW)
     {
         return None;
     }

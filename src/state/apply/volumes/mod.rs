@@ -51,8 +51,8 @@ impl State {
                 self.check_not_moving(name).map(|()| Reply::Done)
             }
             VolumeAction::CancelMove => {
-                let moving = self.volume_move(name).map(|moving| moving.id);
-                let id = moving.ok_or_else(|| volume_error(name, "it is not being moved"))?;
+                let volume_move = self.volume_move(name).map(|volume_move| volume_move.id);
+                let id = volume_move.ok_or_else(|| volume_error(name, "it is not being moved"))?;
                 self.abandon_move(index, at, id, "the move was cancelled");
                 Ok(Reply::Written { version: index })
             }
@@ -156,7 +156,7 @@ impl State {
                 ),
             ));
         }
-        if let Some(id) = self.volume_move(name).map(|moving| moving.id) {
+        if let Some(id) = self.volume_move(name).map(|volume_move| volume_move.id) {
             self.abandon_move(index, at, id, "the volume was released");
         }
         self.edit_volume(index, at, name, |volume| {
@@ -275,7 +275,7 @@ impl State {
             return;
         };
         for used in self.task_volumes(task) {
-            self.return_if_not_started(index, at, &used.name, task);
+            self.revert_move_if_start_failed(index, at, &used.name, task);
             let binding = self.volume_binding(&used.name);
             if !binding.is_some_and(|it| it.node == node && it.progress == BindProgress::Reserved) {
                 continue;
@@ -340,7 +340,7 @@ impl State {
         // Such a volume needs no binding, unless a service still follows it.
         if copy.shared
             && self.volume_node(&copy.name) == Some(node)
-            && self.followers(&copy.name).is_empty()
+            && self.specs_following_volume(&copy.name).is_empty()
         {
             self.edit_volume(index, at, &copy.name, |volume| volume.binding = None);
         }
@@ -476,7 +476,7 @@ impl State {
             self.volumes.insert(name.to_owned(), Arc::new(volume));
         }
         self.touch_volume_users(index, name);
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 
     fn touch_volume_users(&mut self, index: u64, name: &str) {

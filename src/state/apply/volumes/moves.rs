@@ -21,7 +21,7 @@ use crate::objects::volume::{
 
 /// How long after the tasks were asked to stop the target may keep retrying a failing final copy.
 /// After that the move is abandoned, so that the tasks can run again.
-const FINAL_RETRIES_FOR: Nanos = Nanos::from_secs(60);
+const FINAL_PASS_RETRY_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Maximum number of concurrent volume moves in a cluster.
 const MOVES_MAX: usize = 64;
 
@@ -48,7 +48,9 @@ impl State {
             }
         }
         let load = |node: &NodeId| {
-            let incoming = self.volume_moves().filter(|moving| moving.to == *node);
+            let incoming = self
+                .volume_moves()
+                .filter(|volume_move| volume_move.to == *node);
             let volumes = self.volumes_bound_to(*node).count() + incoming.count();
             (volumes, self.usage(*node).active)
         };
@@ -67,8 +69,13 @@ impl State {
         name: &str,
         to: NodeId,
     ) -> Applied {
-        if let Some(moving) = self.volume_move(name).filter(|moving| moving.to == to) {
-            return Ok(Reply::Written { version: moving.id });
+        if let Some(volume_move) = self
+            .volume_move(name)
+            .filter(|volume_move| volume_move.to == to)
+        {
+            return Ok(Reply::Written {
+                version: volume_move.id,
+            });
         }
         self.check_not_moving(name)?;
         let from = self.move_source(name)?;
@@ -95,7 +102,7 @@ impl State {
             // Mark the target's copy as outdated, because it is incomplete until the move finishes.
             self.mark_outdated(index, at, member, [to]);
         }
-        let moving = VolumeMove {
+        let volume_move = VolumeMove {
             id: index,
             attempt: index,
             from,
@@ -106,7 +113,7 @@ impl State {
             stopped_serving_task: false,
             return_reason: None,
         };
-        self.put_move(index, moving);
+        self.put_move(index, volume_move);
         Ok(Reply::Written { version: index })
     }
 
@@ -240,7 +247,7 @@ impl State {
             .filter_map(|id| Some(&self.task(*id)?.reserved))
             .collect();
         let usage = self.usage(target.id);
-        let has = &target.description;
+        let description = &target.description;
         let fits = |amount: fn(&Reserved) -> i64, used: i64, total: i64| {
             let needed = reserved
                 .iter()
@@ -249,16 +256,20 @@ impl State {
             needed == 0 || needed <= total.saturating_sub(used)
         };
         let mut ports = reserved.iter().flat_map(|it| it.host_ports.iter());
-        fits(|it| it.nano_cpus, usage.nano_cpus, has.nano_cpus)
-            && fits(|it| it.memory_bytes, usage.memory_bytes, has.memory_bytes)
+        fits(|it| it.nano_cpus, usage.nano_cpus, description.nano_cpus)
+            && fits(
+                |it| it.memory_bytes,
+                usage.memory_bytes,
+                description.memory_bytes,
+            )
             && !ports.any(|port| usage.has_port(port))
     }
 
     pub fn check_not_moving(&self, name: &str) -> Result<(), Rejected> {
-        let Some(moving) = self.volume_move(name) else {
+        let Some(volume_move) = self.volume_move(name) else {
             return Ok(());
         };
-        let target = self.volume_host(name, moving.to);
+        let target = self.volume_host(name, volume_move.to);
         let problem = format!(
             "it is being moved to node {target}. Wait, or run `swarmr volume move --cancel {name}`"
         );
@@ -272,55 +283,59 @@ impl State {
         node: NodeId,
         report: TransferReport,
     ) -> Reply {
-        let Some(moving) = self.move_of_report(node, &report) else {
+        let Some(volume_move) = self.move_of_report(node, &report) else {
             return Reply::Done;
         };
-        let mut moving = VolumeMove::clone(moving);
-        let is_overdue = moving
+        let mut volume_move = VolumeMove::clone(volume_move);
+        let is_overdue = volume_move
             .stopping_since
-            .is_some_and(|since| at - since > FINAL_RETRIES_FOR);
+            .is_some_and(|since| at - since > FINAL_PASS_RETRY_TIMEOUT);
         match &report.status {
-            TransferStatus::Failed(error) => self.abandon_move(index, at, moving.id, error),
+            TransferStatus::Failed(error) => self.abandon_move(index, at, volume_move.id, error),
             TransferStatus::Retrying(error) if is_overdue => {
-                self.abandon_move(index, at, moving.id, error);
+                self.abandon_move(index, at, volume_move.id, error);
             }
             _ => {
-                moving
+                volume_move
                     .volumes
                     .insert(report.volume.clone(), Some(report.status));
-                let is_done = moving
+                let is_done = volume_move
                     .volumes
                     .values()
                     .all(|it| *it == Some(TransferStatus::Done));
-                if is_done && let Err(refusal) = self.check_target_still_fits(&moving) {
-                    self.abandon_move(index, at, moving.id, &refusal);
+                if is_done && let Err(refusal) = self.check_target_still_fits(&volume_move) {
+                    self.abandon_move(index, at, volume_move.id, &refusal);
                     return Reply::Done;
                 }
                 if is_done
                     && report.pass == Pass::Live
                     && let Err(refusal) =
-                        self.check_move_budgets(&report.volume, moving.volumes.keys())
+                        self.check_move_budgets(&report.volume, volume_move.volumes.keys())
                 {
-                    self.abandon_move(index, at, moving.id, &refusal.to_string());
+                    self.abandon_move(index, at, volume_move.id, &refusal.to_string());
                     return Reply::Done;
                 }
                 match (is_done, report.pass) {
-                    (true, Pass::Final) => self.complete_move(index, at, &moving),
+                    (true, Pass::Final) => self.complete_move(index, at, &volume_move),
                     (true, Pass::Live) => {
-                        moving.stopping_since = Some(at);
-                        moving.stopped_serving_task = moving
-                            .volumes
-                            .keys()
-                            .any(|name| !self.incoming_specs(&moving, name, moving.to).is_empty());
-                        moving
+                        volume_move.stopping_since = Some(at);
+                        volume_move.stopped_serving_task = volume_move.volumes.keys().any(|name| {
+                            !self
+                                .incoming_specs(&volume_move, name, volume_move.to)
+                                .is_empty()
+                        });
+                        volume_move
                             .volumes
                             .values_mut()
                             .for_each(|status| *status = None);
-                        self.put_move(index, moving);
+                        self.put_move(index, volume_move);
                     }
                     // A progress report changes nothing for the planner or the agents, so store it
                     // without triggering reconciliation.
-                    (false, _) => drop(self.volume_moves.insert(moving.id, Arc::new(moving))),
+                    (false, _) => drop(
+                        self.volume_moves
+                            .insert(volume_move.id, Arc::new(volume_move)),
+                    ),
                 }
             }
         }
@@ -329,12 +344,12 @@ impl State {
 
     /// Checks that the target node can still run the services that mount the volumes. The node or
     /// the services may have changed during the copy.
-    fn check_target_still_fits(&self, moving: &VolumeMove) -> Result<(), String> {
+    fn check_target_still_fits(&self, volume_move: &VolumeMove) -> Result<(), String> {
         let target = self
-            .node(moving.to)
+            .node(volume_move.to)
             .filter(|it| it.spec.availability == Availability::Active && !it.goes_down());
         let target = target.ok_or("the target no longer takes tasks")?;
-        let mut names = moving.volumes.keys();
+        let mut names = volume_move.volumes.keys();
         names
             .try_for_each(|name| self.check_users_fit(name, target))
             .map_err(|it| it.to_string())
@@ -347,31 +362,31 @@ impl State {
         node: NodeId,
         report: &TransferReport,
     ) -> Option<&Arc<VolumeMove>> {
-        self.volume_move(&report.volume).filter(|moving| {
-            moving.to == node
-                && moving.attempt == report.id
-                && self.move_pass(moving) == Some(report.pass)
+        self.volume_move(&report.volume).filter(|volume_move| {
+            volume_move.to == node
+                && volume_move.attempt == report.id
+                && self.move_pass(volume_move) == Some(report.pass)
         })
     }
 
-    fn complete_move(&mut self, index: u64, at: Timestamp, moving: &VolumeMove) {
+    fn complete_move(&mut self, index: u64, at: Timestamp, volume_move: &VolumeMove) {
         let keeps_records = self
-            .node(moving.to)
+            .node(volume_move.to)
             .is_some_and(|it| it.description.level() >= ClusterVersion::FOURTH);
-        for name in moving.volumes.keys() {
+        for name in volume_move.volumes.keys() {
             let identity = self.volume_binding(name).and_then(|it| it.identity);
             self.bind(
                 index,
                 at,
                 name,
-                moving.to,
+                volume_move.to,
                 BindCause::Move,
                 BindProgress::Used,
             );
             self.set_identity(index, at, name, identity.filter(|_| keeps_records));
-            self.mark_outdated(index, at, name, [moving.from]);
+            self.mark_outdated(index, at, name, [volume_move.from]);
         }
-        self.end_move(index, at, moving.id, None);
+        self.end_move(index, at, volume_move.id, None);
     }
 
     pub(super) fn abandon_move(&mut self, index: u64, at: Timestamp, id: u64, error: &str) {
@@ -379,24 +394,28 @@ impl State {
     }
 
     fn end_move(&mut self, index: u64, at: Timestamp, id: u64, error: Option<&str>) {
-        let Some(moving) = self.volume_moves.remove(&id) else {
+        let Some(volume_move) = self.volume_moves.remove(&id) else {
             return;
         };
-        let may_return =
-            error.is_none() && moving.stopped_serving_task && moving.return_reason.is_none();
+        let may_return = error.is_none()
+            && volume_move.stopped_serving_task
+            && volume_move.return_reason.is_none();
         let result = MoveResult {
             id,
             at,
             error: error.map(str::to_owned),
-            fallback: may_return.then_some(moving.from),
-            return_reason: moving.return_reason.clone().filter(|_| error.is_none()),
+            fallback: may_return.then_some(volume_move.from),
+            return_reason: volume_move
+                .return_reason
+                .clone()
+                .filter(|_| error.is_none()),
         };
-        for name in moving.volumes.keys() {
+        for name in volume_move.volumes.keys() {
             self.edit_volume(index, at, name, |volume| {
                 volume.last_move = Some(result.clone())
             });
         }
-        self.touched.everything(index);
+        self.touched.mark_all_assignments(index);
     }
 
     /// Updates the moves to or from node `id` after that node changed. If it was removed or has
@@ -406,31 +425,35 @@ impl State {
         let moves = self
             .volume_moves()
             .filter(|it| it.from == id || it.to == id);
-        for moving in moves.cloned().collect::<Vec<_>>() {
+        for volume_move in moves.cloned().collect::<Vec<_>>() {
             match self.node(id).filter(|node| !node.status.has_left()) {
-                None => {
-                    self.abandon_move(index, at, moving.id, "a node of the move left the cluster")
-                }
-                Some(node) if id == moving.to && node.status.state != NodeState::Ready => {
-                    let mut moving = Arc::unwrap_or_clone(moving);
-                    moving.attempt = index;
-                    moving.stopping_since = None;
-                    moving
+                None => self.abandon_move(
+                    index,
+                    at,
+                    volume_move.id,
+                    "a node of the move left the cluster",
+                ),
+                Some(node) if id == volume_move.to && node.status.state != NodeState::Ready => {
+                    let mut volume_move = Arc::unwrap_or_clone(volume_move);
+                    volume_move.attempt = index;
+                    volume_move.stopping_since = None;
+                    volume_move
                         .volumes
                         .values_mut()
                         .for_each(|status| *status = None);
-                    self.put_move(index, moving);
+                    self.put_move(index, volume_move);
                 }
                 Some(_) => {}
             }
         }
     }
 
-    fn put_move(&mut self, index: u64, moving: VolumeMove) {
-        for name in moving.volumes.keys() {
+    fn put_move(&mut self, index: u64, volume_move: VolumeMove) {
+        for name in volume_move.volumes.keys() {
             self.touch_volume_users(index, name);
         }
-        self.volume_moves.insert(moving.id, Arc::new(moving));
-        self.touched.everything(index);
+        self.volume_moves
+            .insert(volume_move.id, Arc::new(volume_move));
+        self.touched.mark_all_assignments(index);
     }
 }

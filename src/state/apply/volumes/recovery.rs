@@ -11,7 +11,10 @@ impl State {
     /// log entries that are lost, and repeating one would overwrite newer data.
     pub(in crate::apply) fn recover_volumes(&mut self, index: u64, at: Timestamp, recovery: u64) {
         self.recovered_at = Some(at);
-        let moves: Vec<u64> = self.volume_moves().map(|moving| moving.id).collect();
+        let moves: Vec<u64> = self
+            .volume_moves()
+            .map(|volume_move| volume_move.id)
+            .collect();
         for id in moves {
             self.abandon_move(index, at, id, "the cluster's state was restored");
         }
@@ -69,7 +72,7 @@ impl State {
         let Some(node) = self.newer_copy(name) else {
             return;
         };
-        if let Some(id) = self.volume_move(name).map(|moving| moving.id) {
+        if let Some(id) = self.volume_move(name).map(|volume_move| volume_move.id) {
             self.abandon_move(index, at, id, "another node has a newer copy");
         }
         if !self.is_binding_stale(name) && !self.is_volume_missing(name) {

@@ -40,7 +40,11 @@ impl State {
                 if let Some((other, shared)) = &located {
                     nodes.retain(|node| shared.contains(node));
                     if let Some(there) = shared.first().filter(|_| nodes.is_empty()) {
-                        return Err(self.split(spec, (&used.name, first), (other, *there)));
+                        return Err(self.split_volumes_error(
+                            spec,
+                            (&used.name, first),
+                            (other, *there),
+                        ));
                     }
                 }
                 located = Some((&used.name, nodes));
@@ -93,7 +97,12 @@ impl State {
         ))
     }
 
-    fn split(&self, spec: &ServiceSpec, one: (&str, NodeId), other: (&str, NodeId)) -> Rejected {
+    fn split_volumes_error(
+        &self,
+        spec: &ServiceSpec,
+        one: (&str, NodeId),
+        other: (&str, NodeId),
+    ) -> Rejected {
         let here = self.volume_host(one.0, one.1);
         let there = self.volume_host(other.0, other.1);
         volume_error(
@@ -110,7 +119,7 @@ impl State {
     /// cannot run there.
     pub(super) fn check_users_fit(&self, name: &str, node: &Node) -> Result<(), Rejected> {
         let hostname = &node.description.hostname;
-        for spec in self.followers(name) {
+        for spec in self.specs_following_volume(name) {
             let service = &spec.name;
             if let Some(constraint) = node.unmet_constraint(spec) {
                 return Err(volume_error(
@@ -145,7 +154,7 @@ impl State {
 
     /// Returns the specs of the services whose tasks follow the volume, meaning that they must run
     /// on the node to which it is bound.
-    pub(super) fn followers(&self, name: &str) -> Vec<&ServiceSpec> {
+    pub(super) fn specs_following_volume(&self, name: &str) -> Vec<&ServiceSpec> {
         let separate = self.volume(name).map(|volume| &volume.separate);
         let users = self.volume_users(name).into_iter();
         users
@@ -188,7 +197,7 @@ impl State {
                         && self.volume(name).is_some()
                         && self.volume_move(name).is_none() =>
                 {
-                    let is_needed = !self.followers(name).is_empty();
+                    let is_needed = !self.specs_following_volume(name).is_empty();
                     self.edit_volume(index, at, name, |volume| {
                         volume.separate.remove(service.name());
                         volume.binding.take_if(|_| !is_needed);
@@ -206,13 +215,13 @@ impl State {
     /// that mount the volume. This is needed because a stack's services are created one by one, so
     /// a later service's constraints may exclude the node that was reserved for the first.
     fn reserve_on_other_node(&mut self, index: u64, at: Timestamp, name: &str, reserved: NodeId) {
-        let suits = |node: &Node| self.check_users_fit(name, node).is_ok();
-        if self.node(reserved).is_some_and(|node| suits(node)) {
+        let is_eligible = |node: &Node| self.check_users_fit(name, node).is_ok();
+        if self.node(reserved).is_some_and(|node| is_eligible(node)) {
             return;
         }
         let candidates = self
             .nodes()
-            .filter(|node| node.takes_tasks() && suits(node));
+            .filter(|node| node.takes_tasks() && is_eligible(node));
         let best = candidates.min_by_key(|node| self.usage(node.id).active);
         if let Some(node) = best.map(|node| node.id) {
             self.bind(

@@ -1,14 +1,14 @@
 //! Allocation of a node's generic resources and devices to tasks. The planner and `apply` share
 //! this code, so that they agree.
 
+mod claimed;
 mod request;
-mod taken;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::generic::GenericResource;
 
+pub use claimed::ClaimedResources;
 pub use request::{ResourceRequest, Shortage};
-pub use taken::ClaimedResources;
 
 /// The node resources that were allocated to a task when it was placed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -79,14 +79,17 @@ struct StoredRevision {
 impl From<Service> for Stored {
     fn from(service: Service) -> Self {
         let mut table = Vec::new();
-        let current = place(&mut table, &service.spec);
-        let before = service
-            .previous
-            .map(|previous| (place(&mut table, &previous.spec), previous.spec_version));
+        let current = intern_spec(&mut table, &service.spec);
+        let before = service.previous.map(|previous| {
+            (
+                intern_spec(&mut table, &previous.spec),
+                previous.spec_version,
+            )
+        });
         let by_version = service
             .specs
             .iter()
-            .map(|(version, spec)| (*version, place(&mut table, spec)))
+            .map(|(version, spec)| (*version, intern_spec(&mut table, spec)))
             .collect();
         let history = service
             .revisions
@@ -95,7 +98,7 @@ impl From<Service> for Stored {
                 number: revision.number,
                 at: revision.at,
                 cause: revision.cause,
-                spec: place(&mut table, &revision.spec),
+                spec: intern_spec(&mut table, &revision.spec),
                 spec_version: revision.spec_version,
                 was_healthy: revision.was_healthy,
             })
@@ -194,7 +197,7 @@ impl TryFrom<Stored> for Service {
     }
 }
 
-fn place(table: &mut Vec<Arc<ServiceSpec>>, spec: &Arc<ServiceSpec>) -> SpecIndex {
+fn intern_spec(table: &mut Vec<Arc<ServiceSpec>>, spec: &Arc<ServiceSpec>) -> SpecIndex {
     let known = table
         .iter()
         .position(|known| Arc::ptr_eq(known, spec) || known == spec);
@@ -280,21 +283,21 @@ mod tests {
             endpoint: Endpoint,
             rollout: Option<Rollout>,
         }
-        let now = service();
+        let current = service();
         let bytes = codec::encode(&Old {
-            id: now.id,
-            meta: now.meta,
-            spec: now.spec.clone(),
-            spec_version: now.spec_version,
-            previous: now.previous.clone(),
-            specs: now.specs.clone(),
-            endpoint: now.endpoint.clone(),
+            id: current.id,
+            meta: current.meta,
+            spec: current.spec.clone(),
+            spec_version: current.spec_version,
+            previous: current.previous.clone(),
+            specs: current.specs.clone(),
+            endpoint: current.endpoint.clone(),
             rollout: None,
         })
         .unwrap();
         let read: Service = codec::decode(&bytes).unwrap();
-        let want = Service {
-            spec_written: now.meta.version,
+        let expected = Service {
+            spec_written: current.meta.version,
             revisions: Vec::new(),
             stopped: false,
             suspended_by: None,
@@ -302,8 +305,8 @@ mod tests {
             logins: RegistryAuths::new(),
             scaling: Scaling::default(),
             job: None,
-            ..now
+            ..current
         };
-        assert_eq!(read, want);
+        assert_eq!(read, expected);
     }
 }

@@ -249,11 +249,13 @@ impl State {
 
     /// The names of the volumes whose data is bound to a node.
     pub fn volumes_bound_to(&self, node: NodeId) -> impl Iterator<Item = &str> {
-        let is_there = move |volume: &&Arc<Volume>| {
+        let is_bound_to_node = move |volume: &&Arc<Volume>| {
             volume.binding.as_ref().is_some_and(|it| it.node == node)
                 || volume.separate.values().any(|it| *it == Some(node))
         };
-        self.volumes().filter(is_there).map(|it| it.name.as_str())
+        self.volumes()
+            .filter(is_bound_to_node)
+            .map(|it| it.name.as_str())
     }
 
     /// Returns the host name of a node that holds a volume, even if the node has been removed.

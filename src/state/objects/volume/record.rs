@@ -210,11 +210,11 @@ impl State {
         let mut assigned: BTreeMap<NodeId, Vec<AssignedVolume>> = BTreeMap::new();
         for ((node, name), owner) in copies {
             let last_move = self.volume(&name).and_then(|it| it.last_move.as_ref());
-            let moving = self.volume_move(&name);
+            let volume_move = self.volume_move(&name);
             assigned.entry(node).or_default().push(AssignedVolume {
                 binding: self.volume_binding(&name).cloned(),
                 is_outdated: self.is_outdated_copy(&name, node),
-                stopping_move: moving
+                stopping_move: volume_move
                     .filter(|it| it.stopping_since.is_some())
                     .map(|it| it.id),
                 completed_move: last_move.filter(|it| it.error.is_none()).map(|it| it.id),

@@ -122,34 +122,34 @@ impl State {
     }
 
     /// The pass that the target should perform now; `None` while the tasks are stopping.
-    pub fn move_pass(&self, moving: &VolumeMove) -> Option<Pass> {
-        if moving.stopping_since.is_none() {
+    pub fn move_pass(&self, volume_move: &VolumeMove) -> Option<Pass> {
+        if volume_move.stopping_since.is_none() {
             return Some(Pass::Live);
         }
-        let mut names = moving.volumes.keys();
+        let mut names = volume_move.volumes.keys();
         let is_in_use = names.any(|name| {
-            self.is_volume_mounted_on(name, moving.from)
-                || self.is_volume_mounted_on(name, moving.to)
+            self.is_volume_mounted_on(name, volume_move.from)
+                || self.is_volume_mounted_on(name, volume_move.to)
         });
         (!is_in_use).then_some(Pass::Final)
     }
 
     pub(crate) fn assigned_transfers(&self, node: NodeId) -> Vec<AssignedTransfer> {
         let mut transfers = Vec::new();
-        for moving in self.volume_moves() {
-            let takes_part = node == moving.from || node == moving.to;
-            let Some(source) = self.node(moving.from).filter(|_| takes_part) else {
+        for volume_move in self.volume_moves() {
+            let is_involved = node == volume_move.from || node == volume_move.to;
+            let Some(source) = self.node(volume_move.from).filter(|_| is_involved) else {
                 continue;
             };
-            let pass = self.move_pass(moving);
-            transfers.extend(moving.volumes.keys().map(|volume| AssignedTransfer {
+            let pass = self.move_pass(volume_move);
+            transfers.extend(volume_move.volumes.keys().map(|volume| AssignedTransfer {
                 volume: volume.clone(),
-                id: moving.attempt,
-                source: moving.from,
+                id: volume_move.attempt,
+                source: volume_move.from,
                 source_addr: source.addr.clone(),
-                target: moving.to,
+                target: volume_move.to,
                 pass,
-                images: images_of(self.incoming_specs(moving, volume, node)),
+                images: images_of(self.incoming_specs(volume_move, volume, node)),
             }));
         }
         transfers
@@ -159,15 +159,15 @@ impl State {
     /// Tasks that do not run now are left out, so that a broken service cannot block the move.
     pub(crate) fn incoming_specs<'a>(
         &'a self,
-        moving: &VolumeMove,
+        volume_move: &VolumeMove,
         volume: &'a str,
         node: NodeId,
     ) -> Vec<(ServiceId, &'a ServiceSpec)> {
-        if node != moving.to || self.level() < ClusterVersion::FOURTH {
+        if node != volume_move.to || self.level() < ClusterVersion::FOURTH {
             return Vec::new();
         }
         self.volume_tasks(volume)
-            .filter(|(task, used)| task.is_serving() && used.bound_node() == Some(moving.from))
+            .filter(|(task, used)| task.is_serving() && used.bound_node() == Some(volume_move.from))
             .filter_map(|(task, _)| Some((task.service, &**self.spec_of(task)?)))
             .collect()
     }

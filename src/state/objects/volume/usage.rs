@@ -189,8 +189,9 @@ impl State {
     /// Whether a task with these volumes may be on that node now.
     pub fn volumes_allow(&self, uses: &[VolumeUse], node: NodeId) -> bool {
         uses.iter().all(|used| {
-            let is_frozen = self.volume_move(&used.name).is_some_and(|moving| {
-                moving.stopping_since.is_some() && (node == moving.from || node == moving.to)
+            let is_frozen = self.volume_move(&used.name).is_some_and(|volume_move| {
+                volume_move.stopping_since.is_some()
+                    && (node == volume_move.from || node == volume_move.to)
             });
             !is_frozen && used.bound_node().is_none_or(|bound| bound == node)
         })

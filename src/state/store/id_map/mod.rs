@@ -100,7 +100,7 @@ impl<K: Key, V: Clone> IdMap<K, V> {
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {
         let mut iter = Iter {
             leaf: [].iter(),
-            later: Vec::new(),
+            pending: Vec::new(),
         };
         iter.enter(self);
         iter
@@ -268,7 +268,7 @@ fn search<K: Key, V>(entries: &[(K, V)], key: K) -> Result<usize, usize> {
 pub(crate) struct Iter<'a, K, V> {
     leaf: slice::Iter<'a, (K, V)>,
     /// The subtrees that follow the current leaf, the next one last.
-    later: Vec<&'a IdMap<K, V>>,
+    pending: Vec<&'a IdMap<K, V>>,
 }
 
 impl<'a, K, V> Iter<'a, K, V> {
@@ -276,7 +276,7 @@ impl<'a, K, V> Iter<'a, K, V> {
         match map {
             IdMap::Empty => {}
             IdMap::Leaf(entries) => self.leaf = entries.iter(),
-            IdMap::Branch(children) => self.later.extend(children.iter().rev()),
+            IdMap::Branch(children) => self.pending.extend(children.iter().rev()),
         }
     }
 }
@@ -289,7 +289,7 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
             if let Some(entry) = self.leaf.next() {
                 return Some(entry);
             }
-            let next = self.later.pop()?;
+            let next = self.pending.pop()?;
             self.enter(next);
         }
     }

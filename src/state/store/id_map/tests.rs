@@ -18,7 +18,7 @@ fn assert_matches(map: &IdMap<NodeId, u64>, model: &Model) {
 }
 
 /// Grows and shrinks a map whose keys are `key` of the numbers below 600.
-fn compare(key: impl Fn(u64) -> u128) {
+fn check_against_model(key: impl Fn(u64) -> u128) {
     let mut random = Ids::new(1, 1);
     let mut pick = || NodeId::from_bits(key(random.next_u64() % 600));
     let mut map = IdMap::default();
@@ -60,13 +60,13 @@ fn compare(key: impl Fn(u64) -> u128) {
 
 #[test]
 fn random_keys() {
-    compare(|number| Ids::new(2, number).next_bits());
+    check_against_model(|number| Ids::new(2, number).next_bits());
 }
 
 #[test]
 fn keys_that_differ_only_in_their_last_bits() {
-    compare(u128::from);
-    compare(|number| u128::MAX - u128::from(number));
+    check_against_model(u128::from);
+    check_against_model(|number| u128::MAX - u128::from(number));
 }
 
 #[test]

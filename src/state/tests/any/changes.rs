@@ -22,7 +22,7 @@ pub(super) const STATES: [TaskState; 13] = [
     TaskState::Orphaned,
 ];
 
-fn desired(die: u8) -> DesiredState {
+fn desired(seed: u8) -> DesiredState {
     pick(
         &[
             DesiredState::Ready,
@@ -30,16 +30,16 @@ fn desired(die: u8) -> DesiredState {
             DesiredState::Shutdown,
             DesiredState::Remove,
         ],
-        die,
+        seed,
     )
 }
 
-pub(super) fn some_id(die: u8) -> TaskId {
-    task_of(small_id(die, 4), small_id(die / 4, 6))
+pub(super) fn some_id(seed: u8) -> TaskId {
+    task_of(small_id(seed, 4), small_id(seed / 4, 6))
 }
 
-fn some_task(state: &State, dice: [u8; 6]) -> NewTask {
-    let [id, of, slot, version, want, gate] = dice;
+fn some_task(state: &State, seeds: [u8; 6]) -> NewTask {
+    let [id, of, slot, version, desired_seed, gate] = seeds;
     let mut new = new_task(state, 1, small_id(of, 4), u64::from(slot % 3));
     // Sometimes use an ID that may belong to another service.
     new.id = if of % 8 == 0 {
@@ -50,23 +50,23 @@ fn some_task(state: &State, dice: [u8; 6]) -> NewTask {
     if version % 8 == 0 {
         new.spec_version = u64::from(version);
     }
-    new.desired = desired(want);
+    new.desired = desired(desired_seed);
     new.gate.after = (gate % 2 == 0).then(|| some_id(gate));
     new.node = (gate % 3 == 1).then(|| node(small_id(gate, 5)));
     new
 }
 
-pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
-    let [a, b, c, ..] = dice;
+pub(super) fn some_change(state: &State, kind: u8, seeds: [u8; 6]) -> Change {
+    let [a, b, c, ..] = seeds;
     let one = some_id(a);
     let of = service(small_id(a, 4));
     let current = state.service(of).map(|service| service.spec_version);
     match kind % 10 {
-        0 | 1 => Change::CreateTask(some_task(state, dice)),
+        0 | 1 => Change::CreateTask(some_task(state, seeds)),
         2 => Change::ReplaceTask {
             old: some_id(b ^ c),
             old_desired: desired(b),
-            new: some_task(state, dice),
+            new: some_task(state, seeds),
         },
         3 | 4 => Change::Assign {
             task: one,
@@ -109,8 +109,8 @@ pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
     }
 }
 
-pub(super) fn some_service_action(state: &State, dice: [u8; 6]) -> ServiceAction {
-    let [a, b, ..] = dice;
+pub(super) fn some_service_action(state: &State, seeds: [u8; 6]) -> ServiceAction {
+    let [a, b, ..] = seeds;
     match a % 7 {
         0 => ServiceAction::Promote {
             from: u64::from(b % 3),

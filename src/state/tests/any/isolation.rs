@@ -41,15 +41,15 @@ const RULES: [&[&str]; 5] = [
 ];
 
 /// Returns the state in which a history starts. Most have the namespaces before their objects.
-pub(super) fn start(die: usize) -> State {
+pub(super) fn start(seed: usize) -> State {
     let mut log = cluster();
-    for name in ["a", "b"].into_iter().take(die % 8) {
+    for name in ["a", "b"].into_iter().take(seed % 8) {
         log.apply(write_namespace(&log.state, name, ""));
     }
     log.state
 }
 
-fn some_spec(id: u8, dice @ [a, b, c, d, e, _]: [u8; 6]) -> ServiceSpec {
+fn some_spec(id: u8, seeds @ [a, b, c, d, e, _]: [u8; 6]) -> ServiceSpec {
     let mut spec = app(pick(&SERVICES, id), pick(&["x", "y"], a));
     spec.task_template.resources = cpus(i64::from(b % 3));
     if c % 16 == 0 {
@@ -60,12 +60,12 @@ fn some_spec(id: u8, dice @ [a, b, c, d, e, _]: [u8; 6]) -> ServiceSpec {
         3 => with_variable(spec, pick(&["c1", "c2"], e)),
         4 => with_volume(spec, pick(&["a_v1", "a_v2", "v3"], e)),
         5 => publishing(spec, pick(&[0, 81], e), PublishMode::Ingress),
-        _ => some_routes(spec, dice),
+        _ => some_routes(spec, seeds),
     }
 }
 
-pub(super) fn some_isolation_op(state: &State, (kind, dice): RandomInput) -> Op {
-    let [a, b, c, d, e, f] = dice;
+pub(super) fn some_isolation_op(state: &State, (kind, seeds): RandomInput) -> Op {
+    let [a, b, c, d, e, f] = seeds;
     let of = small_id(a, 4);
     let name = pick(&["a_o1", "a_o2", "b_o3", "o4"], a);
     let known = state
@@ -150,9 +150,9 @@ pub(super) fn some_isolation_op(state: &State, (kind, dice): RandomInput) -> Op 
             ];
             readiness(state, (known, pick(&states, c)), d.into(), e % 4 > 0)
         }
-        20 => some_secret_op(state, dice),
-        21 => some_kubernetes_op(state, known, dice),
-        _ => some_op(state, (f, dice)),
+        20 => some_secret_op(state, seeds),
+        21 => some_kubernetes_op(state, known, seeds),
+        _ => some_op(state, (f, seeds)),
     }
 }
 

@@ -24,20 +24,20 @@ use crate::store::check::check;
 /// The random input for one command: its kind and its parameters.
 type RandomInput = (u8, [u8; 6]);
 
-fn pick<T: Copy>(from: &[T], die: u8) -> T {
-    from[usize::from(die) % from.len()]
+fn pick<T: Copy>(from: &[T], seed: u8) -> T {
+    from[usize::from(seed) % from.len()]
 }
 
 /// Picks from a few IDs, so that commands often refer to the same objects.
-fn small_id(die: u8, count: u8) -> u128 {
-    u128::from(die % count) + 1
+fn small_id(seed: u8, count: u8) -> u128 {
+    u128::from(seed % count) + 1
 }
 
 /// Returns the current version most of the time, and a wrong one otherwise.
-fn version(current: Option<u64>, die: u8) -> u64 {
+fn version(current: Option<u64>, seed: u8) -> u64 {
     current
-        .filter(|_| !die.is_multiple_of(8))
-        .unwrap_or(u64::from(die))
+        .filter(|_| !seed.is_multiple_of(8))
+        .unwrap_or(u64::from(seed))
 }
 
 /// Sometimes returns an origin. There are few operation IDs, so that some requests are retries.
@@ -58,8 +58,8 @@ fn origin(operation: u128, digest: u8) -> Origin {
 /// Returns whether a node receives only the secrets and configs of its own tasks.
 fn assigns_only_needed_files(state: &State, to: NodeId) -> bool {
     let assignment = state.assignment(to, Stamp::default(), &BTreeSet::new());
-    let given = assignment.map_or_else(Vec::new, |assignment| assignment.files);
-    given.iter().all(|file| {
+    let assigned = assignment.map_or_else(Vec::new, |assignment| assignment.files);
+    assigned.iter().all(|file| {
         state.tasks_on(to).any(|task| {
             state.spec_of(task).is_some_and(|spec| {
                 let named = spec
@@ -95,15 +95,15 @@ proptest! {
 
     #[test]
     fn random_commands_preserve_state_invariants(
-        begun in prop::bool::weighted(0.9),
+        initialized in prop::bool::weighted(0.9),
         isolated in prop::bool::weighted(0.4),
-        dice in prop::collection::vec(any::<RandomInput>(), 1..120),
+        seeds in prop::collection::vec(any::<RandomInput>(), 1..120),
         times in prop::collection::vec(0..5_000i64, 120),
         cut in 0..120usize,
     ) {
         let mut state = if isolated {
 isolation::start(cut)
-} else if !begun {
+} else if !initialized {
 State::default()
 } else if cut.is_multiple_of(8) {
 level::older_managers(1).state
@@ -114,11 +114,11 @@ Log::started().state
         let mut restored = None;
         let mut log = Vec::new();
         let mut sessions = assignment_deltas::Sessions::default();
-        for (place, (dice, time)) in dice.into_iter().zip(times).enumerate() {
+        for (place, (seeds, time)) in seeds.into_iter().zip(times).enumerate() {
             let command = Command {
                 at: Timestamp(time),
-                op: if isolated { some_isolation_op(&state, dice) } else { some_op(&state, dice) },
-                origin: some_origin(dice),
+                op: if isolated { some_isolation_op(&state, seeds) } else { some_op(&state, seeds) },
+                origin: some_origin(seeds),
             };
             let packed = codec::encode(&command).unwrap();
             prop_assert_eq!(&codec::decode::<Command>(&packed).unwrap(), &command);

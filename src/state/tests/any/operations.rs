@@ -7,7 +7,7 @@ use swarmr_spec::service::{Replicated, ResourceRequirements, Resources};
 use swarmr_spec::{ConfigId, Mode, NetworkSpec, NodeSpec, TokenId};
 
 use super::super::files::{secret, secret_spec, with_secret};
-use super::super::watching::{alert, create_webhook, delivered};
+use super::super::monitoring::{alert, create_webhook, delivered};
 use super::super::*;
 use super::changes::{STATES, some_change, some_id, some_service_action};
 use super::routing::{some_certificate_op, some_routes, some_user_op};
@@ -20,14 +20,14 @@ use crate::objects::node::NodeState;
 use crate::objects::rotation::{NextRoot, RootChange};
 use crate::objects::token::JoinToken;
 
-fn some_spec(dice: [u8; 6]) -> ServiceSpec {
-    let [name, look, net, port, mode, _] = dice;
+fn some_spec(seeds: [u8; 6]) -> ServiceSpec {
+    let [name, variant, net, port, mode, _] = seeds;
     let mut spec = image(
         named(&format!("s{}", small_id(name, 4))),
-        pick(&["a", "b"], look),
+        pick(&["a", "b"], variant),
     );
     spec.mode = Mode::Replicated(Replicated {
-        replicas: Some(u64::from(look % 4)),
+        replicas: Some(u64::from(variant % 4)),
     });
     if net % 3 == 0 {
         spec = on_network(spec, small_id(net, 5));
@@ -43,26 +43,26 @@ fn some_spec(dice: [u8; 6]) -> ServiceSpec {
         }),
         ..Default::default()
     });
-    if look % 3 == 0 {
+    if variant % 3 == 0 {
         spec.swarmr.get_or_insert_default().autoscale = Some(Autoscale::default());
     }
-    some_routes(spec, dice)
+    some_routes(spec, seeds)
 }
 
-pub(super) fn some_op(state: &State, (kind, dice): RandomInput) -> Op {
-    let [a, b, c, d, e, f] = dice;
+pub(super) fn some_op(state: &State, (kind, seeds): RandomInput) -> Op {
+    let [a, b, c, d, e, f] = seeds;
     let node = node(small_id(a, 5));
     let of = service(small_id(a, 4));
     let config = ConfigId::from_bits(small_id(a, 3));
     match kind % 31 {
-        28 => some_certificate_op(dice),
-        29 => some_user_op(state, dice),
+        28 => some_certificate_op(seeds),
+        29 => some_user_op(state, seeds),
         30 if b % 4 == 0 => Op::FailRollout {
             id: of,
             spec_version: version(state.service(of).map(|it| it.spec_version), c),
             reason: "too many errors".to_owned(),
         },
-        30 => some_secret_op(state, dice),
+        30 => some_secret_op(state, seeds),
         0 => init(),
         1 => Op::UpdateCluster {
             version: version(state.cluster().map(|it| it.meta.version), b),
@@ -196,7 +196,7 @@ pub(super) fn some_op(state: &State, (kind, dice): RandomInput) -> Op {
             peaks: Vec::new(),
             scale: (d % 4 > 0).then(|| (u64::from(e % 5), String::new())),
         }]),
-        21 if b % 4 == 0 => some_watching_op(state, [c, d, e, f, a, b]),
+        21 if b % 4 == 0 => some_monitoring_op(state, [c, d, e, f, a, b]),
         24 => some_root_op(state, [a, b, c, d, e, f]),
         25 => some_token_op([a, b, c, d, e, f]),
         26 if b % 4 > 0 => Op::FormerManagerTold { node },
@@ -214,7 +214,7 @@ pub(super) fn some_op(state: &State, (kind, dice): RandomInput) -> Op {
             Op::Plan(
                 changes
                     .into_iter()
-                    .map(|(kind, dice)| some_change(state, kind, dice))
+                    .map(|(kind, seeds)| some_change(state, kind, seeds))
                     .collect(),
             )
         }
@@ -256,7 +256,7 @@ fn some_root_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
     }
 }
 
-fn some_watching_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
+fn some_monitoring_op(state: &State, [a, b, c, ..]: [u8; 6]) -> Op {
     let name = format!("h{}", small_id(a, 3));
     match b % 5 {
         0 => Op::NoteBackup,
@@ -293,8 +293,8 @@ fn some_token_op([a, b, c, d, ..]: [u8; 6]) -> Op {
 }
 
 /// Sometimes adds an existing secret to the spec.
-fn some_files(state: &State, spec: ServiceSpec, die: u8) -> ServiceSpec {
-    let known = state.secrets().nth(usize::from(die % 4));
+fn some_files(state: &State, spec: ServiceSpec, seed: u8) -> ServiceSpec {
+    let known = state.secrets().nth(usize::from(seed % 4));
     match known {
         Some(known) => with_secret(spec, known.id.bits(), &known.spec.name),
         None => spec,

@@ -40,7 +40,11 @@ pub(super) fn workload(name: &str, kind: WorkloadKind) -> ServiceSpec {
 }
 
 impl Log {
-    pub(super) fn lower(&mut self, changes: Vec<DocumentChange>, effects: Vec<Op>) -> Reply {
+    pub(super) fn write_documents(
+        &mut self,
+        changes: Vec<DocumentChange>,
+        effects: Vec<Op>,
+    ) -> Reply {
         self.apply(Op::WriteDocuments(Box::new(DocumentWrite {
             changes,
             effects,
@@ -53,12 +57,12 @@ impl Log {
         let effects = specs
             .iter()
             .map(|it| write_selector(&self.state, it.clone()));
-        self.lower(Vec::new(), effects.collect())
+        self.write_documents(Vec::new(), effects.collect())
     }
 
     /// Creates a workload with running pods on node 1.
     pub(super) fn run_pods(&mut self, id: u128, spec: ServiceSpec, replicas: u64) {
-        accepted(self.lower(
+        accepted(self.write_documents(
             Vec::new(),
             vec![Op::CreateService {
                 id: service(id),
@@ -164,7 +168,7 @@ fn services_and_policies_follow_the_labels_of_single_pods() {
                 labels: [("role".to_owned(), role.map(str::to_owned))].into(),
                 ..TaskMetadata::default()
             });
-            accepted(log.lower(Vec::new(), vec![Op::SetTaskMetadata { task, metadata }]));
+            accepted(log.write_documents(Vec::new(), vec![Op::SetTaskMetadata { task, metadata }]));
             sessions.sync(&log.state);
             assert_eq!(tasks(&log, "primary"), Vec::from_iter(role.map(|_| task)));
             assert_eq!(log.assigned(1).policies.len(), usize::from(role.is_some()));
@@ -181,7 +185,7 @@ fn a_pod_on_the_host_network_is_a_member_on_its_declared_ports() {
     if let Op::WriteNetworkPolicy { spec, .. } = &mut deny {
         spec.kubernetes = true;
     }
-    accepted(log.lower(Vec::new(), vec![deny]));
+    accepted(log.write_documents(Vec::new(), vec![deny]));
     sessions.sync(&log.state);
     assert!(log.assigned(2).networks.is_empty());
 
@@ -200,7 +204,7 @@ fn a_pod_on_the_host_network_is_a_member_on_its_declared_ports() {
         "the host network",
     );
 
-    accepted(log.lower(Vec::new(), vec![Op::RemoveService { id: service(1) }]));
+    accepted(log.write_documents(Vec::new(), vec![Op::RemoveService { id: service(1) }]));
     sessions.sync(&log.state);
     assert!(log.assigned(2).networks.is_empty());
 }

@@ -39,17 +39,17 @@ fn a_name_belongs_to_the_namespace_of_its_prefix_if_that_exists() {
 
 #[test]
 fn new_namespace_is_rejected_if_its_prefix_is_in_use() {
-    let taken = |spec, reason| {
+    let assert_prefix_conflict = |spec, reason| {
         let mut log = cluster();
         accepted(log.create(1, spec));
         refused(log.namespace("team", ""), reason);
     };
-    taken(named("Team_web"), "service Team_web");
-    taken(
+    assert_prefix_conflict(named("Team_web"), "service Team_web");
+    assert_prefix_conflict(
         with_variable(named("web"), "team_key"),
         "team_key in the spec of service web",
     );
-    taken(
+    assert_prefix_conflict(
         with_volume(named("team"), "{{.Service.Name}}_data"),
         "team_data",
     );

@@ -14,7 +14,7 @@ fn is_ready(log: &Log) -> bool {
 }
 
 #[test]
-fn a_task_that_is_not_ready_leaves_all_balancing_and_returns() {
+fn unready_task_is_removed_from_load_balancing_until_ready() {
     let mut log = cluster();
     let mut spec = publishing(app("web", "web"), 8080, PublishMode::Ingress);
     spec.swarmr = routed("web", &["shop.test=80"]).swarmr;
@@ -41,7 +41,7 @@ fn a_task_that_is_not_ready_leaves_all_balancing_and_returns() {
 }
 
 #[test]
-fn the_highest_sequence_decides_whatever_the_order_of_reports() {
+fn readiness_report_with_highest_sequence_wins() {
     let mut log = cluster();
     log.create(1, app("web", "web"));
     log.placed(1, 1, 1, 1);

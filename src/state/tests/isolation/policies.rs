@@ -4,7 +4,7 @@ use super::*;
 use crate::assignment::changes::readdressed_services;
 use crate::assignment::{AssignedRule, PortRange};
 
-fn allowing(addresses: &[Ipv4Addr], ports: &[(u16, u16)]) -> AssignedRule {
+fn allow_rule(addresses: &[Ipv4Addr], ports: &[(u16, u16)]) -> AssignedRule {
     let range = |&(first, last): &(u16, u16)| PortRange {
         protocol: Protocol::Tcp,
         first,
@@ -36,9 +36,9 @@ fn peers_are_in_the_policys_namespace_unless_it_selects_others() {
     assert_eq!(policies[0].addresses, [db]);
     assert_eq!(policies[0].egress, None);
     let expected = vec![
-        allowing(&[own], &[(5432, 5432)]),
-        allowing(&[foreign], &[(8000, 8100)]),
-        allowing(&[foreign, other_db], &[]),
+        allow_rule(&[own], &[(5432, 5432)]),
+        allow_rule(&[foreign], &[(8000, 8100)]),
+        allow_rule(&[foreign, other_db], &[]),
     ];
     assert_eq!(policies[0].ingress, Some(expected));
     assert!(log.assigned(2).policies.is_empty());
@@ -71,13 +71,13 @@ fn a_named_port_has_the_number_that_the_destination_gives_it() {
         let entry = policies.iter().find(|it| it.addresses == [address]);
         entry.unwrap().ingress.clone().unwrap()
     };
-    assert_eq!(ingress_of(old), [allowing(&[client], &[(8080, 8080)])]);
-    assert_eq!(ingress_of(new), [allowing(&[client], &[(9090, 9090)])]);
+    assert_eq!(ingress_of(old), [allow_rule(&[client], &[(8080, 8080)])]);
+    assert_eq!(ingress_of(new), [allow_rule(&[client], &[(9090, 9090)])]);
     assert_eq!(ingress_of(nameless), [], "it must not allow all ports");
     let expected = vec![
-        allowing(&[old], &[(8080, 8080)]),
-        allowing(&[new], &[(9090, 9090)]),
-        allowing(&[new], &[(9090, 9090)]),
+        allow_rule(&[old], &[(8080, 8080)]),
+        allow_rule(&[new], &[(9090, 9090)]),
+        allow_rule(&[new], &[(9090, 9090)]),
     ];
     assert_eq!(policies.last().unwrap().egress, Some(expected));
 }
@@ -115,7 +115,7 @@ fn a_policy_never_selects_tasks_that_it_cannot_restrict() {
 }
 
 #[test]
-fn the_progress_of_a_task_resolves_no_policy_again() {
+fn readiness_change_does_not_recompute_policies() {
     let mut log = cluster();
     log.start(1, app("web", "web"));
     let before = log.state.clone();

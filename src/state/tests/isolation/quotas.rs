@@ -74,7 +74,7 @@ fn a_lowered_quota_stops_nothing_and_blocks_only_what_it_limits() {
 }
 
 #[test]
-fn a_shared_device_is_no_capacity_to_compete_for() {
+fn shared_devices_are_excluded_from_cluster_capacity() {
     let mut node = add_node(1, Role::Manager);
     let devices = serde_json::json!([{"Kind": "gpu"}, {"Kind": "tun", "Shared": true}]);
     node.description.devices = serde_json::from_value(devices).unwrap();

@@ -1,13 +1,13 @@
 //! The view of a client whose role holds in one namespace.
 
 use super::super::files;
+use super::super::monitoring::{alert, create_webhook};
 use super::super::users::create_user;
-use super::super::watching::{alert, create_webhook};
 use super::*;
 use crate::store::check::check;
 
 #[test]
-fn a_view_holds_nothing_of_other_namespaces_or_of_the_clusters_keys() {
+fn restricted_view_hides_other_namespaces_and_cluster_keys() {
     let mut log = cluster();
     let shared_networks = vec!["rival_shared".to_owned()];
     let spec = Box::new(NamespaceSpec {

@@ -124,7 +124,7 @@ fn a_certificate_follows_its_kubernetes_secret() {
             }),
             key,
         };
-        accepted(log.lower(vec![change], Vec::new()));
+        accepted(log.write_documents(vec![change], Vec::new()));
         sessions.sync(&log.state);
         let certificates = log.assigned(2).routing.certificates;
         certificates.first().map(|it| it.pem.expose().to_vec())

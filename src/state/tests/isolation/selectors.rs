@@ -56,7 +56,7 @@ fn container_labels_override_those_of_the_service_except_its_name() {
 }
 
 #[test]
-fn a_member_that_need_not_be_ready_serves_from_its_placement_until_it_is_to_stop() {
+fn publish_not_ready_member_serves_from_placement_until_shutdown() {
     let mut log = cluster();
     log.create(1, app("etcd", "etcd"));
     log.placed(1, 1, 1, 1);

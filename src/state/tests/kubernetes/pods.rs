@@ -12,7 +12,7 @@ use crate::objects::rotation::{NextRoot, RootChange};
 use crate::{Task, TaskMetadata, token_key_document};
 
 /// Returns a Deployment that reads the ConfigMap `settings`, its token and the root certificates.
-fn reader() -> ServiceSpec {
+fn config_reading_deployment() -> ServiceSpec {
     let mut spec = workload(WorkloadKind::Deployment, "h1");
     let volume = json!({
         "Name": "files",
@@ -159,7 +159,7 @@ fn nodes_with_one_host_name_have_different_names() {
 
 #[test]
 fn only_a_document_that_a_pod_reads_changes_assignments() {
-    let mut log = running(reader());
+    let mut log = running(config_reading_deployment());
     let assigned = log.state.touched().assignments();
     for path in [
         "configmaps/team/other",
@@ -192,7 +192,7 @@ fn only_a_document_that_a_pod_reads_changes_assignments() {
 
 #[test]
 fn the_token_key_and_a_new_root_reach_a_running_pod() {
-    let mut log = running(reader());
+    let mut log = running(config_reading_deployment());
     let mut cache = AssignmentCache::default();
     assert_eq!(sent_pod(&log, &mut cache).token, None);
     log.apply(write(
@@ -227,7 +227,7 @@ fn the_token_key_and_a_new_root_reach_a_running_pod() {
 
 #[test]
 fn the_labels_of_one_pod_reach_it_and_its_services() {
-    let mut log = running(reader());
+    let mut log = running(config_reading_deployment());
     let mut cache = AssignmentCache::default();
     accepted(log.apply(write_selector(
         &log.state,
@@ -263,8 +263,8 @@ fn the_labels_of_one_pod_reach_it_and_its_services() {
 }
 
 #[test]
-fn a_write_of_a_pods_labels_does_not_overwrite_one_that_it_has_not_seen() {
-    let mut log = running(reader());
+fn stale_pod_label_write_is_rejected() {
+    let mut log = running(config_reading_deployment());
     let seen = log.state.index();
     let label = |key: &str| {
         let metadata = Box::new(TaskMetadata {

@@ -129,7 +129,7 @@ fn a_secret_exists_for_as_long_as_a_route_uses_it() {
 #[test]
 fn a_secret_exists_for_as_long_as_a_webhook_uses_it() {
     let mut log = Log::started();
-    let mut webhook = watching::create_webhook("chat");
+    let mut webhook = monitoring::create_webhook("chat");
     if let Op::CreateWebhook { want, .. } = &mut webhook {
         want.authorization_secret = Some("key".to_owned());
     }

@@ -120,7 +120,7 @@ fn everything_about_routes_needs_level_3() {
         spec: serde_json::from_value(spec).unwrap(),
         login: None,
     };
-    let mut slack = watching::create_webhook("chat");
+    let mut slack = monitoring::create_webhook("chat");
     assert_eq!(slack.needs(), ClusterVersion::SECOND);
     if let Op::CreateWebhook { want, .. } = &mut slack {
         want.format = "slack".parse().unwrap();

@@ -244,10 +244,10 @@ impl Field {
                 optional(value).map(|probe| edit_options(spec, |it| it.liveness_probe = probe))?
             }
             Self::MinAvailable => {
-                optional(value).map(|least| edit_budget(spec, |it| it.min_available = least))?
+                optional(value).map(|min| edit_budget(spec, |it| it.min_available = min))?
             }
             Self::MaxUnavailable => {
-                optional(value).map(|most| edit_budget(spec, |it| it.max_unavailable = most))?
+                optional(value).map(|max| edit_budget(spec, |it| it.max_unavailable = max))?
             }
             Self::Priority => extension::set_priority(spec, value)?,
         }

@@ -105,13 +105,13 @@ fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
             @if let Some((syntax, example)) = field.hint() {
                 p.hint id=(hint_id) { (syntax) ", such as " code { (example) } }
             }
-            (addition(draft, field))
+            (field_extras(draft, field))
         }
     }
 }
 
 /// Renders what belongs to a field but is not in its text.
-fn addition(draft: &Draft<'_>, field: Field) -> Markup {
+fn field_extras(draft: &Draft<'_>, field: Field) -> Markup {
     let image = &draft.base.task_template.container_spec.image;
     html! {
         @if field == Field::Image && familiar_image(image) != image {

@@ -237,7 +237,7 @@ pub(super) fn progress(ctx: &ViewContext, service: &Service) -> Markup {
         return Markup::default();
     };
     let done = wire::service::arrived(service, rollout, &ctx.state);
-    let wanted = wire::service::status(service, &ctx.state).desired_tasks;
+    let desired = wire::service::status(service, &ctx.state).desired_tasks;
     let tone = if rollout.state.is_paused() {
         Tone::Bad
     } else {
@@ -245,8 +245,8 @@ pub(super) fn progress(ctx: &ViewContext, service: &Service) -> Markup {
     };
     let noun = rollout.noun();
     html! {
-        progress max=(wanted.max(1)) value=(done) aria-label={ (noun) " of " (service.name()) } {}
-        " " (state(tone, &format!("{noun}: {done} of {wanted} tasks")))
+        progress max=(desired.max(1)) value=(done) aria-label={ (noun) " of " (service.name()) } {}
+        " " (state(tone, &format!("{noun}: {done} of {desired} tasks")))
         @if !rollout.message.is_empty() { span.next { " " (rollout.message) } }
     }
 }

@@ -32,8 +32,11 @@ fn container(container: ContainerRef<'_>) -> Markup {
     let variables = variables.chain(options.variables.iter().map(variable));
     let mounts = options.volume_mounts.iter().map(|it| {
         let access = if it.read_only { " (read-only)" } else { "" };
-        let below = if it.sub_path.is_empty() { "" } else { "/" };
-        format!("{}{below}{} at {}{access}", it.name, it.sub_path, it.target)
+        let separator = if it.sub_path.is_empty() { "" } else { "/" };
+        format!(
+            "{}{separator}{} at {}{access}",
+            it.name, it.sub_path, it.target
+        )
     });
     let ports = options.ports.iter();
     let ports = ports.map(|it| format!("{}={}/{}", it.name, it.port, it.protocol));

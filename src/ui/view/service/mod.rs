@@ -46,7 +46,7 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
         actions(ctx, service),
         slots(ctx, service),
         explanation_part(ctx),
-        routed(ctx, service),
+        routes_part(ctx, service),
     ];
     parts.extend(containers::part(&service.spec));
     parts.extend([
@@ -61,7 +61,7 @@ pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
         revisions(ctx, service),
     ]);
     RenderedView {
-        shape: "columns",
+        layout_class: "columns",
         ..RenderedView::new(format!("Service {}", service.name()), parts)
     }
 }
@@ -83,7 +83,7 @@ fn actions(ctx: &ViewContext, service: &Service) -> Part {
     Part::plain("actions", body)
 }
 
-fn routed(ctx: &ViewContext, service: &Service) -> Part {
+fn routes_part(ctx: &ViewContext, service: &Service) -> Part {
     let all = &ctx.data.routes.routes;
     let shown = &all[..all.len().min(ROUTES)];
     let body = html! {
@@ -100,9 +100,9 @@ fn routed(ctx: &ViewContext, service: &Service) -> Part {
 fn summary(ctx: &ViewContext, service: &Service) -> Part {
     let shown = wire::service::render(service, &ctx.state);
     let spec = &service.spec;
-    let published = |way| {
+    let published = |publish_mode| {
         let ports = &shown.endpoint.ports;
-        let text = ports::published(ports, way, |port| spec.host_ips(port));
+        let text = ports::published(ports, publish_mode, |port| spec.host_ips(port));
         unbroken(&text)
     };
     let files = files_of(spec);

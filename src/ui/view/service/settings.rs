@@ -35,7 +35,7 @@ fn mount(ctx: &ViewContext, mount: &Mount) -> Markup {
     html! {
         code { (mount.target) } ": " (mount.kind.as_deref().unwrap_or("volume")) " "
         @if mount.is_named_volume() { (volume(ctx, &mount.source)) } @else { (mount.source) }
-        @if let Some(below) = mount.sub_path() { ", subpath " (below) }
+        @if let Some(sub_path) = mount.sub_path() { ", subpath " (sub_path) }
         @if mount.read_only { ", read-only" }
     }
 }
@@ -102,14 +102,14 @@ pub(super) fn placement(spec: &ServiceSpec) -> Part {
     let platforms: BTreeSet<String> = platforms
         .map(|it| format!("{}/{}", it.os, it.architecture))
         .collect();
-    let most = Some(placement.max_replicas).filter(|most| *most > 0);
+    let max = Some(placement.max_replicas).filter(|max| *max > 0);
     let body = facts(&[
         ("Strategy", html! { (word(&extension.strategy)) }),
         ("Constraints", joined(&placement.constraints)),
         ("Spread over", joined(spread)),
         ("Near", joined(&extension.affinities)),
         ("Apart from", joined(&extension.anti_affinities)),
-        ("Most tasks per node", joined(most)),
+        ("Most tasks per node", joined(max)),
         ("Platforms", joined(platforms)),
         ("Replaced after", joined(extension.replace_after)),
         ("Tolerations", joined(spec.tolerations())),
@@ -134,8 +134,8 @@ fn priority(spec: &ServiceSpec) -> Markup {
 fn budget(spec: &ServiceSpec) -> Markup {
     let budget = spec.disruption_budget();
     html! {
-        @if let Some(least) = budget.and_then(|it| it.min_available.as_ref()) { "at least " (least) " available" }
-        @if let Some(most) = budget.and_then(|it| it.max_unavailable.as_ref()) { "at most " (most) " unavailable" }
+        @if let Some(min) = budget.and_then(|it| it.min_available.as_ref()) { "at least " (min) " available" }
+        @if let Some(max) = budget.and_then(|it| it.max_unavailable.as_ref()) { "at most " (max) " unavailable" }
     }
 }
 
@@ -153,8 +153,8 @@ fn updates(rolling: Option<&RollingExtension>) -> Markup {
     let settings = rolling.into_iter().flat_map(|it| {
         [
             it.recreate.then(|| "all tasks stop first".to_owned()),
-            it.max_surge.map(|most| format!("surge of {most}")),
-            it.max_unavailable.map(|most| format!("{most} unavailable")),
+            it.max_surge.map(|max| format!("surge of {max}")),
+            it.max_unavailable.map(|max| format!("{max} unavailable")),
         ]
     });
     joined(settings.flatten())

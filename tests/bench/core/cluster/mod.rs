@@ -211,7 +211,7 @@ impl Cluster {
 
     /// Checks that each service's task counts on the eligible nodes differ by at most one.
     pub(crate) fn check_balance(&self) {
-        let wanted: Vec<NodeId> = self
+        let eligible: Vec<NodeId> = self
             .state
             .nodes()
             .filter(|node| {
@@ -223,15 +223,16 @@ impl Cluster {
             .map(|node| node.id)
             .collect();
         for service in self.state.services() {
-            let mut counts: BTreeMap<NodeId, u64> = wanted.iter().map(|node| (*node, 0)).collect();
+            let mut counts: BTreeMap<NodeId, u64> =
+                eligible.iter().map(|node| (*node, 0)).collect();
             for task in self.state.tasks_of(service.id) {
                 let node = task.node.expect("a node");
                 *counts.get_mut(&node).expect("a required node") += 1;
             }
-            let most = counts.values().max();
-            let least = counts.values().min();
-            let apart = most.zip(least).map_or(0, |(most, least)| most - least);
-            assert!(apart <= 1, "{} is uneven", service.name());
+            let max = counts.values().max();
+            let min = counts.values().min();
+            let spread = max.zip(min).map_or(0, |(max, min)| max - min);
+            assert!(spread <= 1, "{} is uneven", service.name());
         }
         for node in self.state.nodes() {
             let used = self.state.usage(node.id).nano_cpus;
@@ -240,7 +241,7 @@ impl Cluster {
     }
 
     /// Fails a task of the n-th service, and measures the time to plan and apply its replacement.
-    pub(crate) fn exit_one(&mut self, n: u64) -> Duration {
+    pub(crate) fn fail_one_task(&mut self, n: u64) -> Duration {
         let task = self.some_task(n);
         let id = task.0;
         let node = task.1;
@@ -321,7 +322,7 @@ impl Cluster {
     }
 
     /// Updates the first service's image and runs until the update completes.
-    pub(crate) fn roll(&mut self) {
+    pub(crate) fn rolling_update(&mut self) {
         let service = self.state.services().next().expect("a service").clone();
         let mut spec = (*service.spec).clone();
         spec.task_template.container_spec.image = "web:2".to_owned();

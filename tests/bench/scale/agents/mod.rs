@@ -109,8 +109,8 @@ impl Agents {
     /// assignment.
     pub(crate) fn in_session_since(&self, term: usize) -> usize {
         let terms = self.terms.get().into_iter().flatten();
-        let least = term.max(1) as u64;
-        terms.filter(|it| it.load(Relaxed) >= least).count()
+        let min_term = term.max(1) as u64;
+        terms.filter(|it| it.load(Relaxed) >= min_term).count()
     }
 
     pub(crate) fn started_tasks(&self) -> usize {

@@ -53,7 +53,7 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
         applied: Stamp::default(),
         tasks: BTreeMap::new(),
     };
-    let mut turn = 0;
+    let mut manager_index = 0;
     let mut failed_dials = 0;
     let mut pause = RETRY_MIN;
     let mut next = None;
@@ -63,8 +63,12 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
         let rounds = (failed_dials / managers.len()).min(DIAL_STEPS_MAX);
         let skipped = unresponsive.filter(|(_, since)| since.elapsed() < SKIP_DURATION);
         let skipped = skipped.map(|(node, _)| node);
-        let in_turn = managers.iter().cycle().skip(turn).take(managers.len());
-        let chosen = { in_turn }.find(|it| Some(it.node) != skipped);
+        let candidates = managers
+            .iter()
+            .cycle()
+            .skip(manager_index)
+            .take(managers.len());
+        let chosen = { candidates }.find(|it| Some(it.node) != skipped);
         let manager = next
             .take()
             .unwrap_or(chosen.unwrap_or(&managers[0]).clone());
@@ -92,7 +96,7 @@ pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
         }
         next = (redirect.flatten()).filter(|it| *it != manager && skipped != Some(it.node));
         if next.is_none() {
-            turn = (turn + 1) % agent.node.managers.len();
+            manager_index = (manager_index + 1) % agent.node.managers.len();
             sleep(pause).await;
         }
         pause = (pause * 2).min(RETRY_MAX);
@@ -227,12 +231,12 @@ async fn send(
     for message in first {
         sender.send(codec::encode(&message)?.into()).await?;
     }
-    let mut beat = interval(HEARTBEAT);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeat = interval(HEARTBEAT);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let message = tokio::select! {
             message = messages.recv() => message.context("the session has ended")?,
-            _ = beat.tick() => ToManager::Heartbeat,
+            _ = heartbeat.tick() => ToManager::Heartbeat,
         };
         sender.send(codec::encode(&message)?.into()).await?;
     }

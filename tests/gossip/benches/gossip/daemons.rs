@@ -235,7 +235,7 @@ impl Daemons {
 fn new_events(journals: &mut [Journal]) -> Result<Vec<Vec<(f64, JournalEvent)>>> {
     let pairs = |journal: &mut Journal| {
         let new_events = journal.new_events()?.into_iter();
-        Ok(new_events.map(|entry| (entry.at, entry.said)).collect())
+        Ok(new_events.map(|entry| (entry.at, entry.kind)).collect())
     };
     journals.iter_mut().map(pairs).collect()
 }

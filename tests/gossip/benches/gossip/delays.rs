@@ -16,42 +16,42 @@ const WAIT_LIMIT: Duration = Duration::from_millis(500);
 
 /// A measurement that runs until `take` is called.
 pub(crate) struct Delays {
-    over: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     echo: JoinHandle<Result<Vec<u64>>>,
     ping: JoinHandle<Result<Vec<u64>>>,
 }
 
 impl Delays {
     pub(crate) fn between(one: &Host, other: &Host) -> Result<Self> {
-        let over = Arc::new(AtomicBool::new(false));
+        let stop = Arc::new(AtomicBool::new(false));
         let server = SocketAddr::from((other.address(), PORT));
         let on = |host: &Host, work: fn(SocketAddr, &AtomicBool) -> Result<Vec<u64>>| {
             let pid = host.pid()?;
-            let over = over.clone();
-            let run = move || testhosts::inside(pid, || work(server, &over));
+            let stop = stop.clone();
+            let run = move || testhosts::inside(pid, || work(server, &stop));
             Ok::<_, anyhow::Error>(thread::spawn(run))
         };
         Ok(Self {
             echo: on(other, echo)?,
             ping: on(one, ping)?,
-            over,
+            stop,
         })
     }
 
     /// Stops measuring and returns the one-way delays in microseconds.
     pub(crate) fn take(self) -> Result<Vec<u64>> {
-        self.over.store(true, Ordering::SeqCst);
-        let ended = |thread: JoinHandle<_>| thread.join().map_err(|_| anyhow!("panicked"))?;
-        ended(self.echo)?;
-        ended(self.ping)
+        self.stop.store(true, Ordering::SeqCst);
+        let join = |thread: JoinHandle<_>| thread.join().map_err(|_| anyhow!("panicked"))?;
+        join(self.echo)?;
+        join(self.ping)
     }
 }
 
-fn echo(here: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
-    let socket = UdpSocket::bind(here)?;
+fn echo(address: SocketAddr, stop: &AtomicBool) -> Result<Vec<u64>> {
+    let socket = UdpSocket::bind(address)?;
     socket.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut packet = [0; 8];
-    while !over.load(Ordering::SeqCst) {
+    while !stop.load(Ordering::SeqCst) {
         if let Ok((length, from)) = socket.recv_from(&mut packet) {
             socket.send_to(&packet[..length], from)?;
         }
@@ -59,21 +59,21 @@ fn echo(here: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
     Ok(Vec::new())
 }
 
-fn ping(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
+fn ping(server: SocketAddr, stop: &AtomicBool) -> Result<Vec<u64>> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.set_read_timeout(Some(WAIT_LIMIT))?;
     let mut delays = Vec::new();
     for number in 0_u64.. {
-        if over.load(Ordering::SeqCst) {
+        if stop.load(Ordering::SeqCst) {
             break;
         }
         thread::sleep(PING_INTERVAL);
         let begin = Instant::now();
-        let mut answer = [0; 8];
+        let mut reply = [0; 8];
         // The echo server may not be listening yet.
         if socket.send_to(&number.to_be_bytes(), server).is_ok()
-            && socket.recv(&mut answer).is_ok()
-            && answer == number.to_be_bytes()
+            && socket.recv(&mut reply).is_ok()
+            && reply == number.to_be_bytes()
         {
             delays.push(begin.elapsed().as_micros() as u64 / 2);
         }

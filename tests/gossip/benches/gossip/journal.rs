@@ -16,7 +16,7 @@ const DAY: f64 = 86_400.0;
 pub(crate) struct Entry {
     /// Seconds since midnight, UTC.
     pub(crate) at: f64,
-    pub(crate) said: JournalEvent,
+    pub(crate) kind: JournalEvent,
 }
 
 /// A gossip event, with node and task IDs as they appear in the log.
@@ -75,7 +75,7 @@ fn entry(line: &str) -> Option<Entry> {
     let output = output.trim_start();
     Some(Entry {
         at,
-        said: event(output)
+        kind: event(output)
             .or_else(|| count(output))
             .or_else(|| down(output))?,
     })

@@ -1,7 +1,7 @@
 //! The baseline: SWIM with memberlist's published LAN defaults and formulas. It is written from
 //! memberlist's description. Message sizes are estimates for MessagePack with 25-character names.
 
-mod belief;
+mod membership;
 mod message;
 mod probe;
 
@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use self::message::{CompoundMessage, MemberInfo, Part, State, Update};
-use crate::dice::{SeededRng, mix};
 use crate::machine::{Action, Machine};
+use crate::rng::{SeededRng, mix};
 use crate::world::{Network, World};
 
 const PROBE: u64 = 1_000_000;
@@ -32,7 +32,7 @@ const PACKET: usize = 1_400;
 #[derive(Debug)]
 pub struct Memberlist {
     me: usize,
-    dice: SeededRng,
+    rng: SeededRng,
     known: Vec<MemberInfo>,
     suspicions: BTreeMap<usize, Suspicion>,
     queue: Vec<Broadcast>,
@@ -73,7 +73,7 @@ struct Probe {
 
 impl Memberlist {
     pub fn start(me: usize, count: usize, seed: u64) -> Self {
-        let mut dice = SeededRng::new(mix(seed ^ mix(me as u64)));
+        let mut rng = SeededRng::new(mix(seed ^ mix(me as u64)));
         let known = MemberInfo {
             incarnation: 1,
             state: State::Alive,
@@ -90,10 +90,10 @@ impl Memberlist {
             probe: None,
             number: 0,
             relays: BTreeMap::new(),
-            next_probe: dice.below(PROBE),
-            next_gossip: dice.below(GOSSIP),
-            next_push_pull: dice.below(push_pull(count)),
-            dice,
+            next_probe: rng.below(PROBE),
+            next_gossip: rng.below(GOSSIP),
+            next_push_pull: rng.below(push_pull(count)),
+            rng,
         }
     }
 
@@ -155,7 +155,7 @@ impl Memberlist {
             if chosen.len() == count {
                 break;
             }
-            let node = self.dice.below(nodes as u64) as usize;
+            let node = self.rng.below(nodes as u64) as usize;
             if node != self.me && is_eligible(&self.known[node]) && !chosen.contains(&node) {
                 chosen.push(node);
             }
@@ -163,8 +163,8 @@ impl Memberlist {
         chosen
     }
 
-    fn exchange(&mut self, to: usize, answer: bool, actions: &mut Vec<Action<CompoundMessage>>) {
-        let state = Part::State(Rc::new(self.known.clone()), answer);
+    fn exchange(&mut self, to: usize, is_reply: bool, actions: &mut Vec<Action<CompoundMessage>>) {
+        let state = Part::State(Rc::new(self.known.clone()), is_reply);
         actions.push(Action::Send {
             to,
             packet: CompoundMessage {
@@ -218,8 +218,8 @@ impl Machine for Memberlist {
                     self.send(target, Part::Ping(mine), actions);
                 }
                 Part::Update(update) => self.apply_update(now, update, actions),
-                Part::State(theirs, answer) => {
-                    if !answer {
+                Part::State(theirs, is_reply) => {
+                    if !is_reply {
                         self.exchange(from, true, actions);
                     }
                     self.merge(now, from, &theirs, actions);

@@ -13,7 +13,7 @@ impl Memberlist {
                 self.at = 0;
                 self.order = (0..self.known.len() as u32).collect();
                 for last in (1..self.order.len()).rev() {
-                    let other = self.dice.below(last as u64 + 1) as usize;
+                    let other = self.rng.below(last as u64 + 1) as usize;
                     self.order.swap(last, other);
                 }
             }

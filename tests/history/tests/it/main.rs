@@ -1,6 +1,6 @@
 //! Tests the checker on histories whose verdict is known.
 
-mod every_order;
+mod brute_force;
+mod generate;
 mod known;
-mod made;
 mod random;

@@ -92,11 +92,11 @@ fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
     ] {
         let [mut ours, mut plain, mut synced, mut down, mut start] = [const { Vec::new() }; 5];
         for round in 0..options.rounds {
-            let still = Case::new(hosts, format!("{label}_{round}"), shape, options.mib)?;
-            let (copy, copy_and_sync) = still.tar_and_nc()?;
+            let idle = Case::new(hosts, format!("{label}_{round}"), shape, options.mib)?;
+            let (copy, copy_and_sync) = idle.tar_and_nc()?;
             plain.push(mib / copy.as_secs_f64());
             synced.push(mib / copy_and_sync.as_secs_f64());
-            ours.push(mib / still.move_volume("")?.total);
+            ours.push(mib / idle.move_volume("")?.total);
             let changing = Case::new(
                 hosts,
                 format!("{label}_{round}_changing"),
@@ -212,8 +212,8 @@ impl<'a> Case<'a> {
         let to = self.target.folder().join("tar");
         fs::create_dir(&to)?;
         let address = self.target.address();
-        let shown = to.display();
-        let listen = format!("timeout 120 nc.openbsd -dl {address} 7000 | tar -xC {shown}");
+        let to_dir = to.display();
+        let listen = format!("timeout 120 nc.openbsd -dl {address} 7000 | tar -xC {to_dir}");
         let send = format!("tar -cC {from} . | nc.openbsd -N {address} 7000");
         let began = thread::scope(|scope| {
             let receiver = scope.spawn(|| self.target.sh(&listen)?.ok());
@@ -228,9 +228,9 @@ impl<'a> Case<'a> {
             received.map(|_| began)
         })?;
         let copied = began.elapsed();
-        self.target.sh(&format!("sync -f {shown}"))?.ok()?;
+        self.target.sh(&format!("sync -f {to_dir}"))?.ok()?;
         let synced = began.elapsed();
-        self.target.sh(&format!("rm -r {shown} && sync"))?.ok()?;
+        self.target.sh(&format!("rm -r {to_dir} && sync"))?.ok()?;
         Ok((copied, synced))
     }
 

@@ -34,7 +34,7 @@ struct Outcomes {
 }
 
 /// Runs `work` under load, and fails if any request does. `root` is the certificates' CA.
-pub(super) fn loses_nothing(
+pub(super) fn check_no_request_lost(
     hosts: &Hosts,
     root: &str,
     what: &str,

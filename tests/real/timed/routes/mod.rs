@@ -10,8 +10,8 @@ use std::net::TcpStream;
 use anyhow::{Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_2, eventually};
 
-use self::load::{HOST, loses_nothing};
-use crate::real::routes::{all_answer, create_web, swarmr};
+use self::load::{HOST, check_no_request_lost};
+use crate::real::routes::{create_web, swarmr, wait_until_all_nodes_serve};
 use crate::real::{WAIT_LIMIT, cluster, tolerate_daemon_restarts};
 
 /// Accepts a WebSocket handshake with the key of RFC 6455's example, and then echoes all bytes.
@@ -23,10 +23,10 @@ exec cat"#;
 #[test]
 fn no_request_is_lost_in_an_update_a_daemon_restart_or_a_proxy_upgrade() {
     let hosts = cluster(3).unwrap();
-    survives(&hosts).unwrap();
+    check_update_restart_and_upgrade(&hosts).unwrap();
 }
 
-fn survives(hosts: &Hosts) -> Result<()> {
+fn check_update_restart_and_upgrade(hosts: &Hosts) -> Result<()> {
     let first = &hosts[0];
     tolerate_daemon_restarts(first)?;
     create_web(first, &format!("--replicas 3 --route {HOST}=80"))?;
@@ -34,10 +34,10 @@ fn survives(hosts: &Hosts) -> Result<()> {
     let command = format!("{create} {IMAGE_TOOLS} nc -ll -p 80 -e sh -c");
     let words: Vec<&str> = command.split(' ').chain([ECHO]).collect();
     first.swarmr(&words)?.ok()?;
-    all_answer(hosts, &format!("--insecure https://{HOST}/"))?;
+    wait_until_all_nodes_serve(hosts, &format!("--insecure https://{HOST}/"))?;
     let root = swarmr(first, "route ca")?;
 
-    loses_nothing(hosts, &root, "a rolling update", || {
+    check_no_request_lost(hosts, &root, "a rolling update", || {
         let update = "service update --quiet --no-resolve-image --image";
         swarmr(first, &format!("{update} {IMAGE_WEB_2} web")).map(drop)
     })?;
@@ -50,7 +50,7 @@ fn survives(hosts: &Hosts) -> Result<()> {
     let mut sockets = sockets.collect::<Result<Vec<_>>>()?;
     let before = proxies(hosts);
     ensure!(before.len() == 3, "{before:?}");
-    loses_nothing(hosts, &root, "daemon restarts", || {
+    check_no_request_lost(hosts, &root, "daemon restarts", || {
         hosts.each(Host::kill_daemon)?;
         sockets.iter_mut().try_for_each(echoes)?;
         hosts.each(|host| host.start_daemon(&[]))?;
@@ -62,7 +62,7 @@ fn survives(hosts: &Hosts) -> Result<()> {
 
     let copy = first.folder().join("swarmr");
     fs::copy(env!("CARGO_BIN_EXE_swarmr"), &copy)?;
-    loses_nothing(hosts, &root, "proxy upgrades", || {
+    check_no_request_lost(hosts, &root, "proxy upgrades", || {
         for host in hosts.iter() {
             host.replace_program(&copy)?;
             restart(hosts, host)?;

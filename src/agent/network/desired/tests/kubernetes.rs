@@ -8,7 +8,7 @@ use swarmr_state::assignment::{
 use super::*;
 
 /// Returns a Service of the namespace `team` with the members of [`selectors::selector`].
-fn owned(name: &str, last: Option<u8>) -> AssignedSelector {
+fn kubernetes_service(name: &str, last: Option<u8>) -> AssignedSelector {
     let mut selector = AssignedSelector {
         name: format!("team_{name}"),
         namespace: "team".to_owned(),
@@ -60,18 +60,18 @@ fn resolve(assignment: &Assignment, namespace: &str, name: &str, kind: Kind) -> 
 fn the_zone_has_the_records_of_kubernetes() {
     let external = AssignedSelector {
         external_name: "db.example.com".to_owned(),
-        ..owned("db", None)
+        ..kubernetes_service("db", None)
     };
     let idle = AssignedSelector {
         members: Vec::new(),
-        ..owned("idle", None)
+        ..kubernetes_service("idle", None)
     };
     let services = vec![
         external,
         idle,
-        owned("peers", None),
-        owned("web", Some(110)),
-        owned("web.lb", Some(111)),
+        kubernetes_service("peers", None),
+        kubernetes_service("web", Some(110)),
+        kubernetes_service("web.lb", Some(111)),
     ];
     let assignment = with_pods(services);
     for (name, kind, expected) in [
@@ -115,7 +115,7 @@ fn the_zone_has_the_records_of_kubernetes() {
 
 #[test]
 fn short_names_stay_in_their_namespace_and_never_shadow_the_zone() {
-    let mut assignment = with_pods(vec![owned("shop", Some(110))]);
+    let mut assignment = with_pods(vec![kubernetes_service("shop", Some(110))]);
     assignment.networks[0].services[1].aliases = vec!["shop.team.svc.cluster.local".to_owned()];
     for (name, default, team) in [
         ("shop", "Forward", "110"),
@@ -138,7 +138,7 @@ fn a_network_without_kubernetes_has_no_zone() {
 
 #[test]
 fn a_service_without_ports_refuses_connections() {
-    let mut service = owned("web", Some(110));
+    let mut service = kubernetes_service("web", Some(110));
     service.ports.clear();
     let balance = desired_state_of(&with_pods(vec![service])).balance;
     let vip = balance.vips.iter().find(|it| it.address == ip(1, 110));
@@ -147,7 +147,7 @@ fn a_service_without_ports_refuses_connections() {
 
 #[test]
 fn a_node_port_with_members_on_the_host_network_is_relayed() {
-    let mut service = owned("exporter", Some(110));
+    let mut service = kubernetes_service("exporter", Some(110));
     service.ports[0].published = Some(30_000);
     let balance = desired_state_of(&with_pods(vec![service.clone()])).balance;
     assert!(balance.relayed_ports.is_empty() && !balance.vip_ports[0].to_nodes);
@@ -158,12 +158,12 @@ fn a_node_port_with_members_on_the_host_network_is_relayed() {
 
 /// Returns a cluster whose two nodes are managers, and whose API is at port 443 of `.110`.
 fn with_api() -> Assignment {
-    let mut service = owned("kubernetes", Some(110));
+    let mut service = kubernetes_service("kubernetes", Some(110));
     service.api_server = true;
     service.members = Vec::new();
     service.ports[0].port = 443;
     let mut assignment = with_pods(vec![service]);
-    for (node, last) in [(HERE, 1), (THERE, 2)] {
+    for (node, last) in [(LOCAL_NODE, 1), (REMOTE_NODE, 2)] {
         let addr = format!("192.0.2.{last}:2377");
         assignment.managers.push(ManagerAddr { node, addr });
         assignment
@@ -176,18 +176,24 @@ fn with_api() -> Assignment {
 #[test]
 fn the_api_is_served_by_the_most_responsive_managers() {
     let backends = |silent: &[(NodeId, PeerFailure)]| {
-        let out = Exclusions {
+        let exclusions = Exclusions {
             silent: silent.iter().copied().collect(),
             ..Exclusions::default()
         };
-        let balance = desired_state(&with_api(), &out, &Underlay::default()).balance;
+        let balance = desired_state(&with_api(), &exclusions, &Underlay::default()).balance;
         let port = &balance.vip_ports[0];
         assert!(port.to_nodes && port.port == 443);
         Vec::from_iter(port.backends.iter().map(|it| (it.0.octets()[3], it.1)))
     };
     assert_eq!(backends(&[]), [(1, 6443), (2, 6443)]);
-    assert_eq!(backends(&[(THERE, PeerFailure::Suspected)]), [(1, 6443)]);
-    let both = [(HERE, PeerFailure::Gone), (THERE, PeerFailure::Suspected)];
+    assert_eq!(
+        backends(&[(REMOTE_NODE, PeerFailure::Suspected)]),
+        [(1, 6443)]
+    );
+    let both = [
+        (LOCAL_NODE, PeerFailure::Gone),
+        (REMOTE_NODE, PeerFailure::Suspected),
+    ];
     assert_eq!(backends(&both), [(2, 6443)]);
 }
 

@@ -20,8 +20,8 @@ use swarmr_state::objects::tunnel::{AssignedTunnel, TunnelEnd, TunnelKey, Tunnel
 use super::super::gossip_health::{GossipHealth, tasks_to_announce};
 use super::*;
 
-const HERE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
-const THERE: NodeId = NodeId::from_bits(2);
+const LOCAL_NODE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
+const REMOTE_NODE: NodeId = NodeId::from_bits(2);
 const APP: NetworkId = NetworkId::from_bits(11);
 const DB: NetworkId = NetworkId::from_bits(12);
 
@@ -74,7 +74,7 @@ fn network(id: NetworkId, name: &str, third: u8, services: Vec<NetworkService>) 
         encrypted: false,
         mtu: None,
         peers: vec![Peer {
-            node: THERE,
+            node: REMOTE_NODE,
             vtep: Ipv4Addr::new(192, 0, 2, 2),
             gateway: ip(third, 4),
         }],
@@ -98,12 +98,12 @@ pub(crate) fn assignment() -> Assignment {
     let mut web = service("web", Some(ip(1, 100)));
     web.aliases = vec!["www".to_owned()];
     web.endpoints = vec![
-        endpoint(1, 1, HERE, true),
-        endpoint(2, 1, THERE, true),
-        endpoint(3, 1, HERE, false),
+        endpoint(1, 1, LOCAL_NODE, true),
+        endpoint(2, 1, REMOTE_NODE, true),
+        endpoint(3, 1, LOCAL_NODE, false),
     ];
     let mut db = service("db", None);
-    db.endpoints = vec![endpoint(4, 2, HERE, true)];
+    db.endpoints = vec![endpoint(4, 2, LOCAL_NODE, true)];
     let task = |number: u64, networks: &[(NetworkId, u8)]| AssignedTask {
         delay: None,
         id: TaskId::from_bits(u128::from(number)),
@@ -126,7 +126,7 @@ pub(crate) fn assignment() -> Assignment {
         default_log_driver: None,
         stamp: Stamp::default(),
         cluster: ClusterId::from_bits(1),
-        node: HERE,
+        node: LOCAL_NODE,
         role: Role::Worker,
         managers: Vec::new(),
         files: Vec::new(),
@@ -201,14 +201,14 @@ fn desired_state_of(assignment: &Assignment) -> NetworkWants {
     desired_state(assignment, &Exclusions::default(), &Underlay::default())
 }
 
-fn names(wants: &NetworkWants, index: usize, name: &str) -> Option<Vec<IpAddr>> {
-    wants.dns.networks[index].names.get(name).cloned()
+fn names(desired: &NetworkWants, index: usize, name: &str) -> Option<Vec<IpAddr>> {
+    desired.dns.networks[index].names.get(name).cloned()
 }
 
 #[test]
 fn overlay_lists_peers_and_their_endpoints() {
-    let wants = default_desired_state();
-    let app = &wants.overlay.networks[0];
+    let desired = default_desired_state();
+    let app = &desired.overlay.networks[0];
     assert_eq!(app.bridge, bridge_name(APP));
     assert_eq!((app.vni, app.port, app.mtu), (4097, 4789, 1450));
     assert_eq!(app.local_vtep, Ipv4Addr::new(192, 0, 2, 1));
@@ -225,14 +225,14 @@ fn overlay_lists_peers_and_their_endpoints() {
 #[test]
 fn dead_local_task_is_excluded_but_keeps_its_address() {
     let dead = BTreeSet::from([TaskId::from_bits(1), TaskId::from_bits(4)]);
-    let wants = desired_state(&assignment(), &out(&dead), &Underlay::default());
-    assert_eq!(wants.balance.vips[0].backends, [ip(1, 22)]);
-    assert_eq!(wants.balance.published[0].backends, [ip(1, 22)]);
-    assert_eq!(names(&wants, 0, "tasks.web").unwrap(), [ip(1, 22)]);
-    assert!(names(&wants, 0, "web.1").unwrap().is_empty());
-    assert!(names(&wants, 1, "db").unwrap().is_empty());
+    let desired = desired_state(&assignment(), &out(&dead), &Underlay::default());
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 22)]);
+    assert_eq!(desired.balance.published[0].backends, [ip(1, 22)]);
+    assert_eq!(names(&desired, 0, "tasks.web").unwrap(), [ip(1, 22)]);
+    assert!(names(&desired, 0, "web.1").unwrap().is_empty());
+    assert!(names(&desired, 1, "db").unwrap().is_empty());
     assert!(
-        wants.dns.networks[0]
+        desired.dns.networks[0]
             .pointers
             .contains_key(&IpAddr::from(ip(1, 21)))
     );
@@ -242,9 +242,9 @@ fn dead_local_task_is_excluded_but_keeps_its_address() {
 fn a_network_may_choose_its_mtu() {
     let mut assignment = assignment();
     assignment.networks[0].mtu = Some(8950);
-    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
-    assert_eq!(wants.overlay.networks[0].mtu, 8950);
-    assert_eq!(wants.overlay.networks[1].mtu, 1450);
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    assert_eq!(desired.overlay.networks[0].mtu, 8950);
+    assert_eq!(desired.overlay.networks[1].mtu, 1450);
 }
 
 #[test]
@@ -254,16 +254,19 @@ fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
         ..Exclusions::default()
     };
     for peer_failure in [PeerFailure::Suspected, PeerFailure::Gone] {
-        let wants = desired_state(
+        let desired = desired_state(
             &assignment(),
-            &silent(THERE, peer_failure),
+            &silent(REMOTE_NODE, peer_failure),
             &Underlay::default(),
         );
-        assert_eq!(wants.balance.vips[0].backends, [ip(1, 21)]);
-        assert_eq!(wants.balance.published[0].backends, [ip(1, 21)]);
-        assert_eq!(names(&wants, 0, "tasks.web"), Some(vec![ip(1, 21).into()]));
-        assert_eq!(names(&wants, 0, "web.2"), Some(Vec::new()));
-        assert!(wants.balance.held.contains(ip(1, 22)), "it was cut off");
+        assert_eq!(desired.balance.vips[0].backends, [ip(1, 21)]);
+        assert_eq!(desired.balance.published[0].backends, [ip(1, 21)]);
+        assert_eq!(
+            names(&desired, 0, "tasks.web"),
+            Some(vec![ip(1, 21).into()])
+        );
+        assert_eq!(names(&desired, 0, "web.2"), Some(Vec::new()));
+        assert!(desired.balance.held.contains(ip(1, 22)), "it was cut off");
     }
 }
 
@@ -271,16 +274,16 @@ fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
 fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
     let out = |peer_failure| Exclusions {
         dead: BTreeSet::from([TaskId::from_bits(1)]),
-        silent: BTreeMap::from([(THERE, peer_failure)]),
+        silent: BTreeMap::from([(REMOTE_NODE, peer_failure)]),
         ..Exclusions::default()
     };
     for (peer_failure, expected) in [
         (PeerFailure::Suspected, vec![ip(1, 22)]),
         (PeerFailure::Gone, Vec::new()),
     ] {
-        let wants = desired_state(&assignment(), &out(peer_failure), &Underlay::default());
-        assert_eq!(wants.balance.vips[0].backends, expected);
-        assert_eq!(wants.balance.published[0].backends, expected);
+        let desired = desired_state(&assignment(), &out(peer_failure), &Underlay::default());
+        assert_eq!(desired.balance.vips[0].backends, expected);
+        assert_eq!(desired.balance.published[0].backends, expected);
     }
 }
 
@@ -288,8 +291,12 @@ fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
 fn nodes_are_authoritative_only_for_their_own_tasks() {
     let task = |bits| TaskId::from_bits(bits);
     let gossip = GossipHealth {
-        nodes: BTreeMap::from([(HERE, PeerFailure::Gone)]),
-        dead: BTreeSet::from([(THERE, task(2)), (THERE, task(1)), (HERE, task(4))]),
+        nodes: BTreeMap::from([(LOCAL_NODE, PeerFailure::Gone)]),
+        dead: BTreeSet::from([
+            (REMOTE_NODE, task(2)),
+            (REMOTE_NODE, task(1)),
+            (LOCAL_NODE, task(4)),
+        ]),
     };
     let out = Exclusions::new(BTreeSet::new(), &gossip, &assignment());
     assert_eq!(out.dead, BTreeSet::from([task(2)]));
@@ -310,7 +317,7 @@ fn only_encrypted_networks_use_the_tunnels() {
     assignment.networks[0].peers[0].vtep = inside;
     let key = TunnelKey::try_from("ab".repeat(32)).unwrap();
     let peer = |addr, end| TunnelPeer {
-        node: THERE,
+        node: REMOTE_NODE,
         addr,
         data_path_addr: Ipv4Addr::new(192, 0, 2, 2),
         end,
@@ -328,9 +335,9 @@ fn only_encrypted_networks_use_the_tunnels() {
             peer(Ipv4Addr::new(240, 83, 0, 3), None),
         ],
     });
-    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
 
-    let [app, db] = &wants.overlay.networks[..] else {
+    let [app, db] = &desired.overlay.networks[..] else {
         panic!("not two networks");
     };
     assert_eq!(app.underlay.as_deref(), Some(DEVICE));
@@ -341,7 +348,7 @@ fn only_encrypted_networks_use_the_tunnels() {
     assert_eq!(db.local_vtep, Ipv4Addr::new(192, 0, 2, 1));
     assert_eq!(db.mtu, 1450);
 
-    let tunnel = wants.tunnel.unwrap();
+    let tunnel = desired.tunnel.unwrap();
     assert_eq!((tunnel.mtu, tunnel.port), (1440, 2378));
     let [only] = &tunnel.peers[..] else {
         panic!("one peer is known: {:?}", tunnel.peers);

@@ -7,21 +7,21 @@ use super::*;
 
 #[test]
 fn names_resolve_to_virtual_addresses_tasks_and_slots() {
-    let wants = default_desired_state();
+    let desired = default_desired_state();
     for name in ["web", "www"] {
-        assert_eq!(names(&wants, 0, name).unwrap(), [ip(1, 100)]);
+        assert_eq!(names(&desired, 0, name).unwrap(), [ip(1, 100)]);
         let tasks = format!("tasks.{name}");
-        assert_eq!(names(&wants, 0, &tasks).unwrap(), [ip(1, 21), ip(1, 22)]);
+        assert_eq!(names(&desired, 0, &tasks).unwrap(), [ip(1, 21), ip(1, 22)]);
     }
-    assert_eq!(names(&wants, 0, "web.2").unwrap(), [ip(1, 22)]);
+    assert_eq!(names(&desired, 0, "web.2").unwrap(), [ip(1, 22)]);
     let container = format!("web.1.{}", TaskId::from_bits(1));
-    assert_eq!(names(&wants, 0, &container).unwrap(), [ip(1, 21)]);
+    assert_eq!(names(&desired, 0, &container).unwrap(), [ip(1, 21)]);
     // The name exists, but has no address while the task is not serving.
-    assert!(names(&wants, 0, "web.3").unwrap().is_empty());
+    assert!(names(&desired, 0, "web.3").unwrap().is_empty());
     // Without a VIP, the name resolves to the tasks.
-    assert_eq!(names(&wants, 1, "db").unwrap(), [ip(2, 24)]);
-    assert_eq!(names(&wants, 1, "web"), None);
-    let pointers = &wants.dns.networks[0].pointers;
+    assert_eq!(names(&desired, 1, "db").unwrap(), [ip(2, 24)]);
+    assert_eq!(names(&desired, 1, "web"), None);
+    let pointers = &desired.dns.networks[0].pointers;
     assert_eq!(pointers[&ip(1, 100).into()], "web");
     assert_eq!(pointers[&ip(1, 21).into()], container);
 }
@@ -36,18 +36,18 @@ fn ports_list_the_tasks_that_serve_them() {
     }];
     let dead = BTreeSet::from([TaskId::from_bits(1)]);
     let served = |dead: &BTreeSet<TaskId>| {
-        let wants = desired_state(&assignment, &out(dead), &Underlay::default());
-        wants.dns.networks[0].served.clone()
+        let desired = desired_state(&assignment, &out(dead), &Underlay::default());
+        desired.dns.networks[0].served.clone()
     };
-    let place = |task: u64| Served {
+    let srv_record = |task: u64| Served {
         target: format!("web.{task}.{}", TaskId::from_bits(u128::from(task))),
         port: 80,
     };
     let all = served(&BTreeSet::new());
     for name in ["_80._tcp.web", "_http._tcp.web", "_http._tcp.www"] {
-        assert_eq!(all[name], [place(1), place(2)], "{name}");
+        assert_eq!(all[name], [srv_record(1), srv_record(2)], "{name}");
     }
-    assert_eq!(served(&dead)["_80._tcp.web"], [place(2)]);
+    assert_eq!(served(&dead)["_80._tcp.web"], [srv_record(2)]);
 }
 
 #[test]
@@ -56,8 +56,8 @@ fn shared_alias_resolves_to_both_services() {
     let mut api = service("api", Some(ip(1, 101)));
     api.aliases = vec!["www".to_owned()];
     assignment.networks[0].services.push(api);
-    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
-    assert_eq!(names(&wants, 0, "www").unwrap(), [ip(1, 100), ip(1, 101)]);
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    assert_eq!(names(&desired, 0, "www").unwrap(), [ip(1, 100), ip(1, 101)]);
 }
 
 #[test]
@@ -69,12 +69,12 @@ fn dns_callers_map_every_address_of_current_tasks_only() {
     stopped.want = DesiredPhase::Stopped;
     stopped.attachments.truncate(1);
     assignment.tasks.push(stopped);
-    let wants = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
+    let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let both = [APP.to_string(), DB.to_string()];
-    assert_eq!(wants.dns.callers[&ip(1, 21)], both);
-    assert_eq!(wants.dns.callers[&ip(2, 21)], both);
-    assert_eq!(wants.dns.callers[&ip(1, 23)], [APP.to_string()]);
-    assert!(!wants.dns.callers.contains_key(&ip(1, 22)));
+    assert_eq!(desired.dns.callers[&ip(1, 21)], both);
+    assert_eq!(desired.dns.callers[&ip(2, 21)], both);
+    assert_eq!(desired.dns.callers[&ip(1, 23)], [APP.to_string()]);
+    assert!(!desired.dns.callers.contains_key(&ip(1, 22)));
 }
 
 #[test]
@@ -82,16 +82,16 @@ fn names_are_dual_stack_on_ipv6_networks_except_the_mesh() {
     let mut assignment = assignment();
     let app = &mut assignment.networks[0];
     app.subnet6 = Some("fd00:1::/64".parse().unwrap());
-    let six = |last: u16| IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, last]);
+    let ipv6 = |last: u16| IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, last]);
     let desired = desired_state(&assignment, &Exclusions::default(), &Underlay::default());
     let subnet6 = desired.overlay.networks[0].subnet6;
     assert_eq!(subnet6.unwrap().to_string(), "fd00:1::/64");
     assert_eq!(desired.overlay.networks[1].subnet6, None);
-    let both = vec![ip(1, 100).into(), six(100)];
+    let both = vec![ip(1, 100).into(), ipv6(100)];
     assert_eq!(names(&desired, 0, "web"), Some(both));
-    let tasks = vec![ip(1, 21).into(), ip(1, 22).into(), six(21), six(22)];
+    let tasks = vec![ip(1, 21).into(), ip(1, 22).into(), ipv6(21), ipv6(22)];
     assert_eq!(names(&desired, 0, "tasks.web"), Some(tasks));
-    assert_eq!(desired.dns.networks[0].pointers[&six(100)], "web");
+    assert_eq!(desired.dns.networks[0].pointers[&ipv6(100)], "web");
     assert_eq!(desired.balance.published[0].backends6, [ip(1, 22)]);
 
     assignment.networks[0].ingress = true;
@@ -160,7 +160,7 @@ fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name
         running: true,
     };
     let mut assignment = assignment();
-    assignment.networks[0].containers = vec![(THERE, container)];
+    assignment.networks[0].containers = vec![(REMOTE_NODE, container)];
     let desired = desired_state_of(&assignment);
     assert_eq!(names(&desired, 0, "debug"), Some(addresses(1, &[50])));
     assert_eq!(names(&desired, 0, "web"), Some(addresses(1, &[100])));

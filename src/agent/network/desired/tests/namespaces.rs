@@ -8,7 +8,7 @@ use crate::network::names::stack_key;
 /// A service with the VIP `.LAST`, the alias `db`, and a local task at `.LAST - 80` whose host name
 /// is `host-NAME`.
 fn member(namespace: &str, name: &str, last: u8) -> NetworkService {
-    let mut task = endpoint(u64::from(last - 100), 1, HERE, true);
+    let mut task = endpoint(u64::from(last - 100), 1, LOCAL_NODE, true);
     task.slot = Slot::Replica(1);
     task.hostname = format!("host-{}", name.replace('_', "-"));
     NetworkService {
@@ -56,7 +56,7 @@ fn a_service_has_its_short_name_on_its_own_network() {
 }
 
 #[test]
-fn on_a_shared_network_others_see_only_qualified_names_and_the_owners() {
+fn shared_network_exposes_only_qualified_and_owner_names() {
     let services = vec![
         member("", "cache", 101),
         member("team", "team_web", 102),

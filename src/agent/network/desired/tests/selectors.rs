@@ -38,22 +38,22 @@ pub(super) fn selector() -> AssignedSelector {
             masquerade: false,
         }],
         members: vec![
-            member(1, HERE, true),
-            member(2, THERE, true),
-            member(3, HERE, false),
+            member(1, LOCAL_NODE, true),
+            member(2, REMOTE_NODE, true),
+            member(3, LOCAL_NODE, false),
         ],
     }
 }
 
-fn wants_with(selector: AssignedSelector, out: &Exclusions) -> NetworkWants {
+fn desired_state_with(selector: AssignedSelector, out: &Exclusions) -> NetworkWants {
     let mut assignment = assignment();
     assignment.networks[0].subnet6 = Some("fd00:1::/64".parse().unwrap());
     assignment.selectors = vec![Arc::new(selector)];
     desired_state(&assignment, out, &Underlay::default())
 }
 
-fn ipv4_names(wants: &NetworkWants, name: &str) -> Vec<IpAddr> {
-    let all = names(wants, 0, name).into_iter().flatten();
+fn ipv4_names(desired: &NetworkWants, name: &str) -> Vec<IpAddr> {
+    let all = names(desired, 0, name).into_iter().flatten();
     all.filter(IpAddr::is_ipv4).collect()
 }
 
@@ -64,22 +64,22 @@ fn served(target: &str, port: u16) -> Served {
 
 #[test]
 fn mapped_ports_lead_to_each_serving_members_target() {
-    let wants = wants_with(selector(), &Exclusions::default());
+    let desired = desired_state_with(selector(), &Exclusions::default());
     let targets = [(ip(1, 21), 8081), (ip(1, 22), 8082)];
-    let port = &wants.balance.vip_ports[0];
+    let port = &desired.balance.vip_ports[0];
     assert_eq!((port.address, port.port), (ip(1, 110), 80));
     assert_eq!(port.backends, targets);
-    assert!(wants.balance.vips[1].backends.is_empty());
-    assert!(wants.overlay.networks[0].vips.contains(&ip(1, 110)));
-    let published = &wants.balance.published[1];
+    assert!(desired.balance.vips[1].backends.is_empty());
+    assert!(desired.overlay.networks[0].vips.contains(&ip(1, 110)));
+    let published = &desired.balance.published[1];
     assert_eq!(
         (published.port, &published.targets[..]),
         (8000, &targets[..])
     );
     assert_eq!((published.service, published.target_port), (ip(1, 110), 80));
     assert_eq!(published.backends6, [ip(1, 22)]);
-    assert_eq!(ipv4_names(&wants, "store"), addresses(1, &[110]));
-    let records = &wants.dns.networks[0].served;
+    assert_eq!(ipv4_names(&desired, "store"), addresses(1, &[110]));
+    let records = &desired.dns.networks[0].served;
     assert_eq!(records["_http._tcp.shop"], [served("shop", 80)]);
 }
 
@@ -87,7 +87,7 @@ fn mapped_ports_lead_to_each_serving_members_target() {
 fn without_ports_the_whole_address_is_balanced() {
     let mut selector = selector();
     selector.ports.clear();
-    let balance = wants_with(selector, &Exclusions::default()).balance;
+    let balance = desired_state_with(selector, &Exclusions::default()).balance;
     assert_eq!(balance.vips[1].backends, [ip(1, 21), ip(1, 22)]);
     assert!(balance.vip_ports.is_empty());
 }
@@ -97,22 +97,25 @@ fn a_headless_name_resolves_to_the_serving_members() {
     let mut selector = selector();
     selector.address = None;
     selector.members[1].hostname.clear();
-    let wants = wants_with(selector, &Exclusions::default());
-    assert_eq!(ipv4_names(&wants, "shop"), addresses(1, &[21, 22]));
-    assert_eq!(ipv4_names(&wants, "web-1.shop"), addresses(1, &[21]));
-    assert_eq!(ipv4_names(&wants, "10-0-1-22.shop"), addresses(1, &[22]));
-    assert_eq!(names(&wants, 0, "web-3.shop"), None);
+    let desired = desired_state_with(selector, &Exclusions::default());
+    assert_eq!(ipv4_names(&desired, "shop"), addresses(1, &[21, 22]));
+    assert_eq!(ipv4_names(&desired, "web-1.shop"), addresses(1, &[21]));
+    assert_eq!(ipv4_names(&desired, "10-0-1-22.shop"), addresses(1, &[22]));
+    assert_eq!(names(&desired, 0, "web-3.shop"), None);
     assert_eq!(
-        wants.dns.networks[0].served["_http._tcp.shop"],
+        desired.dns.networks[0].served["_http._tcp.shop"],
         [served("10-0-1-22.shop", 8082), served("web-1.shop", 8081)]
     );
-    assert!(wants.balance.vip_ports.is_empty());
+    assert!(desired.balance.vip_ports.is_empty());
 }
 
 #[test]
 fn failed_members_and_those_without_the_port_are_left_out() {
     let backends = |selector, out: &Exclusions| {
-        let port = wants_with(selector, out).balance.vip_ports.remove(0);
+        let port = desired_state_with(selector, out)
+            .balance
+            .vip_ports
+            .remove(0);
         Vec::from_iter(port.backends.iter().map(|it| it.0.octets()[3]))
     };
     let first = BTreeSet::from([TaskId::from_bits(1)]);
@@ -128,7 +131,7 @@ fn failed_members_and_those_without_the_port_are_left_out() {
     };
     assert_eq!(backends(publishing, &unready), [21, 22]);
     let suspected = Exclusions {
-        silent: [(THERE, PeerFailure::Suspected)].into(),
+        silent: [(REMOTE_NODE, PeerFailure::Suspected)].into(),
         ..Exclusions::default()
     };
     assert_eq!(backends(selector(), &suspected), [21]);

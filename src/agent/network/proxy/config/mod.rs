@@ -12,11 +12,11 @@ use swarmr_state::assignment::{AssignedRoute, Assignment, RouteBackend};
 use crate::network::backend_selection;
 use crate::network::gossip_health::{Exclusions, PeerFailure};
 
-/// Returns the configuration, or `None` if there are no routes. Backends that `out` excludes, and
+/// Returns the configuration, or `None` if there are no routes. Backends that `exclusions` excludes, and
 /// those on networks that are not `installed`, get no requests.
 pub(super) fn proxy_config(
     assignment: &Assignment,
-    out: &Exclusions,
+    exclusions: &Exclusions,
     installed: &BTreeSet<NetworkId>,
 ) -> Option<Config> {
     let routing = &assignment.routing;
@@ -33,7 +33,7 @@ pub(super) fn proxy_config(
             .filter(|it| it.prefer_local)
             .map(|_| assignment.node);
         let backends = if installed.contains(&assigned.network) {
-            select_backends(&assigned.backends, out, preferred)
+            select_backends(&assigned.backends, exclusions, preferred)
         } else {
             Vec::new()
         };
@@ -136,16 +136,16 @@ fn target(assigned: &AssignedRoute, backends: &[&RouteBackend]) -> Target {
 /// and those that are not on the `preferred` node, are used only if no other takes requests.
 fn select_backends<'a>(
     all: &'a [RouteBackend],
-    out: &Exclusions,
+    exclusions: &Exclusions,
     preferred: Option<NodeId>,
 ) -> Vec<&'a RouteBackend> {
     let is_alive = |backend: &&RouteBackend| {
-        !out.dead.contains(&backend.task)
-            && !out.unready.contains(&backend.task)
-            && out.silent.get(&backend.node) != Some(&PeerFailure::Gone)
+        !exclusions.dead.contains(&backend.task)
+            && !exclusions.unready.contains(&backend.task)
+            && exclusions.silent.get(&backend.node) != Some(&PeerFailure::Gone)
     };
     let mut chosen: Vec<&RouteBackend> = all.iter().filter(is_alive).collect();
-    prefer(&mut chosen, |node| !out.silent.contains_key(&node));
+    prefer(&mut chosen, |node| !exclusions.silent.contains_key(&node));
     prefer(&mut chosen, |node| Some(node) == preferred);
     chosen
 }

@@ -35,13 +35,13 @@ pub(crate) fn routed(routes: &[&str]) -> Assignment {
     assignment
 }
 
-fn config_without(assignment: &Assignment, out: &Exclusions) -> Config {
+fn config_excluding(assignment: &Assignment, exclusions: &Exclusions) -> Config {
     let installed = assignment.networks.iter().map(|it| it.id).collect();
-    proxy_config(assignment, out, &installed).unwrap()
+    proxy_config(assignment, exclusions, &installed).unwrap()
 }
 
 fn routes(assignment: &Assignment) -> Vec<Route> {
-    config_without(assignment, &Exclusions::default()).routes
+    config_excluding(assignment, &Exclusions::default()).routes
 }
 
 fn addresses(config: &Config) -> Vec<String> {
@@ -59,7 +59,7 @@ fn without_routes_there_is_no_configuration() {
 fn an_exact_route_is_separate_and_a_member_has_its_own_port() {
     let mut assignment = routed(&["shop.test/api=80", "shop.test/api=80,exact"]);
     assignment.routing.routes[0].backends[0].targets = vec![(80, 9090)];
-    let config = config_without(&assignment, &Exclusions::default());
+    let config = config_excluding(&assignment, &Exclusions::default());
     assert_eq!(
         Vec::from_iter(config.routes.iter().map(|it| it.exact)),
         [false, true]
@@ -72,7 +72,7 @@ fn options_and_settings_reach_the_proxy() {
     let route = "shop.test/api=8080,sticky,strip-prefix,timeout=5s,tls=off,protocol=h2c";
     let mut assignment = routed(&[route]);
     assignment.routing.challenges = vec![("token".to_owned(), "answer".to_owned())];
-    let config = config_without(&assignment, &Exclusions::default());
+    let config = config_excluding(&assignment, &Exclusions::default());
     assert_eq!((config.http_port, config.https_port), (80, 443));
     assert_eq!(config.challenges["token"], "answer");
     assert_eq!(addresses(&config), ["10.0.1.21:8080", "10.0.1.22:8080"]);
@@ -101,7 +101,7 @@ fn weighted_services_share_a_route_and_the_first_wins_a_conflict() {
 }
 
 #[test]
-fn a_missing_password_secret_admits_nobody() {
+fn missing_password_secret_denies_all_requests() {
     let mut assignment = routed(&["shop.test=80,basic-auth=users"]);
     assert_eq!(routes(&assignment)[0].passwords.as_deref(), Some(""));
     assignment.routing.passwords = vec![("users".to_owned(), SecretPayload::new("ann:hash"))];
@@ -126,14 +126,14 @@ fn the_default_redirect_waits_for_the_certificate() {
 #[test]
 fn failed_backends_are_left_out_and_suspected_ones_are_a_last_resort() {
     let assignment = routed(&["shop.test=80"]);
-    let there = assignment.routing.routes[0].backends[1].node;
+    let remote_node = assignment.routing.routes[0].backends[1].node;
     let chosen = |dead: &[u128], failure| {
-        let out = Exclusions {
+        let exclusions = Exclusions {
             dead: dead.iter().map(|it| TaskId::from_bits(*it)).collect(),
-            silent: [(there, failure)].into(),
+            silent: [(remote_node, failure)].into(),
             ..Exclusions::default()
         };
-        addresses(&config_without(&assignment, &out))
+        addresses(&config_excluding(&assignment, &exclusions))
     };
     assert_eq!(chosen(&[], PeerFailure::Suspected), ["10.0.1.21:80"]);
     assert_eq!(chosen(&[1], PeerFailure::Suspected), ["10.0.1.22:80"]);
@@ -144,7 +144,7 @@ fn failed_backends_are_left_out_and_suspected_ones_are_a_last_resort() {
 fn local_backends_are_preferred_on_request_unless_they_have_no_weight() {
     let mut assignment = routed(&["shop.test=80"]);
     assignment.networks[0].services[0].prefer_local = true;
-    let chosen = |it: &Assignment| addresses(&config_without(it, &Exclusions::default()));
+    let chosen = |it: &Assignment| addresses(&config_excluding(it, &Exclusions::default()));
     assert_eq!(chosen(&assignment), ["10.0.1.21:80"]);
     assignment.routing.routes[0].backends[0].weight = 0;
     assert_eq!(chosen(&assignment), ["10.0.1.21:80", "10.0.1.22:80"]);
@@ -159,10 +159,10 @@ fn a_network_that_is_not_installed_has_no_backends() {
 
 #[test]
 fn a_local_task_that_is_not_ready_gets_no_requests() {
-    let out = Exclusions {
+    let exclusions = Exclusions {
         unready: [TaskId::from_bits(1)].into(),
         ..Exclusions::default()
     };
-    let config = config_without(&routed(&["shop.test=80"]), &out);
+    let config = config_excluding(&routed(&["shop.test=80"]), &exclusions);
     assert_eq!(addresses(&config), ["10.0.1.22:80"]);
 }

@@ -52,12 +52,15 @@ fn variable(name: &str, source: &str, value: Value) -> Value {
     json!({"Name": name, "Value": {source: value}})
 }
 
-async fn has_code(agent: &Agent, task: TaskId, name: &str, code: &str) -> ContainerReport {
+async fn wait_for_code(agent: &Agent, task: TaskId, name: &str, code: &str) -> ContainerReport {
     let found = detail(agent, task, |it| member(it, name).code == code).await;
     member(&found, name).clone()
 }
 
-fn changed(node: &mut Node, change: impl FnOnce(&mut swarmr_spec::ServiceSpec)) -> Assignment {
+fn assignment_with(
+    node: &mut Node,
+    change: impl FnOnce(&mut swarmr_spec::ServiceSpec),
+) -> Assignment {
     let mut assignment = node.fixture.assignment();
     change(Arc::make_mut(&mut assignment.specs[0].spec));
     assignment
@@ -85,7 +88,7 @@ async fn variables_are_evaluated_in_order_once_their_sources_exist() {
     let main = json!({"Image": "web:1", "User": ":7", "Args": ["--url=$(URL)", "$$(IP)"]});
     let (mut node, task) = workload(main, json!({"Container": {"Variables": variables}}));
     let agent = started(&mut node);
-    let blocked = has_code(&agent, task, "main", "CreateContainerConfigError").await;
+    let blocked = wait_for_code(&agent, task, "main", "CreateContainerConfigError").await;
     assert_eq!(blocked.reason, r#"configmap "settings" not found"#);
     set_config_map(&mut node, "settings", &json!({"MODE": "fast"}));
     let secret = r#"{"data": {"password": "czM="}}"#;
@@ -117,13 +120,13 @@ async fn the_sandbox_has_the_pods_name_and_the_clusters_search_list() {
         let (mut node, task) = workload(main, json!({}));
         node.fixture.tasks[0].attachments.retain(|_| !is_on_host);
         let agent = node.start();
-        agent.assign(changed(&mut node, |spec| {
+        agent.assign(assignment_with(&mut node, |spec| {
             spec.task_template.networks = vec![NetworkAttachmentConfig {
                 target: if is_on_host { "host" } else { "kube" }.to_owned(),
                 ..NetworkAttachmentConfig::default()
             }];
         }));
-        reaches(&agent, task, TaskState::Running).await;
+        wait_for_state(&agent, task, TaskState::Running).await;
         let spec = node.engine.spec_of(&sandbox(&node).id).unwrap();
         let dns = spec.dns_config.unwrap();
         let search = "default.svc.cluster.local svc.cluster.local cluster.local example.test";
@@ -204,10 +207,10 @@ async fn a_failed_pull_keeps_the_pod_and_lets_its_init_containers_run() {
     let extension = json!({"Containers": [init], "Container": {"PullPolicy": "IfNotPresent"}});
     let (mut node, task) = workload(json!({"Image": "private:1"}), extension);
     let agent = started(&mut node);
-    let failed = has_code(&agent, task, "main", "ErrImagePull").await;
+    let failed = wait_for_code(&agent, task, "main", "ErrImagePull").await;
     assert!(failed.reason.contains("access denied"), "{failed:?}");
-    has_code(&agent, task, "main", "ImagePullBackOff").await;
-    let init = has_code(&agent, task, "setup", "Completed").await;
+    wait_for_code(&agent, task, "main", "ImagePullBackOff").await;
+    let init = wait_for_code(&agent, task, "setup", "Completed").await;
     assert!(init.started_at.is_some() && init.finished_at.is_some());
     let login = SecretPayload::new("{}");
     let policy = swarmr_runtime::PullPolicy::Always;
@@ -245,7 +248,7 @@ async fn a_container_that_must_not_run_waits_with_the_kubelets_reason() {
     ] {
         let (mut node, task) = workload(json!({"Image": image}), json!({"Container": options}));
         let agent = started(&mut node);
-        let waiting = has_code(&agent, task, "main", code).await;
+        let waiting = wait_for_code(&agent, task, "main", code).await;
         assert!(waiting.reason.contains(part), "{waiting:?}");
         // The first restart has no delay.
         assert_eq!(waiting.restarts, u32::from(waiting.previous.is_some()));
@@ -265,15 +268,15 @@ async fn a_pod_that_never_restarts_ends_after_its_last_container() {
         let extension = json!({"Containers": [peer], "Restart": {}});
         let (mut node, task) = workload(json!({"Image": image}), extension);
         let agent = node.start();
-        agent.assign(changed(&mut node, |spec| {
+        agent.assign(assignment_with(&mut node, |spec| {
             let never = serde_json::from_value(json!({"Condition": "none"}));
             spec.task_template.restart_policy = never.unwrap();
         }));
-        has_code(&agent, task, "main", code).await;
+        wait_for_code(&agent, task, "main", code).await;
         detail(&agent, task, |it| member(it, "peer").started).await;
         node.engine.exit_container(task, "peer", 0);
-        reaches(&agent, task, end).await;
-        has_code(&agent, task, "peer", "Completed").await;
+        wait_for_state(&agent, task, end).await;
+        wait_for_code(&agent, task, "peer", "Completed").await;
         remove(&mut node, agent, task).await;
     }
 }

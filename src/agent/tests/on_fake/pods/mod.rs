@@ -13,7 +13,7 @@ use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{ContainerReport, TaskDetail, TaskState};
 
 use super::Node;
-use crate::fixture::{WAIT, reaches, report_of};
+use crate::fixture::{WAIT, report_of, wait_for_state};
 
 fn container(name: &str, role: &str, image: &str, options: Value) -> Value {
     json!({"Name": name, "Role": role, "ContainerSpec": {"Image": image}, "Options": options})
@@ -42,8 +42,12 @@ fn detail_of(agent: &Agent, task: TaskId) -> Option<TaskDetail> {
     Some(*report_of(agent, task)?.container?.detail?)
 }
 
-async fn detail(agent: &Agent, task: TaskId, is_it: impl Fn(&TaskDetail) -> bool) -> TaskDetail {
-    let poll = async || detail_of(agent, task).filter(&is_it);
+async fn detail(
+    agent: &Agent,
+    task: TaskId,
+    predicate: impl Fn(&TaskDetail) -> bool,
+) -> TaskDetail {
+    let poll = async || detail_of(agent, task).filter(&predicate);
     WAIT.eventually("the task has the expected detail", poll)
         .await
 }
@@ -59,7 +63,7 @@ fn sandbox(node: &Node) -> ContainerView {
 }
 
 async fn remove(node: &mut Node, agent: Agent, task: TaskId) {
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     agent.assign(node.fixture.assignment());
     WAIT.eventually("nothing is left", async || {
         (node.engine.containers().is_empty() && agent.full_report().is_empty()).then_some(())
@@ -93,7 +97,7 @@ const STARTS: [&str; 6] = [
 async fn containers_start_and_stop_in_order_around_their_sandbox() {
     let (mut node, task) = ordered();
     let agent = started(&mut node);
-    let running = reaches(&agent, task, TaskState::Running).await;
+    let running = wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.history(), STARTS);
     let status = running.container.unwrap();
     let seen = status.detail.unwrap();
@@ -110,7 +114,7 @@ async fn containers_start_and_stop_in_order_around_their_sandbox() {
     }
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     let stops = [
         "exec main pre",
         "stop main",
@@ -127,7 +131,7 @@ async fn containers_start_and_stop_in_order_around_their_sandbox() {
 async fn a_restarted_agent_repeats_nothing_and_never_reports_a_ready_task_as_unready() {
     let (mut node, task) = ordered();
     let mut agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     for loses_files in [false, true] {
         let before = detail_of(&agent, task).unwrap();
         agent.close().await;
@@ -149,7 +153,7 @@ async fn a_restarted_agent_repeats_nothing_and_never_reports_a_ready_task_as_unr
     }
     agent.close().await;
     // Without an assignment, it is removed as an orphan.
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     node.dir = tempfile::tempdir().unwrap();
     let agent = started(&mut node);
     remove(&mut node, agent, task).await;
@@ -161,7 +165,7 @@ async fn a_container_restarts_in_place_and_only_its_last_predecessor_is_kept() {
     let extension = json!({"Restart": {"InPlace": true}, "Container": hooks("main")});
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), extension);
     let mut agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     let first_sandbox = sandbox(&node);
     for restarts in 1..=3 {
         let before = detail_of(&agent, task).unwrap();
@@ -173,8 +177,8 @@ async fn a_container_restarts_in_place_and_only_its_last_predecessor_is_kept() {
         if restarts == 3 {
             agent = started(&mut node);
         }
-        let is_back = |it: &TaskDetail| it.ready && member(it, "main").restarts == restarts;
-        let after = detail(&agent, task, is_back).await;
+        let has_restarted = |it: &TaskDetail| it.ready && member(it, "main").restarts == restarts;
+        let after = detail(&agent, task, has_restarted).await;
         let previous = member(&after, "main").previous.clone().unwrap();
         assert_eq!(
             (&previous.id, previous.exit_code),
@@ -200,21 +204,21 @@ async fn a_sidecar_restarts_but_a_failed_peer_ends_the_task() {
     ];
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), json!({"Containers": containers}));
     let agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.exit_container(task, "side", 0);
     detail(&agent, task, |it| {
         it.ready && member(it, "side").restarts == 1
     })
     .await;
     node.engine.exit_container(task, "peer", 3);
-    let failed = reaches(&agent, task, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, task, TaskState::Failed).await;
     assert_eq!(failed.err, "container peer: task: non-zero exit (3)");
     assert_eq!(node.engine.running(), 0);
     remove(&mut node, agent, task).await;
 }
 
 #[tokio::test]
-async fn a_task_ends_as_its_containers_do_and_leaves_none_running() {
+async fn task_state_follows_container_exits_and_none_keeps_running() {
     use TaskState::{Complete, Failed, Rejected};
     for (main, init, state, err) in [
         ("once:1", "once:1", Complete, ""),
@@ -238,7 +242,7 @@ async fn a_task_ends_as_its_containers_do_and_leaves_none_running() {
         ];
         let (mut node, task) = with_pod(json!({"Image": main}), json!({"Containers": containers}));
         let agent = started(&mut node);
-        let ended = reaches(&agent, task, state).await;
+        let ended = wait_for_state(&agent, task, state).await;
         assert!(ended.err.starts_with(err), "{ended:?}");
         assert_eq!(node.engine.running(), 0);
         remove(&mut node, agent, task).await;
@@ -250,9 +254,9 @@ async fn a_dead_sandbox_ends_the_task_without_hooks() {
     let extension = json!({"Restart": {"InPlace": true}, "Container": hooks("main")});
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), extension);
     let agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.exit_container(task, "sandbox", 137);
-    let failed = reaches(&agent, task, TaskState::Failed).await;
+    let failed = wait_for_state(&agent, task, TaskState::Failed).await;
     assert_eq!(failed.err, "the task's sandbox container stopped");
     assert_eq!(node.engine.history()[3..], ["stop main"]);
     remove(&mut node, agent, task).await;
@@ -268,7 +272,7 @@ async fn a_sidecar_with_a_health_check_has_started_once_it_is_healthy() {
     detail(&agent, task, |it| it.reason == reason).await;
     assert_eq!(node.engine.created(), 2);
     node.engine.set_health(task, Health::Healthy);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     remove(&mut node, agent, task).await;
 }
 
@@ -295,7 +299,7 @@ async fn a_held_task_starts_nothing_and_pruned_containers_are_not_run_again() {
     node.engine.remove(&setup).await.unwrap();
     node.dir = tempfile::tempdir().unwrap();
     let agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.history(), STARTS);
     remove(&mut node, agent, task).await;
 }

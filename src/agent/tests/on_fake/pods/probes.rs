@@ -8,7 +8,7 @@ fn probe(mut action: Value) -> Value {
     action
 }
 
-fn probes_run(node: &Node, name: &str) -> usize {
+fn probe_count(node: &Node, name: &str) -> usize {
     let history = node.engine.history();
     history.iter().filter(|it| it.ends_with(name)).count()
 }
@@ -29,7 +29,10 @@ async fn readiness_changes_without_a_sandbox_or_a_restart() {
         node.engine.set_responsive(task, "main", ready);
         let now = detail(&agent, task, |it| it.ready == ready).await;
         assert!(now.sequence > last.sequence);
-        assert_eq!(reaches(&agent, task, TaskState::Running).await.err, "");
+        assert_eq!(
+            wait_for_state(&agent, task, TaskState::Running).await.err,
+            ""
+        );
         last = now;
     }
     assert_eq!(node.engine.created(), 1);
@@ -54,9 +57,9 @@ async fn failed_checks_end_a_task_that_does_not_restart_in_place() {
         let main = json!({"Image": "unready:1"});
         let (mut node, task) = with_pod(main, json!({"Container": options}));
         let agent = started(&mut node);
-        let failed = reaches(&agent, task, TaskState::Failed).await;
+        let failed = wait_for_state(&agent, task, TaskState::Failed).await;
         assert_eq!(failed.err, format!("task: non-zero exit (143): {cause}"));
-        assert!(matches!(probes_run(&node, "yet"), 0 | 2));
+        assert!(matches!(probe_count(&node, "yet"), 0 | 2));
         remove(&mut node, agent, task).await;
     }
 }
@@ -71,12 +74,12 @@ async fn liveness_waits_for_startup_and_then_restarts_in_place() {
     let (mut node, task) = with_pod(json!({"Image": "unready:1"}), extension);
     let agent = started(&mut node);
     WAIT.eventually("startup is probed", async || {
-        (probes_run(&node, "startup") > 3).then_some(())
+        (probe_count(&node, "startup") > 3).then_some(())
     })
     .await;
-    assert_eq!(probes_run(&node, "live"), 0);
+    assert_eq!(probe_count(&node, "live"), 0);
     node.engine.set_responsive(task, "main", true);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.set_responsive(task, "main", false);
     let restarted = detail(&agent, task, |it| member(it, "main").restarts == 1).await;
     let previous = member(&restarted, "main").previous.clone().unwrap();
@@ -96,7 +99,7 @@ async fn a_paused_container_is_not_ready_but_is_not_killed() {
     let options = json!({"ReadinessProbe": readiness, "LivenessProbe": probe(json!({"Tcp": 80}))});
     let (mut node, task) = with_pod(json!({"Image": "web:1"}), json!({"Container": options}));
     let agent = started(&mut node);
-    let running = reaches(&agent, task, TaskState::Running).await;
+    let running = wait_for_state(&agent, task, TaskState::Running).await;
     let id = running.container.unwrap().id.to_string();
     for paused in [true, false] {
         node.engine.set_paused(&id, paused).await.unwrap();
@@ -112,9 +115,9 @@ async fn a_hook_that_outlasts_the_grace_period_does_not_prevent_the_stop() {
     let options = json!({"PreStop": [{"Sleep": 3_600_000_000_000_i64}]});
     let (mut node, task) = with_pod(main, json!({"Container": options}));
     let agent = started(&mut node);
-    reaches(&agent, task, TaskState::Running).await;
+    wait_for_state(&agent, task, TaskState::Running).await;
     node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
-    reaches(&agent, task, TaskState::Shutdown).await;
+    wait_for_state(&agent, task, TaskState::Shutdown).await;
     remove(&mut node, agent, task).await;
 }

@@ -15,7 +15,7 @@ use super::*;
 
 const CANARY: &str = "correct-horse-battery";
 
-/// Starts an agent that keeps its tasks' files below `folder`.
+/// Starts an agent that keeps its tasks' files below `dir`.
 pub(super) fn start(node: &Node, dir: &Path) -> Agent {
     let mut config = node.fixture.config(node.dir.path());
     config.memory_dir = Some(dir.join("memory"));
@@ -76,7 +76,7 @@ async fn a_variable_waits_for_its_secret_and_survives_restarts_without_a_manager
 }
 
 #[tokio::test]
-async fn task_volumes_follow_their_configs_and_go_with_their_task() {
+async fn task_volumes_track_configs_and_are_removed_with_the_task() {
     let file = json!({"Path": "site.conf", "From": {"Kind": "config", "Name": "site"}});
     let extension = json!({
         "TaskVolumes": [{"Name": "etc", "Files": [file]}, {"Name": "work"}],
@@ -112,7 +112,7 @@ async fn task_volumes_follow_their_configs_and_go_with_their_task() {
     // The task and its container are removed while no agent runs.
     agent.close().await;
     node.engine.remove_behind_our_back(task);
-    node.fixture.forget(task);
+    node.fixture.remove_task(task);
     let agent = start(&node, dir.path());
     agent.assign(node.fixture.assignment());
     WAIT.eventually("its storage is removed", async || {
@@ -139,7 +139,7 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
         symlink(dir.path(), root.join("link")).unwrap();
         let agent = start(&node, dir.path());
         agent.assign(node.fixture.assignment());
-        let report = reaches(&agent, task, state).await;
+        let report = wait_for_state(&agent, task, state).await;
         if state == TaskState::Running {
             let spec = main_spec(&node, &agent, task, 0).await;
             fs::write(source(&spec, "/part").join("line"), "").unwrap();
@@ -162,7 +162,7 @@ async fn a_sub_path_stays_in_its_volume_which_counts_as_in_use() {
 }
 
 #[tokio::test]
-async fn the_group_does_not_undo_the_modes_that_the_task_has_set() {
+async fn fs_group_preserves_modes_set_by_the_task() {
     let main = json!({"Image": "web:1", "Mounts": [{"Source": "data", "Target": "/data"}]});
     let (mut node, task) = with_pod(main, json!({"FsGroup": 2000, "Restart": {"InPlace": true}}));
     let dir = tempfile::tempdir().unwrap();

@@ -125,7 +125,7 @@ async fn enable(context: &Context, port: Option<u16>) -> Result<Swarm, Failure> 
     let present = swarm.spec.kubernetes_api().map(|api| api.port);
     let port = port.or(present).unwrap_or(API_PORT);
     if present != Some(port) {
-        refuse_used_port(context, port).await?;
+        check_port_free(context, port).await?;
         let settings = swarm.spec.swarmr.get_or_insert_default();
         settings.kubernetes_api.get_or_insert_default().port = port;
         let version = swarm.meta.version.index.to_string();
@@ -136,7 +136,7 @@ async fn enable(context: &Context, port: Option<u16>) -> Result<Swarm, Failure> 
 }
 
 /// Otherwise kubectl would reach another server, such as that of k3s, and complain of its certificate.
-async fn refuse_used_port(context: &Context, port: u16) -> Result<(), Failure> {
+async fn check_port_free(context: &Context, port: u16) -> Result<(), Failure> {
     let address = with_port(&context.swarm_info().await?.node_addr, port);
     match timeout(PROBE_DEADLINE, TcpStream::connect(&address)).await {
         Ok(Ok(_)) => Err(

@@ -57,7 +57,7 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
     };
     let managers = named(|node| node.manager_status.is_some());
     let absent = named(super::is_down);
-    let mut costs = vec![
+    let mut effects = vec![
         "The root CA is replaced within 10 s. All containers keep running. Afterwards:".to_owned(),
         "only certificates issued by the new root CA are trusted".to_owned(),
         "the join tokens are rotated, and those from \"swarmr token create\" are revoked"
@@ -71,18 +71,18 @@ fn consequences(nodes: &[Node], clients: &[Client]) -> SafeText {
         "the routes get new keys and certificates, from a new ACME account or a new CA".to_owned(),
     ];
     if !absent.is_empty() {
-        costs.push(format!(
+        effects.push(format!(
             "these nodes are unreachable and must rejoin manually, with one command each: {absent}"
         ));
     }
     if !clients.is_empty() {
         let names: Vec<&str> = clients.iter().map(|client| client.name.as_str()).collect();
-        costs.push(format!(
+        effects.push(format!(
             "these remote clients need new certificates (swarmr client rm, swarmr client create): {}",
             names.join(", ")
         ));
     }
-    SafeText::join([SafeText::join(costs, "\n  - "), remaining_steps()], "\n")
+    SafeText::join([SafeText::join(effects, "\n  - "), remaining_steps()], "\n")
 }
 
 /// Lists the credentials that a manager holds, and that only the user can replace.
@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    fn node(host: &str, state: &str, manages: bool) -> Node {
+    fn node(host: &str, state: &str, is_manager: bool) -> Node {
         let mut node = json!({
             "ID": "d84zq49y3q1bkq6fne00uydd8",
             "Version": {"Index": 1},
@@ -137,7 +137,7 @@ mod tests {
             "Description": {"Hostname": host},
             "Status": {"State": state, "Addr": "10.0.0.1"}
         });
-        if manages {
+        if is_manager {
             node["ManagerStatus"] = json!({"Reachability": "reachable", "Addr": "10.0.0.1:2377"});
         }
         serde_json::from_value(node).unwrap()

@@ -166,7 +166,7 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
                 // A node that is down drops the old root when it returns.
                 let settled = nodes
                     .iter()
-                    .all(|node| is_settled(&swarm, node) || is_down(node));
+                    .all(|node| trusts_only_new_root(&swarm, node) || is_down(node));
                 if !swarm.root_rotation_in_progress && settled {
                     return Ok(());
                 }
@@ -208,31 +208,33 @@ fn certificate(node: &Node) -> Option<&Certificate> {
 }
 
 /// Returns whether the node's certificate was issued by the desired root.
-fn has_moved(swarm: &Swarm, node: &Node) -> bool {
-    let has = &node.description.tls_info;
-    let wanted = &swarm.tls_info;
+fn has_new_certificate(swarm: &Swarm, node: &Node) -> bool {
+    let actual = &node.description.tls_info;
+    let desired = &swarm.tls_info;
     let is_known = !swarm.root_rotation_in_progress || certificate(node).is_some();
     is_known
-        && has.cert_issuer_public_key == wanted.cert_issuer_public_key
-        && has.cert_issuer_subject == wanted.cert_issuer_subject
+        && actual.cert_issuer_public_key == desired.cert_issuer_public_key
+        && actual.cert_issuer_subject == desired.cert_issuer_subject
 }
 
 /// Returns whether the node also trusts only the desired root.
-fn is_settled(swarm: &Swarm, node: &Node) -> bool {
+fn trusts_only_new_root(swarm: &Swarm, node: &Node) -> bool {
     node.description.tls_info == swarm.tls_info
 }
 
 fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
-    let count = |fits: fn(&Swarm, &Node) -> bool| {
-        let fitting = nodes.iter().filter(|node| fits(swarm, node)).count();
-        format!("{fitting} of {} nodes", nodes.len())
+    let count = |predicate: fn(&Swarm, &Node) -> bool| {
+        let matching = nodes.iter().filter(|node| predicate(swarm, node)).count();
+        format!("{matching} of {} nodes", nodes.len())
     };
     let trust = if swarm.root_rotation_in_progress {
         format!("0 of {} nodes", nodes.len())
     } else {
-        count(is_settled)
+        count(trusts_only_new_root)
     };
-    let waiting = nodes.iter().filter(|node| !has_moved(swarm, node));
+    let waiting = nodes
+        .iter()
+        .filter(|node| !has_new_certificate(swarm, node));
     let named = waiting.take(MAX_LISTED_NODES).map(|node| {
         let text = match certificate(node) {
             _ if is_down(node) && is_emergency => "is down: it must rejoin with a join token",
@@ -246,7 +248,7 @@ fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
         Line::plain(node.name(), text.to_owned())
     });
     [
-        Line::plain("new certificates", count(has_moved)),
+        Line::plain("new certificates", count(has_new_certificate)),
         Line::plain("old root CA removed", trust),
     ]
     .into_iter()

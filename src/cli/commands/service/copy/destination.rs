@@ -63,7 +63,7 @@ mod tests {
             resolve_destination(&source, to, existing).ok()
         };
         let at = |path: &str| Some(path.to_owned());
-        for (kind, only_content, to, existing, wanted) in [
+        for (kind, only_content, to, existing, expected) in [
             (
                 FileKind::File,
                 false,
@@ -118,7 +118,10 @@ mod tests {
             ),
         ] {
             let got = resolved(kind, only_content, to, existing);
-            assert_eq!(got, wanted, "{kind:?} {only_content} to {to}, {existing:?}");
+            assert_eq!(
+                got, expected,
+                "{kind:?} {only_content} to {to}, {existing:?}"
+            );
         }
     }
 

@@ -55,13 +55,13 @@ pub(crate) struct CopyArgs {
 
 /// The source or destination of a copy.
 #[derive(Debug, PartialEq, Eq)]
-enum Side {
+enum CopyLocation {
     Local(String),
     Pipe,
     Container { task: String, path: String },
 }
 
-impl Side {
+impl CopyLocation {
     /// Parses `TASK:PATH`, unless the text before the colon looks like a local path.
     fn read(text: &str) -> Self {
         match text.split_once(':') {
@@ -79,25 +79,25 @@ impl Side {
 
 pub(super) async fn run(context: &Context, args: CopyArgs) -> Result<(), Failure> {
     let container = args.container.as_deref();
-    match (Side::read(&args.source), Side::read(&args.destination)) {
-        (Side::Container { task, path }, Side::Pipe) => {
+    match (CopyLocation::read(&args.source), CopyLocation::read(&args.destination)) {
+        (CopyLocation::Container { task, path }, CopyLocation::Pipe) => {
             let remote = locate::find(context, &task, container).await?;
             print(context, &remote, &path).await
         }
-        (Side::Container { task, path }, Side::Local(to)) => {
+        (CopyLocation::Container { task, path }, CopyLocation::Local(to)) => {
             let remote = locate::find(context, &task, container).await?;
             fetch(context, &args, &remote, path, &to).await
         }
-        (Side::Pipe, Side::Container { task, path }) => {
+        (CopyLocation::Pipe, CopyLocation::Container { task, path }) => {
             let remote = locate::find(context, &task, container).await?;
             let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
             put(context, &args, &remote, &path, tar).await
         }
-        (Side::Local(from), Side::Container { task, path }) => {
+        (CopyLocation::Local(from), CopyLocation::Container { task, path }) => {
             let remote = locate::find(context, &task, container).await?;
             send(context, &args, &from, &remote, path).await
         }
-        (Side::Container { .. }, Side::Container { .. }) => Err(Failure::usage(
+        (CopyLocation::Container { .. }, CopyLocation::Container { .. }) => Err(Failure::usage(
             "copying between containers is not supported",
         )
         .next("Copy to this host first, or pipe a tar archive: swarmr service cp A:PATH - | swarmr service cp - B:PATH")),
@@ -132,12 +132,12 @@ async fn stat_path(
     let stat = headers.get(STAT).map(|stat| stat.as_bytes());
     let stat = stat.and_then(|stat| base64::prelude::BASE64_STANDARD.decode(stat).ok());
     let stat = stat.and_then(|stat| serde_json::from_slice(&stat).ok());
-    let unclear = || {
+    let invalid_stat = || {
         Failure::error(format!(
             "cannot stat {path}: the engine returned no valid metadata"
         ))
     };
-    stat.map(Some).ok_or_else(unclear)
+    stat.map(Some).ok_or_else(invalid_stat)
 }
 
 /// Follows symbolic links, and returns the final path and its metadata.
@@ -223,8 +223,9 @@ async fn fetch(
     let mut tar = context.client.stream(&url).await?;
     let (sender, reader) = pipe::reader();
     let root = base_name(&path);
-    let owners = args.archive;
-    let unpacking = spawn_blocking(move || unpack::unpack(reader, &root, &resolved, owners));
+    let preserve_owners = args.archive;
+    let unpacking =
+        spawn_blocking(move || unpack::unpack(reader, &root, &resolved, preserve_owners));
     while let Some(bytes) = tar.next().await? {
         if sender.send(bytes).await.is_err() {
             break;
@@ -288,8 +289,9 @@ async fn send(
         (directory.to_string_lossy().into_owned(), Some(root))
     };
     let (writer, tar) = pipe::writer();
-    let owners = args.archive;
-    let packing = spawn_blocking(move || pack::pack(&local, root.as_deref(), owners, writer));
+    let preserve_owners = args.archive;
+    let packing =
+        spawn_blocking(move || pack::pack(&local, root.as_deref(), preserve_owners, writer));
     let sent = put(context, args, remote, &directory, tar).await;
     let packed = packing
         .await
@@ -322,21 +324,21 @@ mod tests {
 
     #[test]
     fn container_paths_are_distinguished_from_local_paths() {
-        let remote = |task: &str, path: &str| Side::Container {
+        let remote = |task: &str, path: &str| CopyLocation::Container {
             task: task.to_owned(),
             path: path.to_owned(),
         };
-        let here = |path: &str| Side::Local(path.to_owned());
-        for (text, wanted) in [
+        let local = |path: &str| CopyLocation::Local(path.to_owned());
+        for (text, expected) in [
             ("web:/etc/hosts", remote("web", "/etc/hosts")),
             ("web.2:etc", remote("web.2", "/etc")),
             ("web:", remote("web", "/")),
-            ("-", Side::Pipe),
-            ("file", here("file")),
-            ("./web:x", here("./web:x")),
-            ("/tmp/a:b", here("/tmp/a:b")),
+            ("-", CopyLocation::Pipe),
+            ("file", local("file")),
+            ("./web:x", local("./web:x")),
+            ("/tmp/a:b", local("/tmp/a:b")),
         ] {
-            assert_eq!(Side::read(text), wanted, "{text}");
+            assert_eq!(CopyLocation::read(text), expected, "{text}");
         }
     }
 }

@@ -10,20 +10,25 @@ use tar::{Builder, Header};
 use super::pipe::Writer;
 
 /// Archives `source` recursively under the name `root`, or only its contents if `root` is `None`.
-/// Entries are owned by root unless `owners` is set.
-pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) -> io::Result<()> {
+/// Entries are owned by root unless `preserve_owners` is set.
+pub(super) fn pack(
+    source: &Path,
+    root: Option<&str>,
+    preserve_owners: bool,
+    to: Writer,
+) -> io::Result<()> {
     to.run(|to| {
         let mut tar = Builder::new(to);
-        let mut waiting = match root {
+        let mut pending = match root {
             Some(root) => vec![(source.to_owned(), PathBuf::from(root))],
-            None => content(source, Path::new(""))?,
+            None => list_entries(source, Path::new(""))?,
         };
-        while let Some((path, name)) = waiting.pop() {
+        while let Some((path, name)) = pending.pop() {
             let with_path = |error: io::Error| {
                 io::Error::new(error.kind(), format!("{}: {error}", path.display()))
             };
-            if add(&mut tar, &path, &name, owners).map_err(with_path)? {
-                waiting.extend(content(&path, &name).map_err(with_path)?);
+            if add(&mut tar, &path, &name, preserve_owners).map_err(with_path)? {
+                pending.extend(list_entries(&path, &name).map_err(with_path)?);
             }
         }
         tar.finish()
@@ -31,7 +36,7 @@ pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) 
 }
 
 /// Lists a directory's entries, with their names in the archive.
-fn content(directory: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+fn list_entries(directory: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let entries = fs::read_dir(directory)?;
     let named =
         entries.map(|entry| entry.map(|entry| (entry.path(), name.join(entry.file_name()))));
@@ -43,7 +48,7 @@ fn add(
     tar: &mut Builder<&mut dyn Write>,
     path: &Path,
     name: &Path,
-    owners: bool,
+    preserve_owners: bool,
 ) -> io::Result<bool> {
     let found = fs::symlink_metadata(path)?;
     let kind = found.file_type();
@@ -53,7 +58,7 @@ fn add(
     }
     let mut header = Header::new_gnu();
     header.set_metadata(&found);
-    if !owners {
+    if !preserve_owners {
         header.set_uid(0);
         header.set_gid(0);
     }
@@ -61,8 +66,8 @@ fn add(
         tar.append_link(&mut header, name, fs::read_link(path)?)?;
     } else if kind.is_file() {
         // Write exactly the size in the header, even if the file changes meanwhile.
-        let whole = File::open(path)?.chain(io::repeat(0)).take(found.len());
-        tar.append_data(&mut header, name, whole)?;
+        let padded_content = File::open(path)?.chain(io::repeat(0)).take(found.len());
+        tar.append_data(&mut header, name, padded_content)?;
     } else {
         tar.append_data(&mut header, name, io::empty())?;
     }

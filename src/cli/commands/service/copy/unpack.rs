@@ -19,17 +19,17 @@ pub(super) fn unpack(
     tar: impl Read,
     root: &str,
     to: &Path,
-    owners: bool,
+    preserve_owners: bool,
 ) -> io::Result<Vec<String>> {
     let mut archive = Archive::new(tar);
-    archive.set_preserve_ownerships(owners);
+    archive.set_preserve_ownerships(preserve_owners);
     let mut directories = Vec::new();
     let mut skipped = Vec::new();
     let mut root_is_link = false;
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
-        let relative = below(&path, root)?;
+        let relative = relative_to_root(&path, root)?;
         // Follow a destination that the user made a symbolic link, but never a link from the archive.
         if root_is_link {
             let message = format!(
@@ -58,7 +58,7 @@ pub(super) fn unpack(
                 // The destination may be a device or a symbolic link. Write to it instead of
                 // replacing it.
                 if at == to && fs::symlink_metadata(to).is_ok() {
-                    fill(&mut entry, to)?
+                    overwrite_in_place(&mut entry, to)?
                 } else {
                     drop(entry.unpack(&at)?)
                 }
@@ -75,14 +75,14 @@ pub(super) fn unpack(
     Ok(skipped)
 }
 
-fn fill(entry: &mut Entry<impl Read>, file: &Path) -> io::Result<()> {
+fn overwrite_in_place(entry: &mut Entry<impl Read>, file: &Path) -> io::Result<()> {
     io::copy(entry, &mut File::create(file)?).map(drop)
 }
 
 /// Creates a hard link to a file that was already extracted.
 fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Result<()> {
     let original = entry.link_name()?.unwrap_or_default();
-    let original = to.join(below(&original, root)?);
+    let original = to.join(relative_to_root(&original, root)?);
     check_inside(to, &original)?;
     if fs::symlink_metadata(at).is_ok() {
         fs::remove_file(at)?;
@@ -91,7 +91,7 @@ fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Resul
 }
 
 /// Returns an archive path relative to `root`. Fails if it is outside `root`.
-fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
+fn relative_to_root(path: &Path, root: &str) -> io::Result<PathBuf> {
     let refused = || {
         io::Error::other(format!(
             "unsafe archive: entry {} is outside the copied path",
@@ -176,13 +176,13 @@ mod tests {
         fs::set_permissions(at("from/sub"), Permissions::from_mode(0o500)).unwrap();
         std::os::unix::fs::symlink("file", at("from/link")).unwrap();
 
-        let (writer, pieces) = pipe::writer();
+        let (writer, chunks) = pipe::writer();
         let source = at("from");
         let packing =
             tokio::task::spawn_blocking(move || pack::pack(&source, Some("new"), false, writer));
-        let pieces: Vec<_> = pieces.collect().await;
+        let chunks: Vec<_> = chunks.collect().await;
         packing.await.unwrap().unwrap();
-        let tar: Vec<u8> = pieces.into_iter().flat_map(Result::unwrap).collect();
+        let tar: Vec<u8> = chunks.into_iter().flat_map(Result::unwrap).collect();
         let skipped = unpack(&tar[..], "new", &at("to"), false).unwrap();
         assert!(skipped.is_empty());
         assert_eq!(fs::read(at("to/sub").join(&long)).unwrap(), b"deep");

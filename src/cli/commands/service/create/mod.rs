@@ -172,7 +172,10 @@ pub(super) async fn prepare(
     // Later entries win, so those of --env come last.
     spec.task_template.container_spec.env.splice(0..0, env);
     args.pod.resolve(context, &args.common).await?;
-    let context = args.common.logged_in(context, &spec).await?;
+    let context = args
+        .common
+        .context_with_registry_auth(context, &spec)
+        .await?;
     if !args.common.no_resolve_image {
         image::pin(&context, &mut spec).await;
     }
@@ -202,7 +205,7 @@ pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), F
     context.print(&format!("{}\n", created.id))?;
     progress::wait(context, &created.id, Operation::create(), &args.progress).await?;
     if spec.has_routes() && !args.progress.is_quiet() {
-        route::announce(context, &[&created.id]).await;
+        route::print_urls(context, &[&created.id]).await;
     }
     Ok(())
 }
@@ -260,7 +263,7 @@ impl CreateArgs {
             self.name = Some(format!("service-{:08x}", rand::random::<u32>()));
         }
         if let Some(name) = &mut self.name {
-            *name = context.scope.own(name)?;
+            *name = context.scope.qualify_checked(name)?;
         }
         let networks = self.lists.network.iter_mut().map(|it| &mut it.target);
         context.resolve_all("networks", networks).await

@@ -6,25 +6,25 @@ use serde_json::{Value, json};
 use super::*;
 
 #[derive(Parser)]
-struct Only {
+struct TestCli {
     #[command(flatten)]
     args: CreateArgs,
 }
 
 fn spec_json(words: &[&str]) -> Result<Value, Failure> {
     let words = std::iter::once("create").chain(words.iter().copied());
-    let args = Only::try_parse_from(words)
+    let args = TestCli::try_parse_from(words)
         .map_err(|error| Failure::usage(error.to_string()))?
         .args;
     let environment = |name: &str| (name == "HOME").then(|| "/root".to_owned());
     Ok(serde_json::to_value(spec(&args, &environment)?).unwrap())
 }
 
-fn assert_spec_field(words: &str, pointer: &str, want: Value) {
+fn assert_spec_field(words: &str, pointer: &str, expected: Value) {
     let mut all: Vec<&str> = words.split_whitespace().collect();
     all.push("nginx");
     let got = spec_json(&all).unwrap_or_else(|failure| panic!("{words}: {failure}"));
-    assert_eq!(got.pointer(pointer), Some(&want), "{words}: {got:#}");
+    assert_eq!(got.pointer(pointer), Some(&expected), "{words}: {got:#}");
 }
 
 #[test]
@@ -278,8 +278,8 @@ fn each_flag_sets_its_field() {
                 "Monitor": 2_000_000_000_i64, "MaxFailureRatio": 1, "Order": "start-first"}),
         ),
     ];
-    for (words, pointer, want) in cases {
-        assert_spec_field(words, &pointer, want);
+    for (words, pointer, expected) in cases {
+        assert_spec_field(words, &pointer, expected);
     }
 }
 

@@ -19,8 +19,8 @@ impl BalanceFlags {
     /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if let Some(rebalance) = self.rebalance {
-            let wanted = Some(rebalance).filter(|it| *it != Rebalance::Off);
-            spec.swarmr.get_or_insert_default().rebalance = wanted;
+            let setting = Some(rebalance).filter(|it| *it != Rebalance::Off);
+            spec.swarmr.get_or_insert_default().rebalance = setting;
         }
     }
 }

@@ -32,8 +32,8 @@ impl DisruptionFlags {
         if let Some(Clearable(priority)) = self.priority {
             spec.swarmr.get_or_insert_default().priority = priority.unwrap_or(0);
         }
-        if let Some(waits) = self.no_preempt {
-            spec.swarmr.get_or_insert_default().preempt = waits.then_some(false);
+        if let Some(no_preempt) = self.no_preempt {
+            spec.swarmr.get_or_insert_default().preempt = no_preempt.then_some(false);
         }
         let min = self.min_available.as_ref();
         let max = self.max_unavailable.as_ref();

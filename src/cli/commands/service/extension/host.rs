@@ -123,8 +123,8 @@ fn rate(text: &str) -> Result<DeviceRate, ParseError> {
 
 fn weight(text: &str) -> Result<DeviceWeight, ParseError> {
     let number = |text: &str| {
-        let wrong = |_| ParseError::new("weight", text, "a number from 10 to 1000");
-        text.parse().map_err(wrong)
+        let invalid = |_| ParseError::new("weight", text, "a number from 10 to 1000");
+        text.parse().map_err(invalid)
     };
     let (path, weight) = parse::of_block_device(text, number)?;
     Ok(DeviceWeight { path, weight })
@@ -159,7 +159,7 @@ impl HostFlags {
             (&mut host.device_cgroup_rules, &self.device_cgroup_rule),
         ] {
             if !given.is_empty() {
-                *list = some_of(given).cloned().collect();
+                *list = without_none(given).cloned().collect();
             }
         }
         for (pairs, given) in [
@@ -171,7 +171,7 @@ impl HostFlags {
                     let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
                     (key.to_owned(), value.to_owned())
                 };
-                *pairs = some_of(given).map(split).collect();
+                *pairs = without_none(given).map(split).collect();
             }
         }
     }
@@ -210,6 +210,6 @@ fn set<T: Clone>(value: &mut T, given: &Option<T>) {
     }
 }
 
-fn some_of(given: &[String]) -> impl Iterator<Item = &String> {
+fn without_none(given: &[String]) -> impl Iterator<Item = &String> {
     given.iter().filter(|text| *text != "none")
 }

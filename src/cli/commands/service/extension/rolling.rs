@@ -86,7 +86,7 @@ fn error_rate(text: &str) -> Result<ErrorRate, parse::ParseError> {
 }
 
 /// Applies the surge, unavailability and recreate flags of updates or of rollbacks.
-fn apply_pace(
+fn apply_rolling_limits(
     spec: &mut ServiceSpec,
     setting: fn(&mut Extension) -> &mut Option<RollingExtension>,
     [surge, unavailable]: [Option<&Clearable<Amount>>; 2],
@@ -106,12 +106,12 @@ impl RollingFlags {
             self.update_max_surge.as_ref(),
             self.update_max_unavailable.as_ref(),
         ];
-        apply_pace(spec, |it| &mut it.update, amounts, self.update_recreate);
+        apply_rolling_limits(spec, |it| &mut it.update, amounts, self.update_recreate);
         let amounts = [
             self.rollback_max_surge.as_ref(),
             self.rollback_max_unavailable.as_ref(),
         ];
-        apply_pace(spec, |it| &mut it.rollback, amounts, self.rollback_recreate);
+        apply_rolling_limits(spec, |it| &mut it.rollback, amounts, self.rollback_recreate);
         let has_update_flags = self.update_progress_deadline.is_some()
             || self.drain_timeout.is_some()
             || self.update_steps.is_some()

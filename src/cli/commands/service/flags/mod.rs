@@ -98,7 +98,7 @@ fn swap(text: &str) -> Result<i64, parse::ParseError> {
 impl CommonFlags {
     /// Returns a context whose requests carry the registry credentials for the image of `spec`, if
     /// `--with-registry-auth` is set.
-    pub(super) async fn logged_in(
+    pub(super) async fn context_with_registry_auth(
         &self,
         context: &Context,
         spec: &ServiceSpec,

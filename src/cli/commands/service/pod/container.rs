@@ -148,19 +148,22 @@ impl ContainerOption {
             let names = names.split(',').filter(|name| !name.is_empty());
             container.wait_for = names.map(str::to_owned).collect();
         }
-        let own = &mut container.container_spec;
+        let container_spec = &mut container.container_spec;
         if let Some(image) = &flags.image {
-            own.image.clone_from(image);
+            container_spec.image.clone_from(image);
         }
         if let Some(Words(args)) = &flags.args {
-            own.args.clone_from(args);
+            container_spec.args.clone_from(args);
         }
-        own.args.extend(flags.arg.clone());
+        container_spec.args.extend(flags.arg.clone());
         let about = |failure: Failure| failure.about(&format!("container {}", self.container));
-        flags.health.apply(&mut own.healthcheck).map_err(about)?;
+        flags
+            .health
+            .apply(&mut container_spec.healthcheck)
+            .map_err(about)?;
         flags
             .lists
-            .apply(own, &self.resolved, environment)
+            .apply(container_spec, &self.resolved, environment)
             .map_err(about)?;
         as_main(container, |spec| {
             flags.process.apply(spec);

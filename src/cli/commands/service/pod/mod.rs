@@ -104,7 +104,7 @@ impl PodFlags {
                 .iter_mut()
                 .filter_map(ContainerOption::image_mut);
             for image in added.chain(changed) {
-                image::pin_other(context, image, common.with_registry_auth).await?;
+                image::pin_additional_image(context, image, common.with_registry_auth).await?;
             }
         }
         Ok(())
@@ -139,8 +139,8 @@ impl PodFlags {
             &self.toleration,
             Clone::clone,
         );
-        for (place, sidecar) in self.sidecar.iter().enumerate() {
-            if self.sidecar[..place]
+        for (index, sidecar) in self.sidecar.iter().enumerate() {
+            if self.sidecar[..index]
                 .iter()
                 .any(|it| it.name == sidecar.name)
             {
@@ -171,11 +171,11 @@ impl PodRemovals {
         for text in &self.slot_volume_rm {
             let name = text.clone();
             let target = text.clone();
-            let gone = SlotVolume { name, target }.mount(&spec.name);
+            let removed = SlotVolume { name, target }.mount(&spec.name);
             let mounts = &mut spec.task_template.container_spec.mounts;
             remove_matching(mounts, "slot-volume", text, |mount| {
-                mount.source == gone.source
-                    || (mount.target == gone.target && mount.source.contains(".Task.Slot"))
+                mount.source == removed.source
+                    || (mount.target == removed.target && mount.source.contains(".Task.Slot"))
             })?;
         }
         let extension = spec.swarmr.get_or_insert_default();

@@ -132,8 +132,10 @@ impl OptionRemovals {
             ("pre-stop", &self.pre_stop_rm, &mut options.pre_stop),
         ] {
             for text in texts {
-                let gone: Option<Hook> = (text != "all").then(|| text.parse()).transpose()?;
-                remove_matching(hooks, flag, text, |hook| gone.iter().all(|it| it == hook))?;
+                let removed: Option<Hook> = (text != "all").then(|| text.parse()).transpose()?;
+                remove_matching(hooks, flag, text, |hook| {
+                    removed.iter().all(|it| it == hook)
+                })?;
             }
         }
         for (flag, names, kind) in [

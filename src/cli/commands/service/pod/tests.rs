@@ -23,14 +23,14 @@ fn parse<T: Parser>(line: &str) -> Result<T, Failure> {
     T::try_parse_from(line.split_whitespace()).map_err(|error| Failure::usage(error.to_string()))
 }
 
-fn created(flags: &str) -> Result<ServiceSpec, Failure> {
+fn spec_from_create(flags: &str) -> Result<ServiceSpec, Failure> {
     let Create { args } = parse(&format!("create --name web {flags} web:1"))?;
     let mut spec = create::spec(&args, &|_| None)?;
     args.pod.apply(&mut spec, &|_| None)?;
     Ok(spec)
 }
 
-fn updated(spec: &ServiceSpec, flags: &str) -> Result<ServiceSpec, Failure> {
+fn spec_after_update(spec: &ServiceSpec, flags: &str) -> Result<ServiceSpec, Failure> {
     let Update { args } = parse(&format!("update {flags} web"))?;
     let mut spec = spec.clone();
     args.apply(&mut spec, &update::Resolved::default(), &|_| None)?;
@@ -136,28 +136,34 @@ const SETTINGS: &[[&str; 3]] = &[
 
 #[test]
 fn every_setting_can_be_added_kept_and_removed() {
-    let plain = created("").unwrap();
+    let plain = spec_from_create("").unwrap();
     let is_plain = |spec: &ServiceSpec| {
         !spec.uses_pod_features()
             && !spec.uses_scheduling_features()
             && spec.task_template == plain.task_template
     };
     for [create, add, remove] in SETTINGS {
-        let spec = created(create).unwrap();
+        let spec = spec_from_create(create).unwrap();
         assert!(!is_plain(&spec), "{create}");
         let add = if add.is_empty() { create } else { add };
-        assert_eq!(updated(&plain, add).unwrap(), spec, "{add}");
-        assert_eq!(updated(&spec, add).unwrap(), spec, "{add} twice");
-        assert_eq!(updated(&spec, "--replicas 2").unwrap().swarmr, spec.swarmr);
-        assert!(is_plain(&updated(&spec, remove).unwrap()), "{remove}");
+        assert_eq!(spec_after_update(&plain, add).unwrap(), spec, "{add}");
+        assert_eq!(spec_after_update(&spec, add).unwrap(), spec, "{add} twice");
+        assert_eq!(
+            spec_after_update(&spec, "--replicas 2").unwrap().swarmr,
+            spec.swarmr
+        );
+        assert!(
+            is_plain(&spec_after_update(&spec, remove).unwrap()),
+            "{remove}"
+        );
     }
 }
 
 #[test]
 fn removing_a_missing_entry_is_an_error() {
-    let plain = created("").unwrap();
+    let plain = spec_from_create("").unwrap();
     for [_, _, remove] in SETTINGS.iter().filter(|[_, add, _]| !add.is_empty()) {
-        let failure = updated(&plain, remove).unwrap_err();
+        let failure = spec_after_update(&plain, remove).unwrap_err();
         assert_eq!(failure.exit, Exit::NotFound, "{remove}");
         assert!(failure.message.contains(remove), "{failure}");
     }
@@ -165,7 +171,7 @@ fn removing_a_missing_entry_is_an_error() {
 
 #[test]
 fn a_container_option_changes_only_its_container() {
-    let spec = created(
+    let spec = spec_from_create(
         "--sidecar log=log:1,-v --sidecar fetch=git:1 --scratch work:/work \
          --container-opt fetch:role=init --container-opt fetch:scratch=work:/out \
          --container-opt log:arg=--all --container-opt log:env=A=b:c --container-opt log:user=7 \
@@ -174,7 +180,10 @@ fn a_container_option_changes_only_its_container() {
          --container-opt log:cap-drop=ALL --container-opt log:readiness-probe=tcp=24",
     )
     .unwrap();
-    assert_eq!(spec.task_template, created("").unwrap().task_template);
+    assert_eq!(
+        spec.task_template,
+        spec_from_create("").unwrap().task_template
+    );
     let [log, fetch] = &extension(&spec).containers[..] else {
         panic!("{spec:?}");
     };
@@ -182,12 +191,15 @@ fn a_container_option_changes_only_its_container() {
         (log.role, fetch.role),
         (ContainerRole::Sidecar, ContainerRole::Init)
     );
-    let own = &log.container_spec;
-    assert_eq!(own.args, ["-v", "--all"]);
-    assert_eq!(own.env, ["A=b:c"]);
-    assert_eq!((own.user.as_str(), own.read_only), ("7", true));
-    assert_eq!(own.mounts[0].sub_path(), Some("x"));
-    assert_eq!(own.capability_drop, ["ALL"]);
+    let container_spec = &log.container_spec;
+    assert_eq!(container_spec.args, ["-v", "--all"]);
+    assert_eq!(container_spec.env, ["A=b:c"]);
+    assert_eq!(
+        (container_spec.user.as_str(), container_spec.read_only),
+        ("7", true)
+    );
+    assert_eq!(container_spec.mounts[0].sub_path(), Some("x"));
+    assert_eq!(container_spec.capability_drop, ["ALL"]);
     let limits = log.resources.as_ref().and_then(|it| it.limits.as_ref());
     assert_eq!(limits.unwrap().memory_bytes, 64 << 20);
     assert_eq!(log.options.readiness_probe, "tcp=24".parse().ok());
@@ -196,7 +208,7 @@ fn a_container_option_changes_only_its_container() {
 
     let flags = "--container-opt log:env-rm=A --container-opt log:image=log:2 --container-opt log:args= \
                  --container-opt log:readiness-probe=none --scratch-rm work";
-    let spec = updated(&spec, flags).unwrap();
+    let spec = spec_after_update(&spec, flags).unwrap();
     let log = &extension(&spec).containers[0];
     assert_eq!(log.container_spec.image, "log:2");
     assert!(log.container_spec.env.is_empty() && log.container_spec.args.is_empty());
@@ -206,15 +218,15 @@ fn a_container_option_changes_only_its_container() {
         1,
         "fetch still mounts it"
     );
-    let spec = updated(&spec, "--sidecar-rm fetch").unwrap();
+    let spec = spec_after_update(&spec, "--sidecar-rm fetch").unwrap();
     assert!(extension(&spec).task_volumes.is_empty());
 }
 
 #[test]
 fn an_entry_replaces_the_one_with_its_target() {
-    let spec = created("--scratch a:/tmp --config-dir /etc/a,config=a").unwrap();
+    let spec = spec_from_create("--scratch a:/tmp --config-dir /etc/a,config=a").unwrap();
     let flags = "--scratch-add b:/tmp --config-dir-add /etc/a,config=b";
-    let spec = updated(&spec, flags).unwrap();
+    let spec = spec_after_update(&spec, flags).unwrap();
     let volumes = &extension(&spec).task_volumes;
     assert_eq!(volumes.len(), 2, "{volumes:?}");
     let mounts = &spec.main_container().options.volume_mounts;
@@ -225,17 +237,20 @@ fn an_entry_replaces_the_one_with_its_target() {
 
 #[test]
 fn a_budget_in_one_form_replaces_the_other() {
-    let spec = created("--min-available 2").unwrap();
-    let changed = updated(&spec, "--max-unavailable 25%").unwrap();
+    let spec = spec_from_create("--min-available 2").unwrap();
+    let changed = spec_after_update(&spec, "--max-unavailable 25%").unwrap();
     let budget = changed.disruption_budget().unwrap();
     assert_eq!(budget.min_available, None);
     assert_eq!(budget.max_unavailable, Some(Amount::Percent(25)));
-    assert_eq!(updated(&spec, "--max-unavailable none").unwrap(), spec);
+    assert_eq!(
+        spec_after_update(&spec, "--max-unavailable none").unwrap(),
+        spec
+    );
 }
 
 #[test]
 fn invalid_flags_have_descriptive_errors() {
-    for (flags, says) in [
+    for (flags, expected) in [
         ("--container-opt lgo:user=1", "there is no sidecar lgo"),
         ("--container-opt env=A=b:c", "expected NAME:FLAG=VALUE"),
         ("--container-opt log:evn=A=1", "unknown flag"),
@@ -256,8 +271,8 @@ fn invalid_flags_have_descriptive_errors() {
         ("--readiness-probe ping=80", "--readiness-probe"),
         ("--update-max-surge many", "--update-max-surge"),
     ] {
-        let failure = created(&format!("--sidecar log=log:1 {flags}")).unwrap_err();
+        let failure = spec_from_create(&format!("--sidecar log=log:1 {flags}")).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage, "{flags}");
-        assert!(failure.message.contains(says), "{flags}: {failure}");
+        assert!(failure.message.contains(expected), "{flags}: {failure}");
     }
 }

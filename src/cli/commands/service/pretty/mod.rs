@@ -67,8 +67,8 @@ fn write_service(text: &mut SafeText, service: &Service, networks: &[Network], n
         write_update_config(text, "Rollback", "Rollback order:   ", config);
     }
     if let Some(extension) = &spec.swarmr {
-        pod::write_pace(text, "Update", extension.update.as_ref());
-        pod::write_pace(text, "Rollback", extension.rollback.as_ref());
+        pod::write_rolling_limits(text, "Update", extension.update.as_ref());
+        pod::write_rolling_limits(text, "Rollback", extension.rollback.as_ref());
     }
     write_container(text, &spec.task_template.container_spec);
     write_resources(text, service);
@@ -160,7 +160,11 @@ fn write_schedule(text: &mut SafeText, schedule: &Schedule, service: &Service) {
     let next = service.job_status.as_ref().and_then(|it| it.next_execution);
     match next {
         _ if schedule.suspended => safe_writeln!(text, " Next Run:\tnone (suspended)"),
-        Some(next) => safe_writeln!(text, " Next Run:\t{}", runs::local(&service.spec, next)),
+        Some(next) => safe_writeln!(
+            text,
+            " Next Run:\t{}",
+            runs::format_in_schedule_zone(&service.spec, next)
+        ),
         None => safe_writeln!(text, " Next Run:\tnone within eight years"),
     }
 }
@@ -240,7 +244,7 @@ mod tests {
         let mut autoscale = parse::autoscale(words, None).unwrap().unwrap();
         let schedule = parse::autoscale_schedule("0 8 * * mon-fri min=10").unwrap();
         autoscale.schedules.push(schedule);
-        let want = "Autoscale:
+        let expected = "Autoscale:
  Replicas:\t2-20
  CPU:\t\t60 %
  Requests:\t99.5/s
@@ -250,13 +254,13 @@ mod tests {
 ";
         assert_eq!(
             SafeText::build(|text| write_autoscale(text, &autoscale)),
-            want
+            expected
         );
     }
 
     #[test]
     fn a_service_is_pretty_printed() {
-        let whole: Service = serde_json::from_value(json!({
+        let web: Service = serde_json::from_value(json!({
             "ID": "c9p59oes2f3wjhdmms15ynh99",
             "Version": {"Index": 46},
             "CreatedAt": "2026-11-23T02:29:50Z",
@@ -295,7 +299,7 @@ mod tests {
         }))
         .unwrap();
         let now = "2026-11-23T02:32:00Z".parse().unwrap();
-        let want = "\n\
+        let expected = "\n\
 ID:\t\tc9p59oes2f3wjhdmms15ynh99
 Name:\t\tweb
 Labels:
@@ -348,6 +352,6 @@ Healthcheck:
 \t Test = true
 
 ";
-        assert_eq!(service(&whole, &[network], now), want);
+        assert_eq!(service(&web, &[network], now), expected);
     }
 }

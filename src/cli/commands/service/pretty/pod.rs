@@ -36,7 +36,11 @@ pub(super) fn write_scheduling(text: &mut SafeText, spec: &ServiceSpec) {
 }
 
 /// Writes the surge, unavailability and recreate settings. `name` is `Update` or `Rollback`.
-pub(super) fn write_pace(text: &mut SafeText, name: &str, rolling: Option<&RollingExtension>) {
+pub(super) fn write_rolling_limits(
+    text: &mut SafeText,
+    name: &str,
+    rolling: Option<&RollingExtension>,
+) {
     let Some(rolling) = rolling else { return };
     if rolling.recreate {
         safe_writeln!(text, "{} Strategy: recreate", name);
@@ -62,15 +66,15 @@ pub(super) fn write_pod(text: &mut SafeText, spec: &ServiceSpec) {
     }
     for container in &extension.containers {
         safe_writeln!(text, "Container {} ({}):", container.name, container.role);
-        let own = SafeText::build(|own| {
-            write_container(own, &container.container_spec);
-            write_requirements(own, container.resources.as_ref());
+        let section = SafeText::build(|section| {
+            write_container(section, &container.container_spec);
+            write_requirements(section, container.resources.as_ref());
             if let Some(healthcheck) = &container.container_spec.healthcheck {
-                write_healthcheck(own, healthcheck);
+                write_healthcheck(section, healthcheck);
             }
-            write_options(own, &container.options);
+            write_options(section, &container.options);
         });
-        for line in own.lines() {
+        for line in section.lines() {
             text.push_line(&SafeText::exact(format!("  {line}")));
         }
     }

@@ -6,7 +6,7 @@ use swarmr_api_types::format::age;
 use swarmr_spec::container::{ContainerSpec, Healthcheck};
 use swarmr_spec::service::{Placement, ResourceRequirements, Resources};
 
-use crate::commands::service::references::{mounted_at, name_of};
+use crate::commands::service::references::{mount_target, name_of};
 use crate::output::{SafeText, safe_writeln, size};
 
 pub(super) fn write_placement(text: &mut SafeText, placement: &Placement) {
@@ -84,7 +84,7 @@ pub(super) fn write_container(text: &mut SafeText, container: &ContainerSpec) {
         if !references.is_empty() {
             safe_writeln!(text, "{}", heading);
             for reference in references {
-                safe_writeln!(text, " Target:\t{}", mounted_at(reference));
+                safe_writeln!(text, " Target:\t{}", mount_target(reference));
                 safe_writeln!(text, "  Source:\t{}", name_of(reference));
             }
         }

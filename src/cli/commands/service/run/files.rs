@@ -89,7 +89,7 @@ pub(super) async fn store(
         ));
     }
     // The order of the options must not count as a change.
-    stored.sort_by_key(references::mounted_at);
+    stored.sort_by_key(references::mount_target);
     Ok(stored)
 }
 

@@ -34,7 +34,7 @@ const TASKS_TIMEOUT: Nanos = Nanos::from_secs(10 * 60);
 const URL_TIMEOUT: Nanos = Nanos::from_secs(2 * 60);
 
 pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Failure> {
-    args.unsupported.refuse()?;
+    args.unsupported.reject_if_set()?;
     let files = args.file.iter().map(LocalFile::read);
     let files = files.collect::<Result<Vec<_>, _>>()?;
     let image = args.service.image.first().cloned().unwrap_or_default();
@@ -43,7 +43,7 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
         Some(name) => name.clone(),
         None => name::of_image(&image)?,
     };
-    let name = context.scope.own(&name)?;
+    let name = context.scope.qualify_checked(&name)?;
     let existing = find(context, &name).await?;
     if let Some(existing) = &existing {
         name::check_replaceable(&existing.spec, &image, given_name.is_some())?;
@@ -67,12 +67,12 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
     let is_dry = args.service.dry_run;
     let flags = &args.service.progress;
     let reporter = StandardError(context);
-    let mut journal = if is_dry {
+    let mut change_log = if is_dry {
         ChangeLog::new(context, DeployMode::DryRun, false)
     } else {
         ChangeLog::new(&reporter, DeployMode::Apply, flags.is_quiet())
     };
-    let deployed = deploy(context, spec, &files, existing.as_ref(), &mut journal).await;
+    let deployed = deploy(context, spec, &files, existing.as_ref(), &mut change_log).await;
     if is_dry {
         return deployed.map(drop);
     }
@@ -187,18 +187,18 @@ async fn deploy(
     mut spec: ServiceSpec,
     files: &[LocalFile],
     existing: Option<&Service>,
-    journal: &mut ChangeLog<'_>,
+    change_log: &mut ChangeLog<'_>,
 ) -> Result<DeployedService, Failure> {
     // `deploy_service` passes on only the daemon's other warnings.
     for warning in validate::warnings(&spec) {
         context.say(&format!("warning: {warning}"));
     }
-    let configs = files::store(context, &spec.name, files, journal.mode).await?;
+    let configs = files::store(context, &spec.name, files, change_log.mode).await?;
     spec.task_template.container_spec.configs.extend(configs);
     let client = &context.client;
-    let mut deployed = deploy_service(client, spec, existing, &BTreeMap::new(), journal).await?;
+    let mut deployed = deploy_service(client, spec, existing, &BTreeMap::new(), change_log).await?;
     let is_stopped = existing.is_some_and(|service| service.swarmr.stopped);
-    if is_stopped && journal.mode == DeployMode::Apply {
+    if is_stopped && change_log.mode == DeployMode::Apply {
         action::request(context, &deployed.id, "start", &[]).await?;
         deployed.is_converged = false;
     }

@@ -127,7 +127,7 @@ pub(super) struct Unsupported {
 }
 
 impl Unsupported {
-    pub(super) fn refuse(&self) -> Result<(), Failure> {
+    pub(super) fn reject_if_set(&self) -> Result<(), Failure> {
         let options = [
             (
                 self.interactive,

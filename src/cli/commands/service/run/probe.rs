@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     /// Responds with `head`, and returns the request's head.
-    async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, head: &str) -> String {
+    async fn respond(stream: impl AsyncRead + AsyncWrite + Unpin, head: &str) -> String {
         let mut stream = BufReader::new(stream);
         let mut received = String::new();
         while stream.read_line(&mut received).await.unwrap() > 2 {}
@@ -137,7 +137,7 @@ mod tests {
             ("502 Bad Gateway", false),
             ("503 Service Unavailable", false),
         ] {
-            let server = async { answer(listener.accept().await.unwrap().0, head).await };
+            let server = async { respond(listener.accept().await.unwrap().0, head).await };
             let (outcome, received) = tokio::join!(request(&addresses, &url), server);
             assert_eq!(outcome.is_ok(), is_ready, "{head}: {outcome:?}");
             let start = format!("GET /api HTTP/1.1\r\nhost: www.a.test:{port}\r\n");
@@ -166,7 +166,7 @@ mod tests {
                 .await
                 .unwrap();
             assert_eq!(stream.get_ref().1.server_name(), Some("a.test"));
-            answer(stream, "200 OK").await
+            respond(stream, "200 OK").await
         };
         let addresses = ["127.0.0.1".to_owned()];
         let (outcome, received) = tokio::join!(request(&addresses, &url), server);

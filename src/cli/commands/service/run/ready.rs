@@ -86,7 +86,7 @@ async fn check(
     let mut lines = Vec::new();
     let mut missing = None;
     for route in routes {
-        let obstacle = match route.certificate.as_ref().filter(|it| !is_usable(it)) {
+        let not_ready_reason = match route.certificate.as_ref().filter(|it| !is_usable(it)) {
             Some(certificate) => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 let retry = certificate.retry_at.map(|at| (at - context.now()).to_std());
@@ -107,9 +107,11 @@ async fn check(
             }
             None => response_error(route, node).await,
         };
-        let text = obstacle.clone().unwrap_or_else(|| "ready".to_owned());
+        let text = not_ready_reason
+            .clone()
+            .unwrap_or_else(|| "ready".to_owned());
         lines.push(Line::plain(&route.url, text));
-        missing = missing.or(obstacle.map(|it| format!("{}: {it}", route.url)));
+        missing = missing.or(not_ready_reason.map(|it| format!("{}: {it}", route.url)));
     }
     renderer.paint(&lines);
     if missing.is_none() {

@@ -16,14 +16,14 @@ pub(crate) struct FileOption {
 
 /// Parses `SOURCE:TARGET`. The source may contain colons.
 pub(crate) fn file(text: &str) -> Result<FileOption, ParseError> {
-    let wrong = || {
+    let invalid = || {
         let expected = "SOURCE:TARGET with an absolute target, such as index.html:/www/index.html";
         ParseError::new("file", text, expected)
     };
-    let (source, target) = text.rsplit_once(':').ok_or_else(wrong)?;
-    let name = Path::new(source).file_name().ok_or_else(wrong)?;
+    let (source, target) = text.rsplit_once(':').ok_or_else(invalid)?;
+    let name = Path::new(source).file_name().ok_or_else(invalid)?;
     if !target.starts_with('/') {
-        return Err(wrong());
+        return Err(invalid());
     }
     Ok(FileOption {
         source: source.into(),
@@ -37,16 +37,16 @@ pub(crate) fn file(text: &str) -> Result<FileOption, ParseError> {
 
 /// Parses `[SOURCE:]TARGET[:OPTION,…]`. A relative host path is left for the caller to resolve.
 pub(crate) fn volume(text: &str) -> Result<Mount, ParseError> {
-    let wrong = |expected: &str| ParseError::new("volume", text, expected);
+    let invalid = |expected: &str| ParseError::new("volume", text, expected);
     let (source, target, options) = match text.split(':').collect::<Vec<_>>()[..] {
         [target] => ("", target, ""),
-        ["", ..] => return Err(wrong("a source before the colon")),
+        ["", ..] => return Err(invalid("a source before the colon")),
         [source, target] => (source, target, ""),
         [source, target, options] => (source, target, options),
-        _ => return Err(wrong("[SOURCE:]TARGET[:OPTION,…]")),
+        _ => return Err(invalid("[SOURCE:]TARGET[:OPTION,…]")),
     };
     if !target.starts_with('/') {
-        return Err(wrong("an absolute path as the target"));
+        return Err(invalid("an absolute path as the target"));
     }
     let is_path = source.starts_with(['.', '~']) || source.contains('/');
     // The paths are set afterwards, so that they need no quoting.
@@ -63,9 +63,9 @@ pub(crate) fn volume(text: &str) -> Result<Mount, ParseError> {
             ("private" | "rprivate" | "shared" | "rshared" | "slave" | "rslave", true) => {
                 format!("bind-propagation={option}")
             }
-            (_, false) => return Err(wrong("ro, rw or nocopy as the options of a volume")),
+            (_, false) => return Err(invalid("ro, rw or nocopy as the options of a volume")),
             (_, true) => {
-                return Err(wrong(
+                return Err(invalid(
                     "ro, rw or a propagation such as rshared as the options of a host path",
                 ));
             }
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn volumes_mean_what_they_do_in_docker() {
+    fn volume_syntax_matches_docker() {
         for (short, long) in [
             ("/data", "target=/data"),
             ("db:/data:nocopy", "src=db,dst=/data,volume-nocopy"),
@@ -137,7 +137,7 @@ mod tests {
         for relative in [".:/b", "../a:/b", "a/c:/b"] {
             assert!(volume(relative).unwrap().is_bind(), "{relative}");
         }
-        for wrong in [
+        for invalid in [
             "",
             "data",
             ":/b",
@@ -146,7 +146,7 @@ mod tests {
             "/a:/b:nocopy",
             "a:/b:ro:x",
         ] {
-            assert_eq!(volume(wrong).unwrap_err().what, "volume", "{wrong}");
+            assert_eq!(volume(invalid).unwrap_err().what, "volume", "{invalid}");
         }
     }
 
@@ -156,13 +156,13 @@ mod tests {
         assert_eq!(parsed.source, Path::new("site/a:b.html"));
         assert_eq!(parsed.target, "/www/a:b.html");
         assert_eq!(file("a:/www/b").unwrap().target, "/www/b");
-        for wrong in ["a", "a:b", ":/b", "a:/b:ro"] {
-            assert_eq!(file(wrong).unwrap_err().what, "file", "{wrong}");
+        for invalid in ["a", "a:b", ":/b", "a:/b:ro"] {
+            assert_eq!(file(invalid).unwrap_err().what, "file", "{invalid}");
         }
     }
 
     #[test]
-    fn restart_policies_are_dockers() {
+    fn restart_policies_match_docker() {
         for (text, condition, attempts) in [
             ("no", RestartCondition::None, None),
             ("unless-stopped", RestartCondition::Any, None),
@@ -172,8 +172,8 @@ mod tests {
             let parsed = restart(text).unwrap();
             assert_eq!((parsed.condition, parsed.attempts), (condition, attempts));
         }
-        for wrong in ["any", "always:3", "on-failure:x"] {
-            assert!(restart(wrong).is_err(), "{wrong}");
+        for invalid in ["any", "always:3", "on-failure:x"] {
+            assert!(restart(invalid).is_err(), "{invalid}");
         }
     }
 }

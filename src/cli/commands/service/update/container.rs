@@ -102,10 +102,10 @@ fn volume_pin(text: &str) -> Result<(String, bool), &'static str> {
 
 /// Sets the pin option of the named volume mounts whose source or target is `volume`.
 fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure> {
-    let is_meant = |mount: &Mount| {
+    let is_selected = |mount: &Mount| {
         mount.is_named_volume() && (mount.source == volume || mount.target == volume)
     };
-    if !mounts.iter().any(is_meant) {
+    if !mounts.iter().any(is_selected) {
         return Err(Failure::usage(format!(
             "--volume-pin: the service mounts no named volume {volume:?}"
         ))
@@ -113,7 +113,7 @@ fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure>
             "Specify the mount's source or target, as \"swarmr service inspect --pretty\" shows it.",
         ));
     }
-    for mount in mounts.iter_mut().filter(|mount| is_meant(mount)) {
+    for mount in mounts.iter_mut().filter(|mount| is_selected(mount)) {
         mount.set_pin(pin);
     }
     Ok(())
@@ -173,12 +173,12 @@ impl ContainerLists {
         for (volume, pin) in &self.volume_pin {
             set_pin(&mut container.mounts, volume, *pin)?;
         }
-        let unreferenced = |references: &mut Vec<Value>, remove: &[String], add: &[Value]| {
+        let merge_references = |references: &mut Vec<Value>, remove: &[String], add: &[Value]| {
             references.retain(|reference| !remove.contains(&references::name_of(reference)));
-            merge::by_key(references, &[], add, references::mounted_at);
+            merge::by_key(references, &[], add, references::mount_target);
         };
-        unreferenced(&mut container.configs, &self.config_rm, &resolved.configs);
-        unreferenced(&mut container.secrets, &self.secret_rm, &resolved.secrets);
+        merge_references(&mut container.configs, &self.config_rm, &resolved.configs);
+        merge_references(&mut container.secrets, &self.secret_rm, &resolved.secrets);
         merge::by_key(
             &mut container.groups,
             &self.group_rm,
@@ -219,9 +219,9 @@ impl ContainerLists {
             return;
         }
         let dns = container.dns_config.get_or_insert_default();
-        let places = [&mut dns.nameservers, &mut dns.search, &mut dns.options];
-        for (place, (remove, add)) in places.into_iter().zip(lists) {
-            merge::by_key(place, remove, add, Clone::clone);
+        let fields = [&mut dns.nameservers, &mut dns.search, &mut dns.options];
+        for (field, (remove, add)) in fields.into_iter().zip(lists) {
+            merge::by_key(field, remove, add, Clone::clone);
         }
     }
 
@@ -229,10 +229,10 @@ impl ContainerLists {
     /// `/etc/hosts`.
     fn removes_host(&self, line: &str) -> bool {
         let (address, names) = line.split_once(' ').unwrap_or((line, ""));
-        self.host_rm.iter().any(|gone| {
-            let (name, wanted) = gone.split_once(':').unwrap_or((gone, ""));
+        self.host_rm.iter().any(|removed| {
+            let (name, removed_address) = removed.split_once(':').unwrap_or((removed, ""));
             names.split_whitespace().any(|known| known == name)
-                && (wanted.is_empty() || wanted == address)
+                && (removed_address.is_empty() || removed_address == address)
         })
     }
 }

@@ -119,7 +119,7 @@ pub(super) async fn run(context: &Context, mut args: UpdateArgs) -> Result<(), F
     let operation = Operation::update(before.update_status);
     progress::wait(context, &id, operation, &args.progress).await?;
     if !args.lists.route_add.is_empty() && !args.progress.is_quiet() {
-        route::announce(context, &[&id]).await;
+        route::print_urls(context, &[&id]).await;
     }
     Ok(())
 }
@@ -138,7 +138,10 @@ async fn prepare(
         }
         None => {}
     }
-    let mut context = args.common.logged_in(context, &spec).await?;
+    let mut context = args
+        .common
+        .context_with_registry_auth(context, &spec)
+        .await?;
     if args.image.is_some() && !args.common.no_resolve_image {
         image::pin(&context, &mut spec).await;
         args.platforms = spec.task_template.placement().platforms;

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 
 #[derive(Parser)]
-struct Only {
+struct TestCli {
     #[command(flatten)]
     args: UpdateArgs,
 }
@@ -50,12 +50,12 @@ fn existing() -> ServiceSpec {
     .unwrap()
 }
 
-fn updated(words: &str) -> Result<Value, Failure> {
+fn spec_after_update(words: &str) -> Result<Value, Failure> {
     let all = ["update"]
         .into_iter()
         .chain(words.split_whitespace())
         .chain(["web"]);
-    let args = Only::try_parse_from(all)
+    let args = TestCli::try_parse_from(all)
         .map_err(|error| Failure::usage(error.to_string()))?
         .args;
     let resolved = Resolved {
@@ -91,7 +91,7 @@ fn updated(words: &str) -> Result<Value, Failure> {
 #[test]
 fn no_flag_leaves_the_spec_as_it_is() {
     assert_eq!(
-        updated("").unwrap(),
+        spec_after_update("").unwrap(),
         serde_json::to_value(existing()).unwrap()
     );
 }
@@ -217,9 +217,10 @@ fn each_flag_changes_its_part_of_the_spec_only() {
         ),
     ];
     let before = serde_json::to_value(existing()).unwrap();
-    for (words, pointer, want) in cases {
-        let mut got = updated(words).unwrap_or_else(|failure| panic!("{words}: {failure}"));
-        assert_eq!(got.pointer(&pointer), Some(&want), "{words}");
+    for (words, pointer, expected) in cases {
+        let mut got =
+            spec_after_update(words).unwrap_or_else(|failure| panic!("{words}: {failure}"));
+        assert_eq!(got.pointer(&pointer), Some(&expected), "{words}");
         // After restoring the changed field, the spec must equal the original, except for related
         // fields that the case also changes.
         if let (Some(changed), Some(old)) = (got.pointer_mut(&pointer), before.pointer(&pointer)) {
@@ -229,7 +230,8 @@ fn each_flag_changes_its_part_of_the_spec_only() {
             }
         }
     }
-    let removed = updated("--mount-rm /v --config-rm site --sysctl-rm x --ulimit-rm nofile");
+    let removed =
+        spec_after_update("--mount-rm /v --config-rm site --sysctl-rm x --ulimit-rm nofile");
     let container = &removed.unwrap()["TaskTemplate"]["ContainerSpec"];
     for field in ["Mounts", "Configs", "Sysctls", "Ulimits"] {
         assert!(container.get(field).is_none(), "{field}: {container:#}");
@@ -239,25 +241,25 @@ fn each_flag_changes_its_part_of_the_spec_only() {
 
 #[test]
 fn connection_flags_are_set_and_reset_independently() {
-    let given = updated("--sticky --weight-label size").unwrap();
+    let given = spec_after_update("--sticky --weight-label size").unwrap();
     let connections = &given["Swarmr"]["Connections"];
     assert_eq!(*connections, json!({"Sticky": true, "WeightLabel": "size"}));
     let mut spec: ServiceSpec = serde_json::from_value(given).unwrap();
     let words = ["update", "--sticky=false", "--weight-label", "none", "web"];
-    let args = Only::try_parse_from(words).unwrap().args;
+    let args = TestCli::try_parse_from(words).unwrap().args;
     args.common.extension.apply(&mut spec).unwrap();
     assert_eq!(spec.connections(), None);
 }
 
 #[test]
 fn autoscale_settings_are_set_and_reset_independently() {
-    let given = updated("--autoscale max=20,cpu=60%").unwrap();
+    let given = spec_after_update("--autoscale max=20,cpu=60%").unwrap();
     let autoscale = &given["Swarmr"]["Autoscale"];
     assert_eq!(*autoscale, json!({"Max": 20, "CpuPercent": 60}));
     let mut spec: ServiceSpec = serde_json::from_value(given).unwrap();
     let change = |words: &[&str], spec: &mut ServiceSpec| {
         let all = [&["update"][..], words, &["web"]].concat();
-        let args = Only::try_parse_from(all).unwrap().args;
+        let args = TestCli::try_parse_from(all).unwrap().args;
         args.common.extension.apply(spec).unwrap();
     };
     let schedule = "0 8 * * mon-fri min=10 zone=Europe/Rome";
@@ -284,7 +286,7 @@ fn invalid_flags_are_rejected() {
             "--no-healthcheck cannot be used",
         ),
     ] {
-        let error = updated(words).unwrap_err().message;
+        let error = spec_after_update(words).unwrap_err().message;
         assert!(error.contains(reason), "{words}: {error}");
     }
 }
@@ -294,7 +296,7 @@ fn steps_can_count_requests_and_an_error_rate_can_be_set_and_removed() {
     let mut spec = existing();
     let mut apply = |line: &str| {
         let words = format!("update {line} web");
-        let args = Only::try_parse_from(words.split(' ')).unwrap().args;
+        let args = TestCli::try_parse_from(words.split(' ')).unwrap().args;
         args.apply(&mut spec, &Resolved::default(), &|_| None)
             .unwrap();
         serde_json::to_value(&spec).unwrap()["Swarmr"].clone()

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 use swarmr_spec::network::Subnet;
 
-use super::Expected;
+use super::Requirements;
 use super::disk::disk;
 use super::facts::{Engine, EngineInfo, Facts, Module, Port, Route};
 use super::firewall::firewall;
@@ -69,7 +69,7 @@ impl Finding {
     }
 
     /// Formats the finding as `check: got; expected allowed; next`.
-    pub(super) fn sentence(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let mut text = format!("{}: {}", self.check, self.got);
         if !self.allowed.is_empty() {
             text.push_str("; expected ");
@@ -90,12 +90,16 @@ impl fmt::Display for Finding {
             Level::Warning => "warning",
             Level::Failed => "FAILED ",
         };
-        write!(f, "{level} {}", self.sentence())
+        write!(f, "{level} {}", self.describe())
     }
 }
 
 /// Runs all checks and returns the findings in the order in which they should be fixed.
-pub(super) fn evaluate(facts: &Facts, expected: &Expected, alongside_swarm: bool) -> Vec<Finding> {
+pub(super) fn evaluate(
+    facts: &Facts,
+    expected: &Requirements,
+    alongside_swarm: bool,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     if facts.engine == Engine::NotNeeded {
         findings.push(Finding::good("engine", "fake: no container will run"));
@@ -329,7 +333,7 @@ fn cgroups(has_cgroups: bool) -> Finding {
 
 fn port(port: &Port) -> Finding {
     let check = format!("UDP port {} ({})", port.number, port.purpose);
-    match &port.refused {
+    match &port.bind_error {
         None => Finding::good(&check, "free"),
         Some(error) => Finding::failed(
             &check,

@@ -19,7 +19,7 @@ fn healthy_facts() -> Facts {
         ports: vec![Port {
             number: 2377,
             purpose: "all control traffic",
-            refused: None,
+            bind_error: None,
         }],
         routes: vec![Route {
             subnet: "192.0.2.0/24".parse().unwrap(),
@@ -39,17 +39,17 @@ fn healthy_facts() -> Facts {
     }
 }
 
-fn failures(facts: &Facts, expected: &Expected, alongside: bool) -> Vec<String> {
+fn failures(facts: &Facts, expected: &Requirements, alongside: bool) -> Vec<String> {
     evaluate(facts, expected, alongside)
         .into_iter()
         .filter(|finding| finding.level == Level::Failed)
-        .map(|finding| finding.sentence())
+        .map(|finding| finding.describe())
         .collect()
 }
 
 #[test]
 fn healthy_host_has_no_failures_or_warnings() {
-    let findings = evaluate(&healthy_facts(), &Expected::default(), false);
+    let findings = evaluate(&healthy_facts(), &Requirements::default(), false);
     assert!(
         findings.iter().all(|finding| finding.level == Level::Good),
         "{findings:#?}"
@@ -162,17 +162,17 @@ fn each_missing_requirement_is_reported_with_a_fix() {
                 ports: vec![Port {
                     number: 2377,
                     purpose: "all control traffic",
-                    refused: Some("Address already in use (os error 98)".into()),
+                    bind_error: Some("Address already in use (os error 98)".into()),
                 }],
                 ..healthy_facts()
             },
             "UDP port 2377 (all control traffic): Address already in use",
         ),
     ];
-    for (facts, want) in table {
-        let got = failures(&facts, &Expected::default(), false);
-        assert_eq!(got.len(), 1, "{want}: {got:?}");
-        assert!(got[0].starts_with(want), "{got:?}");
+    for (facts, expected) in table {
+        let got = failures(&facts, &Requirements::default(), false);
+        assert_eq!(got.len(), 1, "{expected}: {got:?}");
+        assert!(got[0].starts_with(expected), "{got:?}");
         assert!(got[0].contains("; expected "), "{got:?}");
     }
 }
@@ -187,8 +187,8 @@ fn active_docker_swarm_requires_alongside_swarm() {
         },
         ..EngineInfo::default()
     });
-    assert_eq!(failures(&facts, &Expected::default(), false).len(), 1);
-    assert!(failures(&facts, &Expected::default(), true).is_empty());
+    assert_eq!(failures(&facts, &Requirements::default(), false).len(), 1);
+    assert!(failures(&facts, &Requirements::default(), true).is_empty());
 }
 
 #[test]
@@ -198,9 +198,9 @@ fn a_chosen_pool_must_not_overlap_a_route_and_the_default_one_may() {
         subnet: "10.20.0.0/24".parse().unwrap(),
         device: "eth1".into(),
     });
-    let chosen = Expected {
+    let chosen = Requirements {
         address_pools: vec!["10.20.0.0/16".parse().unwrap()],
-        ..Expected::default()
+        ..Requirements::default()
     };
     assert_eq!(
         failures(&facts, &chosen, false),
@@ -209,7 +209,7 @@ fn a_chosen_pool_must_not_overlap_a_route_and_the_default_one_may() {
           that overlaps no route on this host; choose another with --default-addr-pool"
         ]
     );
-    assert!(failures(&facts, &Expected::default(), false).is_empty());
+    assert!(failures(&facts, &Requirements::default(), false).is_empty());
     facts.routes[1].device = "swr-abc".into();
     assert!(failures(&facts, &chosen, false).is_empty());
 }
@@ -220,7 +220,7 @@ fn fake_engine_skips_host_requirements() {
         clock_secs: EARLIEST_SECS,
         ..Facts::default()
     };
-    assert!(failures(&facts, &Expected::default(), false).is_empty());
+    assert!(failures(&facts, &Requirements::default(), false).is_empty());
 }
 
 #[test]
@@ -229,10 +229,10 @@ fn problems_that_the_daemon_fixes_do_not_block() {
         ip_forward: Some(false),
         ..healthy_facts()
     };
-    let found = evaluate(&facts, &Expected::default(), false);
+    let found = evaluate(&facts, &Requirements::default(), false);
     let forward = found.iter().find(|it| it.level != Level::Good).unwrap();
     assert_eq!(forward.level, Level::Warning);
-    let summary = forward.sentence();
+    let summary = forward.describe();
     assert!(
         summary.starts_with("sysctl net.ipv4.ip_forward: 0; expected 1"),
         "{summary}"

@@ -71,8 +71,8 @@ pub(crate) async fn authorize_request(
     if api.caller.role() == ClientRole::Admin {
         return Ok(AuthorizedRequest::Streamed(request, path));
     }
-    refuse_form(request.headers())?;
-    refuse_upgrade(request.headers(), body_check)?;
+    reject_form(request.headers())?;
+    reject_upgrade(request.headers(), body_check)?;
     let query = parse_query(request.uri().query())?;
     let parts = segments(&path);
     let target = parts.get(1).map(String::as_str).unwrap_or_default();
@@ -144,7 +144,7 @@ pub(crate) async fn container(
     if api.caller.role() == ClientRole::Admin {
         return Ok(container.to_owned());
     }
-    refuse_upgrade(headers, BodyCheck::Container)?;
+    reject_upgrade(headers, BodyCheck::Container)?;
     containers::existing(api, engine, container).await
 }
 
@@ -161,7 +161,7 @@ fn parse_query(text: Option<&str>) -> Result<Query, ApiError> {
 }
 
 /// Rejects forms. An engine treats form fields as parameters, but only the query is authorized.
-fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
+fn reject_form(headers: &HeaderMap) -> Result<(), ApiError> {
     let kind = headers.get(CONTENT_TYPE);
     let kind = kind.map(|kind| String::from_utf8_lossy(kind.as_bytes()).to_lowercase());
     if kind.is_some_and(|kind| kind.contains("form-")) {
@@ -175,7 +175,7 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
 
 /// Allows upgrades only for container streams. After an upgrade to another protocol, such as
 /// HTTP/2, a client could send further requests without authorization.
-fn refuse_upgrade(headers: &HeaderMap, body_check: BodyCheck) -> Result<(), ApiError> {
+fn reject_upgrade(headers: &HeaderMap, body_check: BodyCheck) -> Result<(), ApiError> {
     let mut req = headers.get_all(UPGRADE).iter();
     let is_stream = matches!(body_check, BodyCheck::Container | BodyCheck::Exec);
     if req.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {

@@ -107,7 +107,7 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         let Some(network) = network else {
             return pass_to_engine(api, req, name).await;
         };
-        refuse_task(api, container).await?;
+        reject_task_container(api, container).await?;
         let request = post(req.version, &network.engine_name(), "disconnect", &body);
         let response = api.engine.pass(&request).await?;
         refresh(api).await;
@@ -121,7 +121,7 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
             return pass_to_engine(api, req, name).await;
         };
-        refuse_task(api, container).await?;
+        reject_task_container(api, container).await?;
         fill_endpoint(&mut endpoint, &attachment, true);
         let body = json!({"Container": container, "EndpointConfig": endpoint});
         let request = post(req.version, &attachment.engine_name, "connect", &body);
@@ -206,7 +206,7 @@ async fn reserve(
 
 /// Rejects network changes to a task's container. A task's addresses are part of the cluster state,
 /// so only a service update can change them.
-async fn refuse_task(api: &Api, container: &str) -> Result<(), ApiError> {
+async fn reject_task_container(api: &Api, container: &str) -> Result<(), ApiError> {
     let path = format!("/containers/{}/json", encode(container));
     let request = api
         .engine

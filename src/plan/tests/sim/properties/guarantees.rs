@@ -16,17 +16,17 @@ pub(super) fn check_plan(before: &State, plan: &Plan) {
     let mut after = before.clone();
     let op = Op::Plan(plan.changes.clone());
     after.apply(before.index() + 1, Command::new(before.clock(), op));
-    quotas_hold(before, &after, plan);
-    budgets_hold(before, plan);
+    assert_quotas_respected(before, &after, plan);
+    assert_budgets_respected(before, plan);
     for change in &plan.changes {
         victim_is_allowed(before, change);
-        taints_repel(before, &after, change);
-        order_holds(before, &after, change);
+        assert_taints_respected(before, &after, change);
+        assert_slot_order(before, &after, change);
     }
 }
 
 /// The planner itself keeps quotas, so `apply` never has to refuse one of its placements for that.
-fn quotas_hold(before: &State, after: &State, plan: &Plan) {
+fn assert_quotas_respected(before: &State, after: &State, plan: &Plan) {
     let mut placed: BTreeMap<&str, (i64, i64)> = BTreeMap::new();
     for task in plan.changes.iter().filter_map(|it| placed_task(after, it)) {
         let spec = after.spec_of(task).expect("the task's spec");
@@ -74,7 +74,7 @@ pub(super) fn is_tainted(state: &State, task: &Task, node: &Node, effect: TaintE
 }
 
 /// Drains, rebalancing and preemption leave as many slots available as the budget requires.
-fn budgets_hold(state: &State, plan: &Plan) {
+fn assert_budgets_respected(state: &State, plan: &Plan) {
     let mut disrupted: BTreeMap<ServiceId, BTreeSet<Slot>> = BTreeMap::new();
     for change in &plan.changes {
         let (task, is_voluntary) = match change {
@@ -99,11 +99,11 @@ fn budgets_hold(state: &State, plan: &Plan) {
     for (id, slots) in disrupted {
         let spec = &state.service(id).expect("the service").spec;
         if let (Some(budget), Some(replicas)) = (spec.disruption_budget(), spec.replicas()) {
-            let left = available_slots(state, id).difference(&slots).count() as u64;
+            let remaining = available_slots(state, id).difference(&slots).count() as u64;
             let required = budget.required(replicas);
             assert!(
-                left >= required,
-                "{left} left, {required} required: {plan:#?}"
+                remaining >= required,
+                "{remaining} left, {required} required: {plan:#?}"
             );
         }
     }
@@ -121,7 +121,7 @@ fn victim_is_allowed(state: &State, change: &Change) {
     assert!(volumes.all(|it| it.bound_node().is_none()), "{victim:#?}");
 }
 
-fn taints_repel(before: &State, after: &State, change: &Change) {
+fn assert_taints_respected(before: &State, after: &State, change: &Change) {
     let node = change.placed_on().and_then(|node| before.node(node));
     if let (Some(task), Some(node)) = (placed_task(after, change), node) {
         for effect in [TaintEffect::NoSchedule, TaintEffect::NoExecute] {
@@ -130,7 +130,7 @@ fn taints_repel(before: &State, after: &State, change: &Change) {
     }
 }
 
-fn order_holds(before: &State, after: &State, change: &Change) {
+fn assert_slot_order(before: &State, after: &State, change: &Change) {
     let id = match change {
         Change::SetDesired { task, .. } | Change::ReplaceTask { old: task, .. } => *task,
         _ => return,

@@ -1,12 +1,12 @@
 //! Invariants under arbitrary histories. `rounds` sets how many histories are tried.
 
-mod always;
-mod found;
+mod convergence;
 mod guarantees;
-mod quiet;
-mod rest;
+mod invariants;
+mod regressions;
 mod shares;
 mod sharing;
+mod undisturbed;
 mod volumes;
 
 use std::cell::RefCell;
@@ -20,17 +20,18 @@ use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::task::DesiredState;
 use swarmr_state::{Service, State, Task};
 
-use crate::apart::assert_anti_affinity;
+use crate::anti_affinity::assert_anti_affinity;
 use crate::history::{Event, event, host_with_devices};
 use crate::rounds::part;
 use crate::shapes::{Shape, shape};
 use crate::world::World;
-use always::{
-    DuplicateCheck, Steps, assert_restart_delay_capped, assert_within_desired_count,
-    no_overcommitment,
+use convergence::{
+    assert_converged, assert_reasons_match_filters, assert_replay_is_deterministic,
+    assert_rollouts_finish,
 };
-use rest::{
-    assert_converged, assert_reasons_match_filters, assert_replay_is_deterministic, rollouts_end,
+use invariants::{
+    DuplicateCheck, ParallelismCheck, assert_no_overcommitment, assert_restart_delay_capped,
+    assert_within_desired_count,
 };
 
 pub(crate) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &Task> {
@@ -52,7 +53,7 @@ fn allowed_to_run(state: &State, service: ServiceId) -> impl Iterator<Item = &Ta
 }
 
 /// Applies the events in order, and checks the invariants after each.
-fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
+fn check_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     // The planner must also be correct in a cluster that is held at the previous level.
     let level = if seed.is_multiple_of(4) {
         ClusterVersion::SECOND
@@ -64,20 +65,20 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     for n in 0..nodes {
         world.add_node(&host_with_devices(&format!("n{}", n + 2)));
     }
-    let steps = Rc::new(RefCell::new(Steps::default()));
+    let steps = Rc::new(RefCell::new(ParallelismCheck::default()));
     let followed = steps.clone();
     let mut duplicates = DuplicateCheck::default();
     let mut jobs = crate::jobs::Jobs::default();
     world.watch_plans(Box::new(move |state, plan| {
         assert_anti_affinity(state, plan);
-        followed.borrow_mut().follow(state, plan);
+        followed.borrow_mut().record_plan(state, plan);
     }));
     let mut all = vec![Event::Create(first), Event::Advance(6)];
     all.extend(events);
     for event in &all {
         world.apply_event(event, |world| {
             assert_within_desired_count(world);
-            no_overcommitment(world);
+            assert_no_overcommitment(world);
             jobs.check(world);
             duplicates.check(world);
             steps.borrow_mut().check(world);
@@ -97,7 +98,7 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     }
     assert_converged(&world);
     assert_reasons_match_filters(&world);
-    rollouts_end(&world);
+    assert_rollouts_finish(&world);
     assert_replay_is_deterministic(&world);
 }
 
@@ -105,7 +106,7 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
 mod any_history_keeps_the_rules {
     use super::*;
 
-    fn try_part(number: u32) {
+    fn run_shard(number: u32) {
         let histories = (
             any::<u64>(),
             1..4usize,
@@ -113,33 +114,33 @@ mod any_history_keeps_the_rules {
             prop::collection::vec(event(), 1..40),
         );
         let mut runner = TestRunner::new(part(400, number, 4));
-        let tried = runner.run(&histories, |(seed, nodes, first, events)| {
-            any_history(seed, nodes, first, events);
+        let result = runner.run(&histories, |(seed, nodes, first, events)| {
+            check_history(seed, nodes, first, events);
             Ok(())
         });
-        if let Err(fault) = tried {
-            panic!("{fault}");
+        if let Err(error) = result {
+            panic!("{error}");
         }
     }
 
     #[test]
     fn first() {
-        try_part(0);
+        run_shard(0);
     }
 
     #[test]
     fn second() {
-        try_part(1);
+        run_shard(1);
     }
 
     #[test]
     fn third() {
-        try_part(2);
+        run_shard(2);
     }
 
     #[test]
     fn fourth() {
-        try_part(3);
+        run_shard(3);
     }
 }
 

@@ -12,12 +12,12 @@ use crate::rounds::rounds;
 use crate::specs::spec;
 use crate::world::World;
 
-fn service(name: &str, words: &str) -> ServiceSpec {
-    let words = words.split(' ').map(|word| {
+fn service(name: &str, settings: &str) -> ServiceSpec {
+    let settings = settings.split(' ').map(|word| {
         let (key, value) = word.split_once('=').expect("KEY=VALUE");
         (key.to_owned(), value.to_owned())
     });
-    spec(name, &words.collect())
+    spec(name, &settings.collect())
 }
 
 /// Returns a cluster without capacity that has a namespace `t0`, `t1`, … for each weight.
@@ -71,8 +71,8 @@ proptest! {
     ) {
         let mut world = tenants(1, users.iter().map(|user| user.0));
         for (n, (_, cpus, memory)) in users.iter().enumerate().rev() {
-            let words = format!("replicas=32 cpus={cpus} memory={memory}");
-            world.create_service(service(&format!("t{n}_work"), &words));
+            let settings = format!("replicas=32 cpus={cpus} memory={memory}");
+            world.create_service(service(&format!("t{n}_work"), &settings));
         }
         world.plan();
         world.add_node(&machine(cpus, memory));
@@ -92,8 +92,8 @@ proptest! {
         world.agents.set_image("app:1", Image::Exits(3));
         world.add_node(&machine(cpus, 8));
         for n in 0..weights.len() {
-            let words = "mode=replicated-job replicas=500 concurrent=13 cpus=1";
-            world.create_service(service(&format!("t{n}_queue"), words));
+            let settings = "mode=replicated-job replicas=500 concurrent=13 cpus=1";
+            world.create_service(service(&format!("t{n}_queue"), settings));
             world.advance(Nanos::from_secs(2), |_| {});
         }
         world.advance(Nanos::from_secs(12), |_| {});
@@ -120,12 +120,12 @@ proptest! {
         let unavailable = unavailable.max(usize::from(surge == 0));
         let mut world = World::new(seed);
         world.agents.jitter(seed);
-        let words = format!("replicas={replicas} surge={surge} unavailable={unavailable} on-failure=continue");
-        world.create_service(service("web", &words));
+        let settings = format!("replicas={replicas} surge={surge} unavailable={unavailable} on-failure=continue");
+        world.create_service(service("web", &settings));
         world.advance(Nanos::from_secs(10), |_| {});
         world.agents.set_image("app:2", if fails { Image::Fails } else { Image::Works });
         let id = world.only_service();
-        world.change_service(id, ServiceChange::Spec(service("web", &format!("{words} image=app:2"))));
+        world.change_service(id, ServiceChange::Spec(service("web", &format!("{settings} image=app:2"))));
         world.advance(Nanos::from_secs(120), |world| {
             let up = live(&world.state, id).filter(|task| task.is_serving()).count();
             assert!(up + unavailable >= replicas, "{up} are available");

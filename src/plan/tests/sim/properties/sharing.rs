@@ -14,11 +14,11 @@ use swarmr_spec::{Nanos, TaskId};
 use swarmr_state::Change;
 use swarmr_state::objects::task::{TaskState, Waiting};
 
-use super::always::no_overcommitment;
+use super::convergence::{assert_reasons_match_filters, assert_replay_is_deterministic};
 use super::guarantees::{check_plan, is_tainted};
+use super::invariants::assert_no_overcommitment;
 use super::live;
-use super::rest::{assert_reasons_match_filters, assert_replay_is_deterministic};
-use crate::apart::assert_anti_affinity;
+use crate::anti_affinity::assert_anti_affinity;
 use crate::history::{Event, event, host_with_devices};
 use crate::jobs::Jobs;
 use crate::rounds::part;
@@ -85,19 +85,19 @@ fn service() -> impl Strategy<Value = Step> {
                 shape.steps = "";
             }
             shape.cpus = cpus;
-            let mut words = shape.words();
+            let mut settings = shape.settings();
             let budget = if is_replicated { budget } else { "" };
             for word in [strategy, budget, priority, tolerate]
                 .join(" ")
                 .split_whitespace()
             {
                 let (key, value) = word.split_once('=').expect("KEY=VALUE");
-                words.insert(key.to_owned(), value.to_owned());
+                settings.insert(key.to_owned(), value.to_owned());
             }
-            if let Some(mount) = words.get_mut("mount") {
+            if let Some(mount) = settings.get_mut("mount") {
                 *mount = format!("{prefix}v{number}-{{{{.Task.Slot}}}}");
             }
-            Step::Create(prefix, words)
+            Step::Create(prefix, settings)
         },
     )
 }
@@ -121,12 +121,12 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 impl World {
-    fn take_step(&mut self, step: &Step, mut seen: impl FnMut(&Self)) {
+    fn take_step(&mut self, step: &Step, mut observe: impl FnMut(&Self)) {
         match step {
-            Step::Cluster(event) => return self.apply_event(event, seen),
-            Step::Create(prefix, words) => {
+            Step::Cluster(event) => return self.apply_event(event, observe),
+            Step::Create(prefix, settings) => {
                 let name = format!("{prefix}s{}", self.id());
-                self.create_service(spec(&name, words));
+                self.create_service(spec(&name, settings));
             }
             Step::Namespace(name, setting) => drop(self.write_namespace(name, &[setting])),
             Step::Taint(n, taint, is_set) => {
@@ -142,7 +142,7 @@ impl World {
             }
         }
         self.plan();
-        seen(self);
+        observe(self);
     }
 }
 
@@ -185,8 +185,8 @@ fn everything_runs_or_has_a_reason(world: &World) {
             }
         }
         let rollout = service.rollout.as_ref();
-        let rolls = rollout.is_some_and(|it| it.state.is_active());
-        assert!(!rolls || has_reason, "hangs: {rollout:#?}");
+        let is_rolling_out = rollout.is_some_and(|it| it.state.is_active());
+        assert!(!is_rolling_out || has_reason, "hangs: {rollout:#?}");
     }
 }
 
@@ -210,7 +210,7 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
     let mut jobs = Jobs::default();
     let mut declared_gone = BTreeSet::new();
     let mut check = |world: &World| {
-        no_overcommitment(world);
+        assert_no_overcommitment(world);
         jobs.check(world);
         assert_valid_placement(world, &mut declared_gone);
     };
@@ -241,7 +241,7 @@ fn no_history_breaks_a_quota_a_budget_or_an_order() {
         run(seed, nodes, &first, &steps);
         Ok(())
     });
-    if let Err(fault) = result {
-        panic!("{fault}");
+    if let Err(error) = result {
+        panic!("{error}");
     }
 }

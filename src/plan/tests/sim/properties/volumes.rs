@@ -7,7 +7,7 @@ use proptest::test_runner::TestRunner;
 use swarmr_spec::{Nanos, NodeId, ServiceSpec};
 use swarmr_state::objects::volume::VolumeAction;
 
-use super::rest::assert_replay_is_deterministic;
+use super::convergence::assert_replay_is_deterministic;
 use crate::history::{Event, event, host_with_devices};
 use crate::rounds::part;
 use crate::specs::{Settings, spec};
@@ -36,11 +36,11 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn services() -> [ServiceSpec; 3] {
-    let service = |name, words: &[(&str, &str)]| {
-        let words = words
+    let service = |name, settings: &[(&str, &str)]| {
+        let settings = settings
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        spec(name, &words.collect::<Settings>())
+        spec(name, &settings.collect::<Settings>())
     };
     [
         service("db", &[("mount", "data;wal")]),
@@ -115,7 +115,7 @@ fn no_history_separates_a_task_from_its_data() {
         run(seed, &steps);
         Ok(())
     });
-    if let Err(fault) = result {
-        panic!("{fault}");
+    if let Err(error) = result {
+        panic!("{error}");
     }
 }

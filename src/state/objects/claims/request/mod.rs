@@ -117,8 +117,8 @@ impl<'a> ResourceRequest<'a> {
             node,
             taken,
             claims: Claims::default(),
-            given: BTreeSet::new(),
-            short: Vec::new(),
+            assigned: BTreeSet::new(),
+            shortages: Vec::new(),
         };
         // Allocate resources that are requested by name first, because a request for a count can
         // use any that remain.
@@ -143,14 +143,14 @@ impl<'a> ResourceRequest<'a> {
                 }
             }
         }
-        if allocator.short.is_empty() {
+        if allocator.shortages.is_empty() {
             allocator
                 .claims
                 .devices
                 .sort_by_key(|device| device.request);
             Ok(allocator.claims)
         } else {
-            Err(allocator.short)
+            Err(allocator.shortages)
         }
     }
 }
@@ -160,8 +160,8 @@ struct Allocator<'a> {
     taken: &'a ClaimedResources,
     claims: Claims,
     /// The devices that are already in `claims`, by kind and ID.
-    given: BTreeSet<(&'a str, &'a str)>,
-    short: Vec<Shortage>,
+    assigned: BTreeSet<(&'a str, &'a str)>,
+    shortages: Vec<Shortage>,
 }
 
 impl<'a> Allocator<'a> {
@@ -170,7 +170,7 @@ impl<'a> Allocator<'a> {
         if exists && self.is_free(kind, name, resource) {
             self.claims.generic.push(resource.clone());
         } else {
-            self.short.push(Shortage::Named {
+            self.shortages.push(Shortage::Named {
                 kind: kind.to_owned(),
                 name: name.to_owned(),
                 exists,
@@ -200,13 +200,13 @@ impl<'a> Allocator<'a> {
         let counted = self.node.count_of(kind) - self.taken.count(kind) - self.counted(kind);
         let names = i64::try_from(named.len()).unwrap_or(i64::MAX);
         if counted >= asked {
-            let given = GenericResource::discrete(kind, asked);
-            self.claims.generic.push(given);
+            let assigned = GenericResource::discrete(kind, asked);
+            self.claims.generic.push(assigned);
         } else if names >= asked {
             let needed = usize::try_from(asked).unwrap_or(0);
             self.claims.generic.extend(named.into_iter().take(needed));
         } else {
-            self.short.push(Shortage::Generic {
+            self.shortages.push(Shortage::Generic {
                 kind: kind.to_owned(),
                 asked,
                 free: counted.max(names).max(0),
@@ -216,7 +216,7 @@ impl<'a> Allocator<'a> {
 
     /// Returns how many units of a counted kind have been allocated so far.
     fn counted(&self, kind: &str) -> i64 {
-        let of_kind = self.claims.generic.iter().map(|given| match given {
+        let of_kind = self.claims.generic.iter().map(|assigned| match assigned {
             GenericResource::Discrete(discrete) if discrete.kind == kind => discrete.value,
             _ => 0,
         });
@@ -228,7 +228,7 @@ impl<'a> Allocator<'a> {
         let covered = || node.devices.iter().filter(|device| mapping.covers(device));
         let exists = covered().next().is_some();
         if !exists || !covered().all(|device| self.leaves(device)) {
-            self.short.push(Shortage::Device {
+            self.shortages.push(Shortage::Device {
                 name: mapping.path_on_host.clone(),
                 exists,
             });
@@ -241,15 +241,15 @@ impl<'a> Allocator<'a> {
 
     fn request(&mut self, index: usize, request: &DeviceRequest) {
         let node = self.node;
-        let fitting = || {
+        let matching = || {
             node.devices
                 .iter()
                 .filter(|device| request.may_take(device))
         };
         for id in &request.device_ids {
-            match fitting().find(|device| device.id == *id) {
+            match matching().find(|device| device.id == *id) {
                 Some(device) if self.leaves(device) => self.assign_device(device, Some(index)),
-                found => self.short.push(Shortage::Device {
+                found => self.shortages.push(Shortage::Device {
                     name: format!("{}={id}", request.kind()),
                     exists: found.is_some(),
                 }),
@@ -258,13 +258,13 @@ impl<'a> Allocator<'a> {
         if !request.device_ids.is_empty() {
             return;
         }
-        let free: Vec<&'a Device> = fitting().filter(|device| self.leaves(device)).collect();
-        let all = fitting().count();
+        let free: Vec<&'a Device> = matching().filter(|device| self.leaves(device)).collect();
+        let all = matching().count();
         // A request for all devices needs at least one.
         let asked = usize::try_from(request.count).ok();
         let needed = asked.unwrap_or_else(|| all.max(1));
         if free.len() < needed {
-            self.short.push(Shortage::Devices {
+            self.shortages.push(Shortage::Devices {
                 kind: request.kind().to_owned(),
                 asked,
                 free: free.len(),
@@ -280,12 +280,12 @@ impl<'a> Allocator<'a> {
         self.taken.leaves(device)
             && (device.shared
                 || !self
-                    .given
+                    .assigned
                     .contains(&(device.kind.as_str(), device.id.as_str())))
     }
 
     fn assign_device(&mut self, device: &'a Device, request: Option<usize>) {
-        self.given.insert((&device.kind, &device.id));
+        self.assigned.insert((&device.kind, &device.id));
         self.claims.devices.push(ClaimedDevice {
             kind: device.kind.clone(),
             id: device.id.clone(),

@@ -31,7 +31,7 @@ fn node() -> NodeDescription {
     }
 }
 
-fn reserving(generic_resources: Vec<GenericResource>) -> ServiceSpec {
+fn spec_with_reservations(generic_resources: Vec<GenericResource>) -> ServiceSpec {
     let mut spec = ServiceSpec::default();
     spec.task_template.resources = Some(ResourceRequirements {
         reservations: Some(Resources {
@@ -43,7 +43,7 @@ fn reserving(generic_resources: Vec<GenericResource>) -> ServiceSpec {
     spec
 }
 
-fn extended(extension: Extension) -> ServiceSpec {
+fn spec_with_extension(extension: Extension) -> ServiceSpec {
     ServiceSpec {
         swarmr: Some(extension),
         ..ServiceSpec::default()
@@ -53,26 +53,30 @@ fn extended(extension: Extension) -> ServiceSpec {
 /// Allocates tasks of a spec until none fits. Returns each allocation, and why the next one failed.
 fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
     let node = node();
-    let mut taken = ClaimedResources::default();
-    let mut given = Vec::new();
+    let mut claimed = ClaimedResources::default();
+    let mut allocations = Vec::new();
     for _ in 0..10 {
-        match ResourceRequest::of(spec).claim(&node, &taken) {
+        match ResourceRequest::of(spec).claim(&node, &claimed) {
             Ok(claims) => {
-                taken.add(&claims);
-                given.push(claims);
+                claimed.add(&claims);
+                allocations.push(claims);
             }
-            Err(short) => {
-                let texts = short.iter().map(ToString::to_string).collect();
-                for claims in &given {
-                    assert!(!taken.exceeds(claims, &node));
-                    taken.remove(claims);
+            Err(shortages) => {
+                let texts = shortages.iter().map(ToString::to_string).collect();
+                for claims in &allocations {
+                    assert!(!claimed.exceeds(claims, &node));
+                    claimed.remove(claims);
                 }
-                assert_eq!(taken, ClaimedResources::default(), "everything is released");
-                return (given, texts);
+                assert_eq!(
+                    claimed,
+                    ClaimedResources::default(),
+                    "everything is released"
+                );
+                return (allocations, texts);
             }
         }
     }
-    (given, Vec::new())
+    (allocations, Vec::new())
 }
 
 fn ids(claims: &[Claims]) -> Vec<Vec<&str>> {
@@ -84,16 +88,26 @@ fn ids(claims: &[Claims]) -> Vec<Vec<&str>> {
 
 #[test]
 fn discrete_resources_are_allocated_by_count() {
-    let (given, short) = fill(&reserving(vec![GenericResource::discrete("ssd", 2)]));
-    assert_eq!(given.len(), 1);
-    assert_eq!(given[0].generic, [GenericResource::discrete("ssd", 2)]);
-    assert_eq!(short, ["ssd: 2 requested, 1 free"]);
+    let (allocations, shortages) = fill(&spec_with_reservations(vec![GenericResource::discrete(
+        "ssd", 2,
+    )]));
+    assert_eq!(allocations.len(), 1);
+    assert_eq!(
+        allocations[0].generic,
+        [GenericResource::discrete("ssd", 2)]
+    );
+    assert_eq!(shortages, ["ssd: 2 requested, 1 free"]);
 }
 
 #[test]
 fn named_resources_are_allocated_by_name() {
-    let (given, short) = fill(&reserving(vec![GenericResource::discrete("card", 1)]));
-    let names: Vec<_> = given.iter().flat_map(|claims| &claims.generic).collect();
+    let (allocations, shortages) = fill(&spec_with_reservations(vec![GenericResource::discrete(
+        "card", 1,
+    )]));
+    let names: Vec<_> = allocations
+        .iter()
+        .flat_map(|claims| &claims.generic)
+        .collect();
     assert_eq!(
         names,
         [
@@ -101,50 +115,52 @@ fn named_resources_are_allocated_by_name() {
             &GenericResource::named("card", "b")
         ]
     );
-    assert_eq!(short, ["card: 1 requested, 0 free"]);
+    assert_eq!(shortages, ["card: 1 requested, 0 free"]);
 }
 
 #[test]
 fn named_resource_is_not_also_assigned_by_count() {
-    let both = reserving(vec![
+    let both = spec_with_reservations(vec![
         GenericResource::discrete("card", 1),
         GenericResource::named("card", "a"),
     ]);
-    let (given, short) = fill(&both);
+    let (allocations, shortages) = fill(&both);
     assert_eq!(
-        given[0].generic,
+        allocations[0].generic,
         [
             GenericResource::named("card", "a"),
             GenericResource::named("card", "b")
         ]
     );
-    assert_eq!(short, ["card=a is in use", "card: 1 requested, 0 free"]);
-    let (_, short) = fill(&reserving(vec![GenericResource::named("card", "z")]));
-    assert_eq!(short, ["card=z does not exist"]);
+    assert_eq!(shortages, ["card=a is in use", "card: 1 requested, 0 free"]);
+    let (_, shortages) = fill(&spec_with_reservations(vec![GenericResource::named(
+        "card", "z",
+    )]));
+    assert_eq!(shortages, ["card=z does not exist"]);
 }
 
 #[test]
 fn devices_are_allocated_individually() {
     let request = |count| {
-        extended(Extension {
+        spec_with_extension(Extension {
             device_requests: vec![DeviceRequest::gpus(count)],
             ..Extension::default()
         })
     };
-    let (given, short) = fill(&request(1));
-    assert_eq!(ids(&given), [["0"], ["1"]]);
-    assert_eq!(short, ["devices gpu: 1 requested, 0 free"]);
-    let (given, short) = fill(&request(-1));
-    assert_eq!(ids(&given), [["0", "1"]]);
-    assert_eq!(short, ["devices gpu: all requested, 0 free"]);
-    let (given, short) = fill(&request(3));
-    assert!(given.is_empty());
-    assert_eq!(short, ["devices gpu: 3 requested, 2 free"]);
+    let (allocations, shortages) = fill(&request(1));
+    assert_eq!(ids(&allocations), [["0"], ["1"]]);
+    assert_eq!(shortages, ["devices gpu: 1 requested, 0 free"]);
+    let (allocations, shortages) = fill(&request(-1));
+    assert_eq!(ids(&allocations), [["0", "1"]]);
+    assert_eq!(shortages, ["devices gpu: all requested, 0 free"]);
+    let (allocations, shortages) = fill(&request(3));
+    assert!(allocations.is_empty());
+    assert_eq!(shortages, ["devices gpu: 3 requested, 2 free"]);
 }
 
 #[test]
 fn device_requested_by_id_or_path_is_assigned() {
-    let (given, short) = fill(&extended(Extension {
+    let (allocations, shortages) = fill(&spec_with_extension(Extension {
         device_requests: vec![
             DeviceRequest::gpus(1),
             DeviceRequest {
@@ -155,13 +171,17 @@ fn device_requested_by_id_or_path_is_assigned() {
         ],
         ..Extension::default()
     }));
-    assert_eq!(ids(&given), [["1", "0"]], "in the order of the requests");
     assert_eq!(
-        short,
+        ids(&allocations),
+        [["1", "0"]],
+        "in the order of the requests"
+    );
+    assert_eq!(
+        shortages,
         ["device gpu=0 is in use", "devices gpu: 1 requested, 0 free"]
     );
     let mapped = |path: &str| {
-        extended(Extension {
+        spec_with_extension(Extension {
             devices: vec![DeviceMapping {
                 path_on_host: path.to_owned(),
                 ..DeviceMapping::default()
@@ -169,21 +189,21 @@ fn device_requested_by_id_or_path_is_assigned() {
             ..Extension::default()
         })
     };
-    let (given, short) = fill(&mapped("/dev/fake1"));
-    assert_eq!(ids(&given), [["1"]]);
-    assert_eq!(short, ["device /dev/fake1 is in use"]);
+    let (allocations, shortages) = fill(&mapped("/dev/fake1"));
+    assert_eq!(ids(&allocations), [["1"]]);
+    assert_eq!(shortages, ["device /dev/fake1 is in use"]);
     assert_eq!(fill(&mapped("/dev/dri")).0.len(), 10, "it is shared");
     assert_eq!(fill(&mapped("/dev/x")).1, ["device /dev/x does not exist"]);
 }
 
 #[test]
 fn claims_exceed_a_node_that_loses_resources() {
-    let spec = reserving(vec![GenericResource::discrete("ssd", 3)]);
+    let spec = spec_with_reservations(vec![GenericResource::discrete("ssd", 3)]);
     let mut node = node();
-    let mut taken = ClaimedResources::default();
-    let claims = ResourceRequest::of(&spec).claim(&node, &taken).unwrap();
-    taken.add(&claims);
-    assert!(!taken.exceeds(&claims, &node));
+    let mut claimed = ClaimedResources::default();
+    let claims = ResourceRequest::of(&spec).claim(&node, &claimed).unwrap();
+    claimed.add(&claims);
+    assert!(!claimed.exceeds(&claims, &node));
     node.generic_resources[0] = GenericResource::discrete("ssd", 2);
-    assert!(taken.exceeds(&claims, &node));
+    assert!(claimed.exceeds(&claims, &node));
 }

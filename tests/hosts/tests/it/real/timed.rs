@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Probe, Setup, eventually};
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 #[test]
 fn hosts_run_engines_reachable_from_external_client() -> Result<()> {
@@ -16,8 +16,8 @@ fn hosts_run_engines_reachable_from_external_client() -> Result<()> {
     hosts.each(|host| host.docker(&run)?.ok())?;
     for host in hosts.iter() {
         let web = SocketAddr::new(IpAddr::V4(host.address()), 8080);
-        let reply = eventually("the web server answers", SOON, || {
-            hosts.client().get(web, "/", SOON)
+        let reply = eventually("the web server answers", WAIT_LIMIT, || {
+            hosts.client().get(web, "/", WAIT_LIMIT)
         })?;
         assert_eq!(reply.word("version").as_deref(), Some("1"));
         assert_eq!(
@@ -54,11 +54,11 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
     ])?
     .ok()?;
     let web = SocketAddr::new(IpAddr::V4(host.address()), 80);
-    let answers = || hosts.client().get(web, "/", SOON);
-    eventually("the web server answers", SOON, answers)?;
+    let get_page = || hosts.client().get(web, "/", WAIT_LIMIT);
+    eventually("the web server answers", WAIT_LIMIT, get_page)?;
 
     host.kill_engine()?;
-    answers()?;
+    get_page()?;
     host.start_engine()?;
     assert_eq!(host.containers(None)?, ["web"]);
 
@@ -70,7 +70,7 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
             .is_err()
     );
     host.link_up()?;
-    eventually("the link is restored", SOON, answers)?;
+    eventually("the link is restored", WAIT_LIMIT, get_page)?;
 
     host.sh("set -e; echo kept >/var/lib/file; echo lost >/run/file; echo 1 >/etc/mark")?
         .ok()?;
@@ -85,27 +85,27 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
     host.start_engine()?;
     assert!(host.containers(None)?.is_empty());
     assert!(
-        hosts.client().get(web, "/", SOON).is_err(),
+        hosts.client().get(web, "/", WAIT_LIMIT).is_err(),
         "nothing listens"
     );
     host.docker(&["start", "web"])?.ok()?;
-    eventually("it runs again", SOON, answers)?;
+    eventually("it runs again", WAIT_LIMIT, get_page)?;
     Ok(())
 }
 
 #[test]
-fn a_probe_counts_what_fails_while_a_server_is_away() -> Result<()> {
+fn probe_counts_failures_while_the_server_is_down() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(1))?;
     let host = &hosts[0];
     host.docker(&["run", "-d", "--name", "web", "-p", "80:80", IMAGE_WEB_1])?
         .ok()?;
     let web = SocketAddr::new(IpAddr::V4(host.address()), 80);
-    eventually("the web server answers", SOON, || {
-        hosts.client().get(web, "/", SOON)
+    eventually("the web server answers", WAIT_LIMIT, || {
+        hosts.client().get(web, "/", WAIT_LIMIT)
     })?;
     let probe = Probe::start(hosts.client(), vec![web], 50)?;
     let mut sent = 0;
-    eventually("twenty requests", SOON, || {
+    eventually("twenty requests", WAIT_LIMIT, || {
         let window = probe.take()?;
         assert_eq!(window.failed, 0, "{window}");
         sent += window.sent;
@@ -113,7 +113,7 @@ fn a_probe_counts_what_fails_while_a_server_is_away() -> Result<()> {
         Ok(())
     })?;
     host.docker(&["stop", "web"])?.ok()?;
-    eventually("failures are seen", SOON, || {
+    eventually("failures are seen", WAIT_LIMIT, || {
         let window = probe.take()?;
         ensure!(window.failed > 0, "{window}");
         Ok(())
@@ -121,14 +121,14 @@ fn a_probe_counts_what_fails_while_a_server_is_away() -> Result<()> {
 }
 
 #[test]
-fn a_probe_that_holds_back_still_counts_what_is_never_answered() -> Result<()> {
+fn probe_with_in_flight_limit_counts_timeouts() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(1))?;
     let host = &hosts[0];
     host.sh("iptables --insert INPUT --protocol tcp --dport 80 --jump DROP")?
         .ok()?;
     let probe = Probe::start(hosts.client(), Vec::new(), 1000)?.with_max_in_flight(1);
     probe.set_targets(vec![SocketAddr::new(IpAddr::V4(host.address()), 80)]);
-    let window = eventually("a request is sent", SOON, || {
+    let window = eventually("a request is sent", WAIT_LIMIT, || {
         let window = probe.take()?;
         ensure!(window.sent > 0, "{window}");
         Ok(window)

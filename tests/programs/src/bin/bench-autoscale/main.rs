@@ -5,10 +5,10 @@
 //! follows a sawtooth and stops. Finally the service scales to zero and is woken. Progress goes to
 //! standard error.
 
-mod course;
+mod load_run;
 mod scenario;
-mod stage;
 mod table;
+mod testbed;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use testhosts::{ArgParser, bench, require_program};
 
-use stage::Testbed;
+use testbed::Testbed;
 
 /// The command-line options.
 struct Options {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use testhosts::Report;
 
-use crate::course::{LoadRun, Note, Sample};
-use crate::stage::Testbed;
+use crate::load_run::{LoadRun, Note, Sample};
+use crate::testbed::Testbed;
 
 /// Request rates per second that need one task and eight tasks.
 const LOW_RATE: u32 = 20;
@@ -28,39 +28,39 @@ pub(crate) struct Outcome {
 
 pub(crate) fn run(testbed: &Testbed) -> Result<Outcome> {
     let seconds = Duration::from_secs;
-    let mut course = LoadRun::start(testbed, LOW_RATE)?;
+    let mut load_run = LoadRun::start(testbed, LOW_RATE)?;
     let mut up = Vec::new();
     let mut down = Vec::new();
-    course.note("calm");
-    course.send(LOW_RATE, seconds(12))?;
-    course.note("steps");
-    up.extend(course.send(60, seconds(20))?);
-    up.extend(course.send(120, seconds(20))?);
+    load_run.note("calm");
+    load_run.send(LOW_RATE, seconds(12))?;
+    load_run.note("steps");
+    up.extend(load_run.send(60, seconds(20))?);
+    up.extend(load_run.send(120, seconds(20))?);
     let died = thread::scope(|scope| {
         let losing = scope.spawn(|| testbed.kill_leader());
-        up.extend(course.send(HIGH_RATE, seconds(24))?);
+        up.extend(load_run.send(HIGH_RATE, seconds(24))?);
         losing.join().unwrap_or_else(|_| Err(anyhow!("panicked")))
     });
-    course.note_at(died.context("lose the leader")?, "the leader dies");
+    load_run.note_at(died.context("lose the leader")?, "the leader dies");
     let highest = testbed.explain()?;
-    course.note("calm");
-    down.extend(course.send(LOW_RATE, seconds(40))?);
-    course.note("a spike");
-    course.send(HIGH_RATE, seconds(12))?;
-    course.send(LOW_RATE, seconds(8))?;
+    load_run.note("calm");
+    down.extend(load_run.send(LOW_RATE, seconds(40))?);
+    load_run.note("a spike");
+    load_run.send(HIGH_RATE, seconds(12))?;
+    load_run.send(LOW_RATE, seconds(8))?;
     // The sawtooth's period is shorter than the scale-down delay.
-    course.note("a saw");
+    load_run.note("a saw");
     for _tooth in 0..4 {
         for step in 1..=6 {
-            course.send(30 * step, seconds(2))?;
+            load_run.send(30 * step, seconds(2))?;
         }
     }
-    course.note("no requests");
-    down.push(course.wait_for_scale_to_zero()?);
+    load_run.note("no requests");
+    down.push(load_run.wait_for_scale_to_zero()?);
     let wake = testbed.wake().context("wake the service")?;
     Ok(Outcome {
-        samples: course.samples,
-        notes: course.notes,
+        samples: load_run.samples,
+        notes: load_run.notes,
         explained: [
             ("at the highest load", highest),
             ("at the end", testbed.explain()?),

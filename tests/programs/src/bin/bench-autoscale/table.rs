@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::course::{Note, Sample};
-use crate::stage::{MOST, PER_TASK};
+use crate::load_run::{Note, Sample};
+use crate::testbed::{MAX_TASKS, PER_TASK};
 
 /// Samples per line.
 const SAMPLES_PER_LINE: usize = 2;
@@ -36,7 +36,7 @@ fn line(sample: &Sample) -> String {
     };
     let tasks = format!("{}/{}", sample.tasks.running, sample.tasks.desired);
     format!(
-        "{:4.0}  {:10.0}  {tasks:>5}  {:>6}  {:>6}  {:4}  {:MOST$}",
+        "{:4.0}  {:10.0}  {tasks:>5}  {:>6}  {:>6}  {:4}  {:MAX_TASKS$}",
         sample.at.as_secs_f64(),
         sample.load(),
         latency(0.5),
@@ -58,7 +58,7 @@ fn task_bar(sample: &Sample) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stage::Tasks;
+    use crate::testbed::Tasks;
 
     fn sample(at_s: u64, sent: usize, running: usize, took_ms: &[u64]) -> Sample {
         Sample {

@@ -7,8 +7,8 @@
 //! survivor, and the last attempt that hangs marks when the lost host left load balancing.
 
 mod connects;
-mod stage;
 mod steps;
+mod testbed;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,8 +20,8 @@ use nix::sys::signal::Signal;
 use testhosts::{ArgParser, Host, bench, quantile, require_program};
 
 use connects::ConnectProbe;
-use stage::{Testbed, Victim};
 use steps::Steps;
+use testbed::{Testbed, Victim};
 
 struct Options {
     json: bool,
@@ -139,17 +139,17 @@ fn round(testbed: &Testbed, victim: Victim, times: &mut Times) -> Result<()> {
     thread::sleep(Duration::from_millis(500));
     let mut apps = testhosts::Apps::new(survivors(), 80);
     let begin = Instant::now();
-    let cut = SystemTime::now();
+    let power_off_at = SystemTime::now();
     lost.power_off()?;
-    let end = apps.wait(testbed.tasks(), stage::WAIT_LIMIT)?;
+    let end = apps.wait(testbed.tasks(), testbed::WAIT_LIMIT)?;
     thread::sleep(Duration::from_millis(1_500));
     let replaced = end - begin;
     let out = connects
         .last_failure(begin)?
         .saturating_duration_since(begin);
     drop(connects);
-    let steps = Steps::find(&survivors().collect::<Vec<_>>(), "web", cut)?;
-    let clock = cut.duration_since(SystemTime::UNIX_EPOCH)?;
+    let steps = Steps::find(&survivors().collect::<Vec<_>>(), "web", power_off_at)?;
+    let clock = power_off_at.duration_since(SystemTime::UNIX_EPOCH)?;
     eprintln!(
         "{} ({victim:?}) at {:.3}: out of balancing after {} ms; another task placed after {} ms, its container \
          created after {}, started after {}, answering after {}",

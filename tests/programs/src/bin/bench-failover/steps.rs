@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use testhosts::{Host, eventually};
 
-use crate::stage::WAIT_LIMIT;
+use crate::testbed::WAIT_LIMIT;
 
 const DAY_S: f64 = 86_400.0;
 
@@ -23,14 +23,14 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// Finds the steps of the container of `service` on `hosts` that was created after `cut`.
-    pub(crate) fn find(hosts: &[&Host], service: &str, cut: SystemTime) -> Result<Self> {
+    /// Finds the steps of the container of `service` on `hosts` that was created after `power_off_at`.
+    pub(crate) fn find(hosts: &[&Host], service: &str, power_off_at: SystemTime) -> Result<Self> {
         let mut containers = Vec::new();
         for host in hosts {
             let engine = host.engine()?;
             for id in engine.service_containers(service)? {
                 let container = engine.get(&format!("/containers/{id}/json"))?;
-                containers.push((since(cut, &container["Created"])?, container));
+                containers.push((since(power_off_at, &container["Created"])?, container));
             }
         }
         let newest = containers.into_iter().min_by_key(|(created, _)| *created);
@@ -40,25 +40,30 @@ impl Steps {
         let path = format!("/tasks/{task}");
         // Not every host is a manager.
         let task = eventually("a manager lists the task", WAIT_LIMIT, || {
-            let mut answers = hosts.iter().map(|host| host.swarmr_api()?.get(&path));
-            answers.find_map(Result::ok).context("none does")
+            let mut responses = hosts.iter().map(|host| host.swarmr_api()?.get(&path));
+            responses.find_map(Result::ok).context("none does")
         })?;
         Ok(Self {
-            placed: since(cut, &task["CreatedAt"])?,
+            placed: since(power_off_at, &task["CreatedAt"])?,
             created,
-            started: since(cut, &container["State"]["StartedAt"])?,
+            started: since(power_off_at, &container["State"]["StartedAt"])?,
         })
     }
 }
 
-/// Returns the time from `cut` to an API timestamp. An earlier timestamp yields nearly a day.
-fn since(cut: SystemTime, moment: &Value) -> Result<Duration> {
-    let cut = cut.duration_since(SystemTime::UNIX_EPOCH)?.as_secs_f64() % DAY_S;
+/// Returns the time from `power_off_at` to an API timestamp. An earlier timestamp yields nearly a day.
+fn since(power_off_at: SystemTime, moment: &Value) -> Result<Duration> {
+    let power_off_at = power_off_at
+        .duration_since(SystemTime::UNIX_EPOCH)?
+        .as_secs_f64()
+        % DAY_S;
     let moment = moment.as_str().context("no moment")?;
     let (_, time) = moment.split_once('T').context("no time of day")?;
     let mut seconds = 0.0;
     for part in time.trim_end_matches('Z').split(':') {
         seconds = seconds * 60.0 + part.parse::<f64>().with_context(|| moment.to_owned())?;
     }
-    Ok(Duration::from_secs_f64((seconds - cut).rem_euclid(DAY_S)))
+    Ok(Duration::from_secs_f64(
+        (seconds - power_off_at).rem_euclid(DAY_S),
+    ))
 }

@@ -1,7 +1,7 @@
 //! Benchmark of each part of the network against common alternatives, run in turn on the same host.
 //! Progress goes to standard error.
 
-mod names;
+mod dns;
 mod overlay;
 
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ fn run(options: &Options) -> Result<()> {
     let mut report = Report::default();
     for part in &options.parts {
         match part {
-            Part::Names => names::measure(&options.resolver, options.rounds, &mut report),
+            Part::Names => dns::measure(&options.resolver, options.rounds, &mut report),
             Part::Overlay => overlay::measure(&options.swarmr, options.rounds, &mut report),
         }
         .with_context(|| format!("measure {}", part.name()))?;

@@ -31,12 +31,12 @@ pub(crate) fn measure(swarmr: &Path, rounds: usize, report: &mut Report) -> Resu
         hosts.explain(docker_round(&hosts, docker))?;
     }
     let [plain, encrypted, veth, docker] = all;
-    let compare_with = |samples: &[f64]| (DOCKER, samples.to_vec());
-    let stream = compare_with(&docker.gigabits);
+    let peer = |samples: &[f64]| (DOCKER, samples.to_vec());
+    let stream = peer(&docker.gigabits);
     report.compare_with("overlay_plain", "Gb/s", plain.gigabits, stream.clone());
     report.compare_with("overlay_encrypted", "Gb/s", encrypted.gigabits, stream);
     report.add("veth", "Gb/s", veth.gigabits);
-    let ping = compare_with(&docker.ping_us);
+    let ping = peer(&docker.ping_us);
     report.compare_with("overlay_plain_ping", "µs", plain.ping_us, ping.clone());
     report.compare_with("overlay_encrypted_ping", "µs", encrypted.ping_us, ping);
     report.add("veth_ping", "µs", veth.ping_us);

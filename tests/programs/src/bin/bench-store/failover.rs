@@ -79,12 +79,12 @@ fn kill_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     let leader = store.leader(0)?;
     let lost = &store.hosts[leader];
     let api = store.api((leader + 1) % MANAGERS)?.within(WAIT_LIMIT);
-    let over = AtomicBool::new(false);
+    let stop = AtomicBool::new(false);
     let writes = Mutex::default();
     thread::scope(|scope| {
-        scope.spawn(|| write_until(&over, &api, kill, &writes));
+        scope.spawn(|| write_until(&stop, &api, kill, &writes));
         let resumed = kill_and_await_write(lost, &writes);
-        over.store(true, Ordering::Relaxed);
+        stop.store(true, Ordering::Relaxed);
         resumed
     })?;
     lost.link_up()?;
@@ -114,10 +114,10 @@ fn kill_and_await_write(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
     })
 }
 
-/// Writes new objects in sequence until `over` is set.
-fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>) {
+/// Writes new objects in sequence until `stop` is set.
+fn write_until(stop: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>) {
     for number in 0_usize.. {
-        if over.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             return;
         }
         let name = format!("kill{kill}-{number}");

@@ -191,12 +191,12 @@ mod tests {
         let (outcome, sent) = call_with_response(&response).await;
         outcome.unwrap();
         let request = frame(DATA, END, 1, b"\0\0\0\0\x02hi");
-        let answers = [
+        let acks = [
             frame(SETTINGS, END, 0, b""),
             frame(PING, END, 0, b"are you?"),
         ];
         assert!(sent.starts_with(PREFACE));
-        assert!(sent.ends_with(&[request, answers.concat()].concat()));
+        assert!(sent.ends_with(&[request, acks.concat()].concat()));
     }
 
     #[tokio::test]

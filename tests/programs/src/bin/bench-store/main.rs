@@ -2,9 +2,9 @@
 //! the write outage when the leader dies, leader changes under CPU saturation, and distant managers.
 //! Progress goes to standard error.
 
-mod calm;
 mod client;
 mod distance;
+mod elections;
 mod etcd;
 mod failover;
 mod grpc;
@@ -54,7 +54,7 @@ fn run(options: &Options) -> Result<()> {
         failover::measure(swarmr, options.kills, &mut report)?;
     }
     if !options.idle.is_zero() {
-        calm::measure(swarmr, options.idle, &mut report)?;
+        elections::measure(swarmr, options.idle, &mut report)?;
     }
     print!("{}", report.text(options.json));
     Ok(())

@@ -69,14 +69,9 @@ pub(crate) fn measure(
             measured.cloned().unwrap_or_default()
         };
         let ours = of(System::Swarmr);
-        let compare_with = |system: System| (system.name(), of(system));
-        report.compare_with(row, unit, ours.clone(), compare_with(System::Swarm));
-        report.compare_with(
-            &format!("{row}_etcd"),
-            unit,
-            ours,
-            compare_with(System::Etcd),
-        );
+        let peer = |system: System| (system.name(), of(system));
+        report.compare_with(row, unit, ours.clone(), peer(System::Swarm));
+        report.compare_with(&format!("{row}_etcd"), unit, ours, peer(System::Etcd));
     }
     report.add("fdatasync_p50", "ms", flushes);
     Ok(())

@@ -116,7 +116,10 @@ impl Cluster {
     }
 
     /// Returns the machine that runs a service's only task, and one that does not.
-    pub(crate) fn with_and_without(&self, service: &str) -> Result<(&Machine, &Machine)> {
+    pub(crate) fn machines_with_and_without_task(
+        &self,
+        service: &str,
+    ) -> Result<(&Machine, &Machine)> {
         let runs = |machine: &&Machine| {
             let containers = machine.engine().service_containers(service);
             containers.is_ok_and(|all| !all.is_empty())

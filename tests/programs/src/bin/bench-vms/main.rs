@@ -2,7 +2,7 @@
 //! with the same engine. Their kernels have the features that Docker Swarm needs. Progress goes to
 //! standard error.
 
-mod callers;
+mod clients;
 mod cluster;
 mod measure;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, LinkEnd, Probe, eventually_on_vm};
 
-use crate::callers::run_clients;
+use crate::clients::run_clients;
 use crate::cluster::{Cluster, System};
 
 /// All rows with their units, in output order. Scripts depend on the names.
@@ -37,7 +37,7 @@ const DIRECT: u16 = 8081;
 const UPDATED: u16 = 8082;
 /// Port of a separate WireGuard tunnel, used as a baseline.
 const WIREGUARD: u16 = 51820;
-const CALLERS: usize = 8;
+const CLIENTS: usize = 8;
 /// Requests per second during an update, and a response timeout that allows for a busy emulated
 /// machine.
 const RATE: u32 = 5;
@@ -127,7 +127,7 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
         Ok(vip)
     })?;
     let output = from.run(&format!(
-        "ab -q -l -t 5 -n 1000000 -c {CALLERS} http://{address}/"
+        "ab -q -l -t 5 -n 1000000 -c {CLIENTS} http://{address}/"
     ))?;
     let failed = number_after(&output, "Failed requests:")?;
     ensure!(failed == 0.0, "{failed} connections failed");
@@ -144,7 +144,7 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
         "{CREATE} --name mesh --publish published={MESH},target=80 \
          --publish published={DIRECT},target=80,mode=host {IMAGE_WEB_1}"
     ))?;
-    let (with, without) = cluster.with_and_without("mesh")?;
+    let (with, without) = cluster.machines_with_and_without_task("mesh")?;
     let direct = SocketAddr::from((with.address(), DIRECT));
     let mesh = SocketAddr::from((without.address(), MESH));
     let client = cluster.machines.client();
@@ -156,7 +156,7 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
     let near = run_clients(client, direct, 1)?;
     let far = run_clients(client, mesh, 1)?;
     add("mesh_latency_added", far.median_ms()? - near.median_ms()?);
-    let many = run_clients(client, mesh, CALLERS)?;
+    let many = run_clients(client, mesh, CLIENTS)?;
     add("mesh_connections", many.per_second());
     eprintln!(
         "  the server saw {:?}, the client is {}",

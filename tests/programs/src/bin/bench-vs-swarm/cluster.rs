@@ -12,7 +12,7 @@ pub(crate) const MANAGERS: usize = 3;
 /// Index of the worker.
 pub(crate) const WORKER: usize = MANAGERS;
 /// Timeout for a cluster to become stable.
-pub(crate) const REST: Duration = Duration::from_secs(180);
+pub(crate) const STABLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use serde_json::json;
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
 
 use crate::cluster::{MANAGERS, System};
-use crate::measure::{PORT, WAIT_LIMIT, joined, ms};
+use crate::measure::{PORT, WAIT_LIMIT, join_thread, ms};
 use crate::report::Report;
 use crate::rows::{Floor, Row};
 
@@ -62,7 +62,9 @@ fn start_many(hosts: &Hosts, count: usize) -> Result<Duration> {
         let starts = starts.map(|host| scope.spawn(|| start(host, USER_BRIDGE)));
         let starts: Vec<_> = starts.collect();
         let accepting = apps.wait(count, WAIT_LIMIT);
-        starts.into_iter().try_for_each(|it| joined(it).map(drop))?;
+        starts
+            .into_iter()
+            .try_for_each(|it| join_thread(it).map(drop))?;
         Ok(accepting? - begin)
     })
 }

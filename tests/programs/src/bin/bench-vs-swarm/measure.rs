@@ -203,7 +203,7 @@ fn leader_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Re
         }
         let first = receiver.recv_timeout(WAIT_LIMIT);
         stop.store(true, Ordering::Relaxed);
-        joined(off)?;
+        join_thread(off)?;
         first.context("no write was accepted after the leader was killed")
     })?;
     add(Row::LeaderFailover, ms(accepted));
@@ -280,7 +280,7 @@ fn remove(cluster: &impl Cluster, apps: &mut Apps<'_>, service: &str) -> Result<
     Ok(())
 }
 
-pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+pub(crate) fn join_thread<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
     thread
         .join()
         .unwrap_or_else(|_| Err(anyhow!("a thread panicked")))

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use testhosts::http::Connection;
 use testhosts::{Host, Hosts, IMAGE_WEB_1, Process, eventually};
 
-use crate::cluster::{Cluster, MANAGERS, REST, WORKER, index_of};
+use crate::cluster::{Cluster, MANAGERS, STABLE_TIMEOUT, WORKER, index_of};
 
 const HTTP_PORT: u16 = 4646;
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ impl<'a> Nomad<'a> {
         let start_servers = |flags: &[String]| -> Result<Vec<PathBuf>> {
             let agents = servers().map(|host| launch(hosts, host, flags));
             let agents = agents.collect::<Result<_>>()?;
-            eventually("Nomad accepts a write", REST, || {
+            eventually("Nomad accepts a write", STABLE_TIMEOUT, || {
                 write_variable(&hosts[0], "ready", TIMEOUT)
             })?;
             Ok(agents)
@@ -52,7 +52,7 @@ impl<'a> Nomad<'a> {
             let found = host.processes_named(&["nomad", "agent"]);
             found.iter().for_each(Process::kill);
         }
-        eventually("Nomad exits", REST, || {
+        eventually("Nomad exits", STABLE_TIMEOUT, || {
             ensure!(!agents.iter().any(|it| it.exists()), "an agent still runs");
             Ok(())
         })?;
@@ -65,7 +65,7 @@ impl<'a> Nomad<'a> {
             format!("-servers={}", addresses.join(",")),
         ];
         launch(hosts, &hosts[WORKER], &client_flags)?;
-        eventually("the cluster is stable", REST, || {
+        eventually("the cluster is stable", STABLE_TIMEOUT, || {
             let nodes = get(&hosts[0], "/nodes")?;
             check_stable(&nodes, &get(&hosts[0], "/operator/raft/configuration")?)
         })?;

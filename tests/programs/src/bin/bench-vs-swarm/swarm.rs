@@ -7,7 +7,7 @@ use serde_json::json;
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, IMAGE_WEB_1, Output, eventually};
 
-use crate::cluster::{Cluster, MANAGERS, REST, System, WORKER, index_of};
+use crate::cluster::{Cluster, MANAGERS, STABLE_TIMEOUT, System, WORKER, index_of};
 
 /// Timeout of a query about the nodes.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ impl Swarm<'_> {
                 took.push(time);
             }
         }
-        self.rest()?;
+        self.wait_stable()?;
         Ok(took)
     }
 
@@ -75,13 +75,13 @@ impl Swarm<'_> {
                 host.start_daemon(&[])?;
             }
         }
-        self.rest()
+        self.wait_stable()
     }
 
     /// Waits until every running host is ready, every manager is reachable, and there is a leader.
-    fn rest(&self) -> Result<()> {
+    fn wait_stable(&self) -> Result<()> {
         let nodes = self.hosts.iter().filter(|host| host.is_on()).count();
-        eventually("the cluster is stable", REST, || {
+        eventually("the cluster is stable", STABLE_TIMEOUT, || {
             self.api(0)?
                 .within(QUERY_TIMEOUT)
                 .ensure_stable(nodes, MANAGERS)

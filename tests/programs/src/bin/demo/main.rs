@@ -4,9 +4,9 @@
 //! requests, and by counting the failures in a stream of requests from an external client. The
 //! program ends with a summary table, and exits with 0 only if every step passed.
 
-mod losses;
-mod stage;
+mod failures;
 mod steps;
+mod testbed;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,8 +14,8 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use testhosts::play;
 
-use stage::Testbed;
 use steps::STEPS;
+use testbed::Testbed;
 
 fn main() -> ExitCode {
     match run() {

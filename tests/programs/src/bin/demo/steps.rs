@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 use testhosts::{IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Step, eventually};
 
-use crate::losses::{all_killed, leader_killed, power_loss};
-use crate::stage::{Testbed, WAIT_LIMIT, list};
+use crate::failures::{all_killed, leader_killed, power_loss};
+use crate::testbed::{Testbed, WAIT_LIMIT, list};
 
 pub(crate) const STEPS: [Step<Testbed>; 8] = [
     Step {
@@ -281,9 +281,9 @@ fn broken_update(testbed: &mut Testbed) -> Result<String> {
     );
     testbed.count(4)?;
     wait_for_version(testbed, "2")?;
-    let answered = testbed.ensure_no_failed_requests()?;
+    let requests = testbed.ensure_no_failed_requests()?;
     Ok(format!(
-        "exit {code} after {took:.1} s, rolled back, at least {fewest} serving, {answered}"
+        "exit {code} after {took:.1} s, rolled back, at least {fewest} serving, {requests}"
     ))
 }
 
@@ -310,7 +310,7 @@ fn min_serving_during(testbed: &Testbed, work: impl FnOnce() -> Result<()>) -> R
 /// Waits until 20 consecutive responses all have this version.
 pub(crate) fn wait_for_version(testbed: &Testbed, version: &str) -> Result<()> {
     let client = testbed.hosts.client();
-    let to = (testbed.hosts[0].address(), crate::stage::PUBLISHED);
+    let to = (testbed.hosts[0].address(), crate::testbed::PUBLISHED);
     eventually("only one version answers", WAIT_LIMIT, || {
         for _ in 0..20 {
             let reply = client.get(to, "/", Duration::from_secs(2))?;

@@ -5,8 +5,8 @@
 //! request is lost while a healthy replica remains, no write is lost, and no task is duplicated.
 
 mod slots;
-mod stage;
 mod steps;
+mod testbed;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,8 +14,8 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use testhosts::play;
 
-use stage::Testbed;
 use steps::STEPS;
+use testbed::Testbed;
 
 const USAGE: &str = "usage: vm-scenarios --former PACKAGE --package PACKAGE";
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Machine, Step};
 
-use crate::stage::Testbed;
+use crate::testbed::Testbed;
 
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../machines/shop.yml");
 
@@ -53,7 +53,7 @@ fn stack(testbed: &mut Testbed) -> Result<String> {
 fn upgrade(testbed: &mut Testbed) -> Result<String> {
     let before = testbed.container_names()?;
     testbed.swarmr(testbed.leader()?, "update --dispatcher-heartbeat 1m")?;
-    let rolled = roll(testbed);
+    let rolled = rolling_upgrade(testbed);
     testbed.swarmr(testbed.leader()?, "update --dispatcher-heartbeat 5s")?;
     rolled?;
     let after = testbed.container_names()?;
@@ -61,7 +61,7 @@ fn upgrade(testbed: &mut Testbed) -> Result<String> {
     Ok(format!("the same containers, {}", testbed.verify()?))
 }
 
-fn roll(testbed: &Testbed) -> Result<()> {
+fn rolling_upgrade(testbed: &Testbed) -> Result<()> {
     for machine in testbed.machines.iter() {
         testbed.install(machine)?;
         testbed.wait_stable()?;
@@ -114,7 +114,7 @@ fn fail_machine(testbed: &Testbed, lost: &Machine) -> Result<String> {
     println!("  {} loses its power", lost.name());
     let begin = Instant::now();
     lost.power_off()?;
-    let moment = testbed.requests()?;
+    let outage = testbed.requests()?;
     testbed.wait_all_replicas()?;
     let seconds = begin.elapsed().as_secs();
     testbed
@@ -123,7 +123,7 @@ fn fail_machine(testbed: &Testbed, lost: &Machine) -> Result<String> {
     Ok(format!(
         "{} replaced after {seconds} s, {} requests were lost",
         lost.name(),
-        moment.failed
+        outage.failed
     ))
 }
 
