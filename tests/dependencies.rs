@@ -171,31 +171,31 @@ impl Expression {
 
     /// Whether the allowed licences satisfy it.
     fn evaluate(mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let evaluate = self.eval_or(allowed);
-        evaluate && self.words.is_empty()
+        let result = self.eval_or(allowed);
+        result && self.words.is_empty()
     }
 
     fn eval_or(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let mut evaluate = self.eval_and(allowed);
+        let mut result = self.eval_and(allowed);
         while self.take("OR") {
             // Do not short-circuit: the right side must be parsed in any case.
-            evaluate |= self.eval_and(allowed);
+            result |= self.eval_and(allowed);
         }
-        evaluate
+        result
     }
 
     fn eval_and(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
-        let mut evaluate = self.eval_term(allowed);
+        let mut result = self.eval_term(allowed);
         while self.take("AND") {
-            evaluate &= self.eval_term(allowed);
+            result &= self.eval_term(allowed);
         }
-        evaluate
+        result
     }
 
     fn eval_term(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
         if self.take("(") {
-            let evaluate = self.eval_or(allowed);
-            return self.take(")") && evaluate;
+            let result = self.eval_or(allowed);
+            return self.take(")") && result;
         }
         let mut licence = self.words.pop().unwrap_or_default();
         if self.take("WITH") {

@@ -316,7 +316,7 @@ fn every_stored_key_is_in_the_table_of_credentials() {
         "Challenge::token",
         "Condition::exposed_keys",
         "Document::key",
-        "Keyring::held",
+        "Keyring::key_state",
         "Registry::credential",
         "RootChange::join_tokens",
         "StateDirectory::keyring",

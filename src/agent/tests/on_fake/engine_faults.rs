@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmr_agent::Agent;
 use swarmr_runtime::deadlines::Deadlines;
-use swarmr_spec::TaskId;
+use swarmr_spec::{ContainerSpec, Nanos, TaskId};
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
@@ -153,7 +153,13 @@ async fn refused_stop_backs_off_and_keeps_its_error() {
 
 #[tokio::test(start_paused = true)]
 async fn engine_outage_does_not_use_up_the_stop_grace_period() {
-    let (mut node, task) = Node::with_task("stubborn:1");
+    let mut node = Node::new();
+    let service = node.fixture.service_of(ContainerSpec {
+        image: "stubborn:1".to_owned(),
+        stop_grace_period: Some(Nanos::from_secs(10)),
+        ..ContainerSpec::default()
+    });
+    let task = node.fixture.task(service, &[]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     wait_for_state(&agent, task, TaskState::Running).await;
