@@ -28,8 +28,8 @@ struct Sample {
 }
 
 impl ClockCheck {
-    /// Records a sample. The request was sent at `sent_at` and the response arrived at `heard`, both
-    /// on the local clock. `leader_time` is the leader's time in the response.
+    /// Records a sample. The request was sent at `sent_at` and the response arrived at `received_at`,
+    /// both on the local clock. `leader_time` is the leader's time in the response.
     pub(crate) fn answered(
         &mut self,
         sent_at: Timestamp,

@@ -18,7 +18,7 @@ pub(super) enum Conflict {
     Paused,
     #[error("the running container {container} mounts volume {volume}; stop it")]
     Mounted { volume: String, container: String },
-    /// The engine cannot say which containers use the volume.
+    /// The engine cannot list the containers that use the volume.
     #[error("{0}")]
     UnknownUsers(#[from] RuntimeError),
     #[error(

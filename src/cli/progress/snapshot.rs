@@ -1,4 +1,4 @@
-//! Converts the API's service, tasks and nodes into the snapshot that `decide` evaluates.
+//! Converts the API's service, tasks and nodes into the snapshot that `tracker` evaluates.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

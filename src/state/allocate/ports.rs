@@ -128,7 +128,7 @@ impl State {
 
 impl State {
     /// Returns the published port for each port of `spec`. A port that asks for any number keeps the
-    /// one that it has in `former`.
+    /// one that it has in `previous`.
     pub(crate) fn allocate_selector_ports(
         &self,
         spec: &SelectorServiceSpec,

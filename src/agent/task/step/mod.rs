@@ -39,7 +39,7 @@ pub(crate) struct StepInput<'a> {
     /// Whether the main container and its peers may finish after one of them has failed for good, as
     /// in Kubernetes.
     pub(crate) outlives_failures: bool,
-    /// The task's status has no detail for each container, so its error must say everything.
+    /// The task's status has no detail for each container, so its error must include that.
     pub(crate) is_plain: bool,
 }
 
