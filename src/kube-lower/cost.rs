@@ -130,6 +130,7 @@ fn charge_affinity(
         + own.sum::<usize>()
         + memory_of(term.match_label_keys().json());
     let keys = selector.match_labels().len() + expressions;
+    budget.charge_bytes(memory_of(selector.json()))?;
     budget.charge_bytes(rules.saturating_mul(rule_bytes + OBJECT_BYTES * expressions))?;
     budget.charge_steps((4 * rules * keys).saturating_mul(expressions))
 }

@@ -207,7 +207,9 @@ fn without_payloads(assignment: &Assignment) -> Assignment {
         .iter_mut()
         .filter_map(|task| task.pod.as_mut())
     {
-        Arc::make_mut(pod).token = None;
+        let pod = Arc::make_mut(pod);
+        pod.token = None;
+        pod.audience_tokens.clear();
     }
     persisted
 }

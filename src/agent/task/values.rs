@@ -94,7 +94,7 @@ impl Values<'_> {
             }
         }
         for file in &volume.fields {
-            let owner = self.common_user().filter(|_| file.field == PodField::Token);
+            let owner = self.common_user().filter(|_| file.field.is_token());
             let access = (owner.unwrap_or(0), file.mode());
             add(file.path.clone(), access, self.field(&file.field)?)?;
         }

@@ -1,8 +1,9 @@
 //! Translation of pod affinity, pod anti-affinity and topology spread constraints.
 
-use swarmr_kube_model::k8s;
+use swarmr_kube_model::{k8s, selector};
 use swarmr_spec::extension::{AffinityRule, Strength};
-use swarmr_spec::service::{PlacementPreference, SpreadOver};
+use swarmr_spec::selector::{LabelSelector, Operator};
+use swarmr_spec::service::{Labels, PlacementPreference, SpreadOver};
 
 use super::Pod;
 use super::node_selection::{HOSTNAME, LABELS, attribute};
@@ -48,57 +49,61 @@ pub(crate) fn rules(
     own_labels: k8s::Map<'_, &str>,
     is_anti: bool,
 ) -> Option<Vec<AffinityRule>> {
-    let selector = term.label_selector();
-    if !selector.is_set() {
+    if !term.label_selector().is_set() {
         // It matches no pod.
         return is_anti.then(Vec::new);
     }
     let is_local =
         !term.namespace_selector().is_set() && term.namespaces().all(|it| it == namespace);
-    if !is_local || !term.mismatch_label_keys().is_empty() {
+    let mut selector = selector::from_json(term.label_selector()).ok()?;
+    if !is_local || !term.mismatch_label_keys().is_empty() || selector.is_empty() {
         return None;
     }
     let topology = topology(term.topology_key())?;
-    let mut sets = vec![selector.match_labels().to_labels()];
-    for expression in selector.match_expressions() {
-        let key = expression.key();
-        let values = expression.values();
-        // Keeping away from any of several values is keeping away from each.
-        let most = if is_anti { MAX_RULES } else { 1 };
-        if expression.operator() != "In" || sets.len() * values.len() > most {
-            return None;
+    // Keeping away from any of several values is keeping away from each.
+    let most = if is_anti { MAX_RULES } else { 1 };
+    // Rules without expressions need only format level 3.
+    let sets = match label_sets(&selector, most) {
+        Some(sets) if is_anti || !sets.is_empty() => {
+            selector.match_expressions.clear();
+            sets
         }
-        let mut narrower = Vec::new();
-        for (set, value) in sets
-            .iter()
-            .flat_map(|set| values.clone().map(move |it| (set, it)))
-        {
-            let mut set = set.clone();
-            if set
-                .entry(key.to_owned())
-                .or_insert_with(|| value.to_owned())
-                .as_str()
-                == value
-            {
-                narrower.push(set);
-            }
-        }
-        sets = narrower;
-    }
-    if sets.iter().any(|it| it.is_empty()) || (sets.is_empty() && !is_anti) {
-        return None;
-    }
+        _ => vec![selector.match_labels],
+    };
     let own = term.match_label_keys();
     let own = own.filter_map(|key| Some((key.to_owned(), own_labels.find(key)?.to_owned())));
     let rules = sets.into_iter().map(|mut labels| {
         labels.extend(own.clone());
         AffinityRule {
             labels,
+            match_expressions: selector.match_expressions.clone(),
             topology: topology.clone(),
             strength: Strength::Required,
         }
     });
     Some(rules.collect())
+}
+
+/// Expands a selector into at most `most` sets of labels, one of which every selected pod has.
+fn label_sets(selector: &LabelSelector, most: usize) -> Option<Vec<Labels>> {
+    let mut sets = vec![selector.match_labels.clone()];
+    for expression in &selector.match_expressions {
+        if expression.operator != Operator::In || sets.len() * expression.values.len() > most {
+            return None;
+        }
+        let mut narrower = Vec::new();
+        for set in &sets {
+            for value in &expression.values {
+                let mut set = set.clone();
+                let entry = set.entry(expression.key.clone());
+                if entry.or_insert_with(|| value.clone()) == value {
+                    narrower.push(set);
+                }
+            }
+        }
+        sets = narrower;
+    }
+    Some(sets)
 }
 
 fn topology(key: &str) -> Option<String> {

@@ -322,21 +322,64 @@ fn anti_affinity_to_several_values_is_one_rule_for_each() {
         lowered(weighted("In")).extension().anti_affinities[0].strength,
         Strength::Preferred
     );
+}
+
+fn with_pod_term(affinity: &str, term: Value) -> Value {
+    let term = merged(json!({"topologyKey": "kubernetes.io/hostname"}), term);
+    let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]});
+    pod(json!({"affinity": {affinity: terms}}), json!({}))
+}
+
+#[test]
+fn pod_affinity_selects_with_every_operator() {
+    let selector = json!({
+        "matchLabels": {"app": "sso"},
+        "matchExpressions": [
+            {"key": "component", "operator": "NotIn", "values": ["test"]},
+            {"key": "tier", "operator": "In", "values": ["a", "b"]},
+            {"key": "release", "operator": "Exists"},
+            {"key": "canary", "operator": "DoesNotExist"},
+        ],
+    });
+    for affinity in ["podAffinity", "podAntiAffinity"] {
+        let spec = lowered(with_pod_term(affinity, json!({"labelSelector": selector})));
+        let extension = spec.extension();
+        let rules = [extension.affinities, extension.anti_affinities].concat();
+        assert_eq!(rules.len(), 1);
+        for (change, is_selected) in [
+            (json!({}), true),
+            (json!({"tier": "b", "component": "server"}), true),
+            (json!({"app": "web"}), false),
+            (json!({"component": "test"}), false),
+            (json!({"tier": "c"}), false),
+            (json!({"canary": ""}), false),
+        ] {
+            let labels = merged(json!({"app": "sso", "tier": "a", "release": "1"}), change);
+            let labels = serde_json::from_value(labels).unwrap();
+            assert_eq!(rules[0].selects(&labels), is_selected, "{labels:?}");
+        }
+    }
+}
+
+#[test]
+fn pod_affinity_to_other_namespaces_is_refused_unless_it_is_a_preference() {
+    let term = json!({
+        "topologyKey": "kubernetes.io/hostname", "namespaces": ["other"],
+        "labelSelector": {"matchLabels": {"app": "web"}},
+    });
     let mut cluster = Cluster::new();
-    assert_has(
-        &cluster.refusal(
-            Kind::Deployment,
-            workload("web", json!({}), with(required, term("NotIn"))),
-        ),
-        &["422", required],
+    let required = with_pod_term("podAntiAffinity", term.clone());
+    let refusal = cluster.refusal(Kind::Deployment, workload("web", json!({}), required));
+    assert_has(&refusal, &["422", "requiredDuringScheduling"]);
+
+    let terms = json!([{"weight": 1, "podAffinityTerm": term}]);
+    let affinity = json!({"preferredDuringSchedulingIgnoredDuringExecution": terms});
+    let preferred = pod(
+        json!({"affinity": {"podAntiAffinity": affinity}}),
+        json!({}),
     );
-    let warnings = cluster
-        .create(
-            Kind::Deployment,
-            workload("web", json!({}), weighted("NotIn")),
-        )
-        .warnings;
-    assert_has(&warnings[0], &[preferred, "ignored"]);
+    let created = cluster.create(Kind::Deployment, workload("web", json!({}), preferred));
+    assert_has(&created.warnings[0], &["preferredDuring", "ignored"]);
 }
 
 #[test]

@@ -87,10 +87,6 @@ fn protections_that_would_have_no_effect_are_refused() {
         (json!({"hostUsers": false}), "hostUsers"),
         (json!({"runtimeClassName": "gvisor"}), "runtimeClassName"),
         (
-            token(json!({"path": "t", "audience": "vault"})),
-            "volumes[0].projected.sources[0].serviceAccountToken.audience",
-        ),
-        (
             token(json!({"path": "t", "expirationSeconds": 600})),
             "volumes[0].projected.sources[0].serviceAccountToken.expirationSeconds",
         ),
@@ -138,6 +134,18 @@ fn a_pods_labels_cannot_configure_its_service() {
         &refusal,
         &["422", "spec.template.metadata.labels[swarmr.route]"],
     );
+}
+
+#[test]
+fn a_token_for_an_audience_is_not_the_token_for_the_api() {
+    let source = json!({"serviceAccountToken": {"path": "token", "audience": "vault"}});
+    let volume = json!({"name": "vault", "projected": {"sources": [source]}});
+    let spec = lowered(pod(
+        json!({"volumes": [volume], "automountServiceAccountToken": false}),
+        json!({"volumeMounts": [{"name": "vault", "mountPath": "/vault"}]}),
+    ));
+    assert_eq!(Vec::from_iter(spec.token_audiences()), ["vault"]);
+    assert!(!has_token(&spec));
 }
 
 fn has_token(spec: &ServiceSpec) -> bool {

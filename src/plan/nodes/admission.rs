@@ -36,6 +36,11 @@ impl<'a> Admission<'a> {
                 && has_policy())
     }
 
+    /// Returns whether an agent below level 4 could not decode the spec.
+    pub(crate) fn needs_fourth_level(self) -> bool {
+        self.spec.token_audiences().next().is_some()
+    }
+
     /// Returns why a node admits no new task, or `None` if it does.
     pub(crate) fn reject(self, node: &Node) -> Option<NodeRejection> {
         if self.is_repelled_by(node) {
@@ -57,7 +62,8 @@ impl<'a> Admission<'a> {
     }
 
     pub(crate) fn is_too_old(self, node: &Node) -> bool {
-        is_below_third_level(node) && self.needs_third_level()
+        (is_below_third_level(node) && self.needs_third_level())
+            || (node.description.level() < ClusterVersion::FOURTH && self.needs_fourth_level())
     }
 
     /// Returns whether a node's taints also expel the tasks that are already there.

@@ -33,6 +33,7 @@ pub(crate) struct RankingKey {
     tolerations: Vec<Toleration>,
     honours_taints: bool,
     needs_third_level: bool,
+    needs_fourth_level: bool,
 }
 
 impl RankingKey {
@@ -44,6 +45,7 @@ impl RankingKey {
             tolerations: spec.tolerations().to_vec(),
             honours_taints: requirements.admission.honours_taints(),
             needs_third_level: requirements.admission.needs_third_level(),
+            needs_fourth_level: requirements.admission.needs_fourth_level(),
         }
     }
 }

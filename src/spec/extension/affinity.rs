@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::nullable::{is_default, nullable};
+use crate::selector::Requirement;
 use crate::service::Labels;
 
 /// Places tasks near to, or apart from, the tasks of the services that have these labels.
@@ -15,6 +16,9 @@ pub struct AffinityRule {
     /// Service labels to match. A service must have all of them.
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
+    /// Further conditions that a service's labels must satisfy.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub match_expressions: Vec<Requirement>,
     /// The topology key. Nodes that have the same value for it count as near each other.
     #[serde(deserialize_with = "nullable")]
     pub topology: String,
@@ -37,17 +41,22 @@ pub enum Strength {
 impl AffinityRule {
     /// Returns whether the rule matches a service with these labels.
     pub fn selects(&self, labels: &Labels) -> bool {
-        self.labels
-            .iter()
-            .all(|(key, value)| labels.get(key) == Some(value))
+        let value_of = |key: &str| labels.get(key).map(String::as_str);
+        let mut own = self.labels.iter();
+        let mut expressions = self.match_expressions.iter();
+        own.all(|(key, value)| value_of(key) == Some(value.as_str()))
+            && expressions.all(|it| it.holds(value_of(&it.key)))
     }
 }
 
 impl fmt::Display for AffinityRule {
-    /// Formats the rule in command-line syntax.
+    /// Formats the rule in command-line syntax, and its expressions as in a selector.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (key, value) in &self.labels {
             write!(f, "{key}={value},")?;
+        }
+        for expression in &self.match_expressions {
+            write!(f, "{expression},")?;
         }
         write!(f, "topology={}", self.topology)?;
         match self.strength {

@@ -141,6 +141,15 @@ impl ServiceSpec {
         variables.chain(files.map(|it| &it.field))
     }
 
+    /// Returns the audiences of the pod's tokens for other servers. A node below format level 4 cannot
+    /// decode a spec that has any.
+    pub fn token_audiences(&self) -> impl Iterator<Item = &String> {
+        self.pod_fields().filter_map(|field| match field {
+            PodField::TokenFor(audience) => Some(audience),
+            _ => None,
+        })
+    }
+
     pub fn value_refs_mut(&mut self) -> impl Iterator<Item = &mut ValueRef> {
         self.swarmr.iter_mut().flat_map(|extension| {
             let others = extension.containers.iter_mut().map(|it| &mut it.options);

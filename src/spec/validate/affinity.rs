@@ -1,12 +1,19 @@
 //! Validates affinity and anti-affinity rules.
 
 use super::Findings;
+use super::selector::check_selector;
 use crate::extension::AffinityRule;
+use crate::selector::LabelSelector;
 use crate::topology::Topology;
 
 pub(super) fn check_affinities(name: &str, rules: &[AffinityRule], findings: &mut Findings) {
     for (index, rule) in rules.iter().enumerate() {
-        if rule.labels.is_empty() {
+        let expressions = LabelSelector {
+            match_expressions: rule.match_expressions.clone(),
+            ..LabelSelector::default()
+        };
+        check_selector(&format!("Swarmr.{name}[{index}]"), &expressions, findings);
+        if rule.labels.is_empty() && expressions.is_empty() {
             findings.add(
                 format!("Swarmr.{name}[{index}].Labels"),
                 "no label".to_owned(),

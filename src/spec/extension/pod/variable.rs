@@ -69,6 +69,14 @@ pub enum PodField {
     Token,
     /// The cluster's trusted root certificates.
     ClusterCa,
+    /// A token of the pod's service account for this audience, which the API itself does not accept.
+    TokenFor(String),
+}
+
+impl PodField {
+    pub const fn is_token(&self) -> bool {
+        matches!(self, Self::Token | Self::TokenFor(_))
+    }
 }
 
 /// A file of a task volume that holds a field of the pod.

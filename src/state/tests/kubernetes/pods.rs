@@ -9,7 +9,7 @@ use crate::assignment::{AssignedPod, AssignmentCache};
 use crate::objects::account_token::AccountToken;
 use crate::objects::cluster::Authority;
 use crate::objects::rotation::{NextRoot, RootChange};
-use crate::{Task, TaskMetadata, token_key_document};
+use crate::{ClusterVersion, Task, TaskMetadata, token_key_document};
 
 /// Returns a Deployment that reads the ConfigMap `settings`, its token and the root certificates.
 fn config_reading_deployment() -> ServiceSpec {
@@ -188,6 +188,43 @@ fn only_a_document_that_a_pod_reads_changes_assignments() {
     }
     log.store("configmaps/team/settings", Value::Null);
     assert_eq!(log.assignment_of(1).named_files, []);
+}
+
+#[test]
+fn token_audiences_and_affinity_expressions_need_level_4() {
+    let file = json!({"Path": "token", "Field": {"TokenFor": "vault"}});
+    let rule = json!({"MatchExpressions": [{"Key": "app", "Operator": "Exists"}]});
+    for extension in [
+        json!({"TaskVolumes": [{"Name": "files", "Fields": [file]}]}),
+        json!({"Affinities": [rule]}),
+        json!({"AntiAffinities": [rule]}),
+    ] {
+        let create = Op::CreateService {
+            id: service(1),
+            spec: serde_json::from_value(json!({"Swarmr": extension})).unwrap(),
+            login: None,
+        };
+        assert_eq!(create.needs(), ClusterVersion::FOURTH, "{extension}");
+    }
+}
+
+#[test]
+fn a_pod_gets_a_token_for_each_audience() {
+    let mut spec = workload(WorkloadKind::Deployment, "h1");
+    let file = json!({"Path": "token", "Field": {"TokenFor": "vault"}});
+    let volume = json!({"Name": "files", "Fields": [file]});
+    spec.swarmr.as_mut().unwrap().task_volumes = vec![serde_json::from_value(volume).unwrap()];
+    let mut log = running(spec);
+    log.apply(write(
+        vec![change(&log.state, token_key_document(), &json!(1))],
+        Vec::new(),
+    ));
+    let pod = sent_pod(&log, &mut AssignmentCache::default());
+    assert_eq!(pod.token, None);
+    let text = str::from_utf8(pod.audience_tokens["vault"].expose()).unwrap();
+    let token = AccountToken::verify(text, b"1").unwrap();
+    assert_eq!(token.audiences, ["vault"]);
+    assert_eq!(token.task, Some(task(1)));
 }
 
 #[test]
