@@ -20,8 +20,13 @@ impl PodRequest {
     /// Returns the state of the container with this name, or of the only one.
     pub(super) fn container(&self, name: Option<&str>) -> Result<ContainerReport, Status> {
         let spec = self.spec()?;
-        let name = choose(spec, &self.name, name.unwrap_or_default())?;
-        let mut reports = self.task.detail().into_iter().flat_map(|it| &it.containers);
+        let mut ephemeral = self.state.ephemeral_containers(self.task.id).iter();
+        let name = match name {
+            Some(name) if ephemeral.any(|it| it.container.name == name) => name,
+            _ => choose(spec, &self.name, name.unwrap_or_default())?,
+        };
+        let detail = self.task.detail().into_iter();
+        let mut reports = detail.flat_map(|it| it.all_containers());
         let report = reports.find(|it| it.name == name).cloned();
         Ok(report.unwrap_or_else(|| ContainerReport {
             name: name.to_owned(),

@@ -52,6 +52,20 @@ impl Ports {
     }
 }
 
+/// Connects to a port at a pod's address.
+pub(crate) async fn connect_to_pod(
+    docker: &InProcessClient,
+    task: TaskId,
+    port: u16,
+) -> Result<Upgraded, Status> {
+    let ports = Ports {
+        docker: docker.clone(),
+        task,
+        loopback: false,
+    };
+    ports.connect(port).await
+}
+
 /// Upgrades a request without a body. An engine would take a late body for a container's input.
 pub(super) async fn upgrade(client: &Client, path: &str) -> Result<Upgraded, Status> {
     let unavailable = |why: String| Status::new(503, "ServiceUnavailable", why);

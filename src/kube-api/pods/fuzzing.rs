@@ -1,6 +1,6 @@
 //! The fuzzing entry point of the SPDY decoder.
 
-use super::port_forward::frame::Decoder;
+use super::spdy::Decoder;
 
 /// Decodes the frames of a client, which arrive in small pieces.
 pub fn spdy(bytes: &[u8]) -> Option<()> {

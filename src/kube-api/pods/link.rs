@@ -3,42 +3,31 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::{SinkExt as _, StreamExt as _};
-use hyper::body::Incoming;
-use hyper::header::{
-    AUTHORIZATION, CONNECTION, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
-};
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use swarmr_http_server::{InProcessClient, is_of_another_page, whole};
+use futures::{Sink, SinkExt as _, StreamExt as _};
 use swarmr_io::pipe::Duplex;
 use swarmr_io::websocket;
-use swarmr_kube_model::Status;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, split};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 
-use super::StreamGuard;
-use crate::Response;
-
-pub(super) const CHANNELS_V4: &str = "v4.channel.k8s.io";
 pub(super) const CHUNK_BYTES: usize = 32 << 10;
 /// Capacity of a queue, in messages.
 pub(super) const QUEUE: usize = 4;
-const SPDY: &str = "SPDY/3.1";
-const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-/// Interval between unsolicited pongs. A client's pings wait behind input that a container has not
-/// read, and the client would give up without them. They also reveal a client that is gone.
+/// A longer message is fragmented, because a WebSocket's write buffer is limited.
+const FRAGMENT_BYTES: usize = 512 << 10;
+/// A client's pings wait behind input that a container has not read, and the client would give up
+/// if it received nothing. A keepalive also reveals a client that is gone.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// How long a client may take to close its side. Closing first, with input still arriving, would
 /// reset the connection and discard the output that is on its way.
 const LINGER: Duration = Duration::from_secs(60);
-/// How long a session may take to deliver the last input of a client that has left.
-const LAST_INPUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One end of a connection. Dropping it closes the connection, after the queued output.
 pub(super) struct Link {
@@ -46,11 +35,14 @@ pub(super) struct Link {
     pub(super) output: Sender<Bytes>,
 }
 
-/// An accepted request for an upgrade.
-pub(super) struct Handshake {
-    /// Those of the response.
-    headers: HeaderMap,
-    is_websocket: bool,
+/// The form of a session's messages in a WebSocket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Binary,
+    Text,
+    Base64,
+    /// The channel as a character, counted from `0`, and then the data in base64.
+    Base64Channels,
 }
 
 impl Link {
@@ -79,83 +71,58 @@ pub(super) async fn read_chunk<'a>(
     (length > 0).then_some(&buffer[..length])
 }
 
-fn offers(headers: &HeaderMap, name: &HeaderName, protocol: &str) -> bool {
-    let values = headers.get_all(name).iter();
-    let values = values.filter_map(|value| value.to_str().ok());
-    let mut offered = values.flat_map(|value| value.split(','));
-    offered.any(|it| it.trim().eq_ignore_ascii_case(protocol))
+pub(super) fn keepalive() -> Interval {
+    let mut interval = interval_at(Instant::now() + KEEPALIVE, KEEPALIVE);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
 }
 
-impl Handshake {
-    /// Accepts a request for a WebSocket that offers `protocol`.
-    pub(super) fn websocket(request: &HeaderMap, protocol: &'static str) -> Option<Self> {
-        let is_offered = offers(request, &SEC_WEBSOCKET_PROTOCOL, protocol);
-        let mut headers = websocket::accept(request).filter(|_| is_offered)?;
-        headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
-        Some(Self {
-            headers,
-            is_websocket: true,
-        })
-    }
-
-    /// Accepts a request for SPDY that offers `protocol`.
-    pub(super) fn spdy(request: &HeaderMap, protocol: &'static str) -> Option<Self> {
-        let headers = [
-            (CONNECTION, "Upgrade"),
-            (UPGRADE, SPDY),
-            (STREAM_PROTOCOL, protocol),
-        ];
-        let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
-        let is_offered =
-            offers(request, &UPGRADE, SPDY) && offers(request, &STREAM_PROTOCOL, protocol);
-        is_offered.then(|| Self {
-            headers: HeaderMap::from_iter(headers),
-            is_websocket: false,
-        })
-    }
-
-    /// Returns the response, and runs `session` once the connection is upgraded.
-    pub(super) fn upgrade<F: Future<Output = ()> + Send + 'static>(
-        self,
-        docker: &InProcessClient,
-        mut request: Request<Incoming>,
-        session: impl FnOnce(Link) -> F,
-    ) -> Result<Response, Status> {
-        // A browser presents its user's certificate with a WebSocket request from any site.
-        let headers = request.headers();
-        if !headers.contains_key(AUTHORIZATION) && is_of_another_page(request.method(), headers) {
-            let message = "a web page of another origin cannot open a stream to a pod";
-            return Err(Status::new(403, "Forbidden", message));
-        }
-        let (near, far) = Link::pair();
-        let session = session(near);
-        let is_websocket = self.is_websocket;
-        let upgrade = hyper::upgrade::on(&mut request);
-        StreamGuard::of(&request).spawn(docker, async move {
-            let Ok(stream) = upgrade.await.map(TokioIo::new) else {
-                return;
-            };
-            let mut session = pin!(session);
-            let mut connection = pin!(async move {
-                if is_websocket {
-                    relay_messages(stream, far).await
-                } else {
-                    relay_bytes(stream, far).await
-                }
-            });
-            tokio::select! {
-                () = &mut session => connection.await,
-                () = &mut connection => timeout(LAST_INPUT_TIMEOUT, session).await.unwrap_or(()),
+impl Encoding {
+    fn encode(self, message: Bytes) -> Bytes {
+        match (self, message.split_first()) {
+            (Self::Base64, _) => STANDARD.encode(&message).into(),
+            (Self::Base64Channels, Some((channel, data))) => {
+                let mut text = String::from(char::from(channel.wrapping_add(b'0')));
+                STANDARD.encode_string(data, &mut text);
+                text.into()
             }
-        });
-        let mut response = Response::new(whole(Bytes::new()));
-        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-        *response.headers_mut() = self.headers;
-        Ok(response)
+            _ => message,
+        }
+    }
+
+    /// Returns `None` for a malformed message. Kubernetes skips those, and some clients send them
+    /// as keepalives.
+    fn decode(self, message: Bytes) -> Option<Bytes> {
+        if self != Self::Base64Channels {
+            return Some(message);
+        }
+        let mut text = std::str::from_utf8(&message).ok()?.chars();
+        let channel = u8::try_from(text.next()?).ok()?.wrapping_sub(b'0');
+        // Some encoders wrap their lines.
+        let data = STANDARD.decode(text.as_str().replace(['\r', '\n'], ""));
+        Some(in_channel(channel, &data.ok()?))
+    }
+
+    async fn send(self, sink: &mut (impl Sink<Message> + Unpin), message: Bytes) -> Option<()> {
+        let mut rest = self.encode(message);
+        let mut kind = match self {
+            Self::Binary => Data::Binary,
+            Self::Text | Self::Base64 | Self::Base64Channels => Data::Text,
+        };
+        loop {
+            let fragment = rest.split_to(rest.len().min(FRAGMENT_BYTES));
+            let frame = Frame::message(fragment, OpCode::Data(kind), rest.is_empty());
+            sink.send(Message::Frame(frame)).await.ok()?;
+            if rest.is_empty() {
+                return Some(());
+            }
+            kind = Data::Continue;
+        }
     }
 }
 
-async fn relay_messages(stream: impl Duplex, link: Link) {
+/// Connects a link to a WebSocket.
+pub(super) async fn relay_messages(stream: impl Duplex, link: Link, encoding: Encoding) {
     let (mut sink, mut source) = websocket::wrap(stream).await.split();
     let Link {
         input: mut from_session,
@@ -167,23 +134,23 @@ async fn relay_messages(stream: impl Duplex, link: Link) {
                 Message::Close(_) => break,
                 // Input for a session that has ended is discarded.
                 Message::Binary(_) | Message::Text(_) => {
-                    drop(to_session.send(message.into_data()).await);
+                    if let Some(message) = encoding.decode(message.into_data()) {
+                        drop(to_session.send(message).await);
+                    }
                 }
                 Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
             }
         }
     });
     let send = async {
-        let mut keepalive = interval_at(Instant::now() + KEEPALIVE, KEEPALIVE);
-        keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut keepalive = keepalive();
         loop {
-            let message = tokio::select! {
-                data = from_session.recv() => data.map(Message::Binary),
-                _ = keepalive.tick() => Some(Message::Pong(Bytes::new())),
-            };
-            match message {
-                Some(message) => sink.send(message).await.ok()?,
-                None => return Some(()),
+            tokio::select! {
+                message = from_session.recv() => match message {
+                    Some(message) => encoding.send(&mut sink, message).await?,
+                    None => return Some(()),
+                },
+                _ = keepalive.tick() => sink.send(Message::Pong(Bytes::new())).await.ok()?,
             }
         }
     };
@@ -207,15 +174,16 @@ async fn relay_messages(stream: impl Duplex, link: Link) {
     drop(timeout(LINGER, close).await);
 }
 
-async fn relay_bytes(stream: impl Duplex, link: Link) {
+/// Connects a link to a stream of bytes, in which messages have no boundaries.
+pub(super) async fn relay_bytes(stream: impl Duplex, link: Link) {
     let (mut from_client, mut to_client) = split(stream);
     let Link { mut input, output } = link;
-    let receive = async {
+    let mut receive = pin!(async {
         let mut buffer = vec![0; CHUNK_BYTES];
         while let Some(chunk) = read_chunk(&mut from_client, &mut buffer).await {
             drop(output.send(Bytes::copy_from_slice(chunk)).await);
         }
-    };
+    });
     let send = async {
         while let Some(data) = input.recv().await {
             to_client.write_all(&data).await?;
@@ -224,32 +192,59 @@ async fn relay_bytes(stream: impl Duplex, link: Link) {
         to_client.shutdown().await
     };
     tokio::select! {
-        () = receive => {}
-        _ = send => {}
+        () = &mut receive => {}
+        sent = send => if sent.is_ok() {
+            drop(timeout(LINGER, receive).await);
+        },
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use hyper::header::{SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION};
     use tokio::io::duplex;
+    use tokio_tungstenite::WebSocketStream;
+    use tokio_tungstenite::tungstenite::protocol::Role;
 
     use super::*;
 
     #[test]
-    fn only_an_offered_protocol_is_accepted() {
-        let request = [
-            (UPGRADE, "websocket"),
-            (SEC_WEBSOCKET_VERSION, "13"),
-            (SEC_WEBSOCKET_KEY, "a"),
-            (SEC_WEBSOCKET_PROTOCOL, "other, v4.channel.k8s.io"),
-        ];
-        let request = request.map(|(name, value)| (name, HeaderValue::from_static(value)));
-        let request = HeaderMap::from_iter(request);
-        let accepted = Handshake::websocket(&request, CHANNELS_V4).unwrap();
-        assert_eq!(accepted.headers[SEC_WEBSOCKET_PROTOCOL], CHANNELS_V4);
-        assert!(Handshake::websocket(&request, "channel.k8s.io").is_none());
-        assert!(Handshake::spdy(&request, CHANNELS_V4).is_none());
+    fn base64_channels_start_with_a_digit() {
+        let channels = Encoding::Base64Channels;
+        assert_eq!(channels.encode(in_channel(1, b"\n")), "1Cg==");
+        assert_eq!(channels.encode(in_channel(3, b"")), "3");
+        let decode = |text: &'static str| channels.decode(text.into());
+        assert_eq!(decode("0Zm9v\nCg==\n"), Some(in_channel(0, b"foo\n")));
+        assert_eq!([decode(""), decode("0?")], [None, None]);
+        let high = in_channel(198, b"x");
+        assert_eq!(channels.decode(channels.encode(high.clone())), Some(high));
+    }
+
+    #[tokio::test]
+    async fn a_message_may_be_longer_than_the_write_buffer() {
+        let (server, client) = duplex(CHUNK_BYTES);
+        let (session, far) = Link::pair();
+        let text = "€".repeat(1 << 20);
+        session.output.send(text.clone().into()).await.unwrap();
+        let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+        let client = async move { client.next().await.unwrap().unwrap() };
+        let ((), received) = tokio::join!(relay_messages(server, far, Encoding::Text), client);
+        assert!(received == Message::text(text));
+    }
+
+    #[tokio::test]
+    async fn bytes_are_read_until_the_client_closes() {
+        let (server, mut client) = duplex(64);
+        let (session, far) = Link::pair();
+        session.output.send("last".into()).await.unwrap();
+        drop(session);
+        let client = async move {
+            let mut received = String::new();
+            client.read_to_string(&mut received).await.unwrap();
+            client.write_all(&[0; 1000]).await.unwrap();
+            received
+        };
+        let ((), received) = tokio::join!(relay_bytes(server, far), client);
+        assert_eq!(received, "last");
     }
 
     #[tokio::test]
@@ -263,7 +258,7 @@ mod tests {
             client.read_exact(&mut received).await.unwrap();
             received
         };
-        let ((), received) = tokio::join!(relay_messages(server, far), client);
+        let ((), received) = tokio::join!(relay_messages(server, far, Encoding::Binary), client);
         assert_eq!(&received, b"\x82\x03\x01hi\x88\x02\x03\xe8");
     }
 }

@@ -13,6 +13,7 @@ use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
 
 use super::containers::with_log;
+use super::one_way::{bytes_over_websocket, is_websocket};
 use super::{PodRequest, StreamGuard, flag};
 use crate::Response;
 
@@ -50,6 +51,9 @@ pub(crate) async fn log(pod: PodRequest, request: Request<Incoming>) -> Result<R
     let removed = || Status::bad_request(format!("{subject} was removed with its log"));
     let text = text(entries.ok_or_else(removed)?, &options);
     *response.body_mut() = guard.body(text.map(|it| it.map(Frame::data).map_err(Into::into)));
+    if is_websocket(&request) {
+        return bytes_over_websocket(&pod.docker, request, response);
+    }
     let kind = HeaderValue::from_static("text/plain");
     response.headers_mut().insert(CONTENT_TYPE, kind);
     Ok(response)

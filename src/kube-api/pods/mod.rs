@@ -2,17 +2,21 @@
 //! and `proxy`.
 //!
 //! They reach any node through the Docker API in this process, with the caller's permissions, so
-//! they work for Swarm tasks too. `link` turns an upgraded connection into two queues, on which
-//! `streams` and `port_forward` speak their protocols.
+//! they work for Swarm tasks too. `handshake` upgrades a connection, and `link` turns it into two
+//! queues, on which `streams`, `port_forward` and `one_way` speak their protocols.
 
 mod containers;
 mod engine;
 pub(crate) mod fuzzing;
+mod handshake;
 mod link;
 mod log;
+mod one_way;
 mod port_forward;
 mod process;
 mod proxy;
+mod spdy;
+mod spdy_channels;
 mod streams;
 
 use std::any::Any;
@@ -27,7 +31,9 @@ use swarmr_http_server::{Body, InProcessClient, Query};
 use swarmr_state::{State, Task};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::engine::connect_to_pod;
 pub(crate) use self::log::log;
+pub(crate) use self::one_way::{is_websocket, lines_over_websocket};
 pub(crate) use self::port_forward::port_forward;
 pub(crate) use self::process::{attach, exec};
 pub(crate) use self::proxy::proxy;
@@ -79,7 +85,7 @@ impl StreamGuard {
 }
 
 /// Reads a boolean as Kubernetes does: any value but `false` and `0` is true.
-fn flag(query: &Query, name: &str) -> bool {
+pub(crate) fn flag(query: &Query, name: &str) -> bool {
     let value = query.get(name);
     value.is_some_and(|it| it != "0" && !it.eq_ignore_ascii_case("false"))
 }

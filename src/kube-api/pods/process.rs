@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hyper::Request;
 use hyper::body::Incoming;
+use hyper::{HeaderMap, Request};
 use serde_json::{Value, json};
 use swarmr_client::{Client, ClientError, target};
 use swarmr_http_server::Query;
@@ -13,12 +13,22 @@ use tokio::time::sleep;
 
 use super::containers::is_running;
 use super::engine::{status, upgrade};
-use super::link::{CHANNELS_V4, Handshake};
-use super::streams::{Process, Streams, relay};
-use super::{PodRequest, flag};
+use super::handshake::{
+    BASE64_CHANNELS_V4, CHANNELS_V1, CHANNELS_V2, CHANNELS_V3, CHANNELS_V4, CHANNELS_V5, Handshake,
+    WEBSOCKET_CHANNELS, upgrade_required,
+};
+use super::link::Link;
+use super::streams::{Process, StatusFormat, Streams, relay};
+use super::{PodRequest, flag, spdy_channels};
 use crate::Response;
 
-const CHANNELS_V5: &str = "v5.channel.k8s.io";
+const SPDY_CHANNELS: &[&str] = &[
+    CHANNELS_V5,
+    CHANNELS_V4,
+    CHANNELS_V3,
+    CHANNELS_V2,
+    CHANNELS_V1,
+];
 /// The engine holds back the first key of this sequence on a terminal, so it is one that is not
 /// typed in practice. The default starts with Ctrl-P.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-^,ctrl-@";
@@ -34,15 +44,25 @@ struct EngineProcess {
     id: String,
 }
 
+/// The protocol that a client has negotiated, and the streams that it has requested.
+struct Connection {
+    handshake: Handshake,
+    streams: Streams,
+}
+
 pub(crate) async fn exec(pod: PodRequest, request: Request<Incoming>) -> Result<Response, Status> {
     let query = Query::parse(request.uri().query());
-    let (container, mut streams) = requested(&pod, &query)?;
+    let (container, streams) = requested(&pod, &query)?;
     let command: Vec<&str> = query.all("command").collect();
     if command.is_empty() {
         let message = "you must specify at least one command for the container";
         return Err(Status::bad_request(message));
     }
-    streams.ends_shell = streams.tty && streams.stdin;
+    let connection = Connection::negotiate(request.headers(), streams)?;
+    let streams = Streams {
+        ends_shell: streams.tty && streams.stdin,
+        ..connection.streams
+    };
     // Output is always attached, because its end marks the end of the command.
     let config = json!({
         "AttachStdin": streams.stdin,
@@ -56,7 +76,6 @@ pub(crate) async fn exec(pod: PodRequest, request: Request<Incoming>) -> Result<
     let path = target(&["containers", &container.id.to_string(), "exec"], &[]);
     let created: Value = client.post(&path, &config).await.map_err(status)?;
     let id = created["Id"].as_str().unwrap_or_default().to_owned();
-    let handshake = handshake(&request)?;
     let options = json!({"Detach": false, "Tty": streams.tty});
     let start = target(&["exec", &id, "start"], &[]);
     let process = EngineProcess {
@@ -64,7 +83,7 @@ pub(crate) async fn exec(pod: PodRequest, request: Request<Incoming>) -> Result<
         kind: "exec",
         id,
     };
-    handshake.upgrade(&pod.docker, request, |link| async move {
+    connection.upgrade(&pod, request, move |link| async move {
         let started = process.client.upgrade(&start, &options).await;
         relay(link, started.map_err(status), streams, &process).await;
     })
@@ -75,7 +94,9 @@ pub(crate) async fn attach(
     request: Request<Incoming>,
 ) -> Result<Response, Status> {
     let query = Query::parse(request.uri().query());
-    let (container, mut streams) = requested(&pod, &query)?;
+    let (container, streams) = requested(&pod, &query)?;
+    let connection = Connection::negotiate(request.headers(), streams)?;
+    let mut streams = connection.streams;
     let process = EngineProcess {
         client: pod.docker.client(),
         kind: "containers",
@@ -100,13 +121,12 @@ pub(crate) async fn attach(
     ];
     let path = target(&["containers", &process.id, "attach"], &parameters);
     require_running(&found)?;
-    let handshake = handshake(&request)?;
     let engine = upgrade(&process.client, &path).await?;
     // An engine also attaches to a container that has just exited, and then never ends the stream.
     // After this error, `kubectl run` prints the container's log instead.
     let found = process.inspect().await.map_err(status)?;
     require_running(&found)?;
-    handshake.upgrade(&pod.docker, request, |link| async move {
+    connection.upgrade(&pod, request, move |link| async move {
         relay(link, Ok(engine), streams, &process).await;
     })
 }
@@ -114,12 +134,13 @@ pub(crate) async fn attach(
 fn requested(pod: &PodRequest, query: &Query) -> Result<(ContainerReport, Streams), Status> {
     let container = pod.container(query.get("container"))?;
     pod.require_node()?;
+    let tty = flag(query, "tty");
     let streams = Streams {
         stdin: flag(query, "stdin"),
         stdout: flag(query, "stdout"),
-        stderr: flag(query, "stderr"),
-        tty: flag(query, "tty"),
-        ends_shell: false,
+        stderr: flag(query, "stderr") && !tty,
+        tty,
+        ..Streams::default()
     };
     if !(streams.stdin || streams.stdout || streams.stderr) {
         let message = "you must specify at least 1 of stdin, stdout, stderr";
@@ -138,16 +159,49 @@ fn not_running(container: &ContainerReport, pod: &PodRequest) -> Status {
     Status::bad_request(format!("container {name:?} in pod {pod:?} is not running"))
 }
 
-/// This is the last check. After any error, kubectl tries SPDY and shows only that attempt's error.
-fn handshake(request: &Request<Incoming>) -> Result<Handshake, Status> {
-    let mut protocols = [CHANNELS_V5, CHANNELS_V4].into_iter();
-    let accepted = protocols.find_map(|it| Handshake::websocket(request.headers(), it));
-    accepted.ok_or_else(|| {
-        Status::bad_request(format!(
-            "Upgrade request required: exec and attach need a WebSocket with the protocol \
-             {CHANNELS_V5} or {CHANNELS_V4}, which kubectl uses from version 1.30"
-        ))
-    })
+impl Connection {
+    fn negotiate(request: &HeaderMap, mut streams: Streams) -> Result<Self, Status> {
+        // As in Kubernetes, version 5 wins wherever it is in the client's list.
+        let handshake = Handshake::websocket(request, &[CHANNELS_V5])
+            .or_else(|| Handshake::websocket(request, WEBSOCKET_CHANNELS))
+            .or_else(|| Handshake::spdy(request, SPDY_CHANNELS))
+            .ok_or_else(|| {
+                upgrade_required(
+                    &[&[CHANNELS_V5], WEBSOCKET_CHANNELS].concat(),
+                    SPDY_CHANNELS,
+                )
+            })?;
+        streams.status_format = match handshake.protocol {
+            CHANNELS_V4 | BASE64_CHANNELS_V4 | CHANNELS_V5 => StatusFormat::Json,
+            _ => StatusFormat::Text,
+        };
+        Ok(Self { handshake, streams })
+    }
+
+    /// Returns the number of streams that a SPDY client opens, including the one for the status.
+    fn stream_count(&self) -> usize {
+        let streams = self.streams;
+        let resize = streams.tty && !matches!(self.handshake.protocol, CHANNELS_V1 | CHANNELS_V2);
+        let optional = [streams.stdin, streams.stdout, streams.stderr, resize];
+        1 + optional.into_iter().filter(|it| *it).count()
+    }
+
+    /// Returns the response, and then runs `session` with the messages of the channel protocol.
+    fn upgrade<F: Future<Output = ()> + Send + 'static>(
+        self,
+        pod: &PodRequest,
+        request: Request<Incoming>,
+        session: impl FnOnce(Link) -> F + Send + 'static,
+    ) -> Result<Response, Status> {
+        if !self.handshake.is_spdy() {
+            return self.handshake.upgrade(&pod.docker, request, session);
+        }
+        let count = self.stream_count();
+        let status_format = self.streams.status_format;
+        self.handshake.upgrade(&pod.docker, request, |link| {
+            spdy_channels::serve(link, count, status_format, session)
+        })
+    }
 }
 
 impl EngineProcess {
@@ -188,5 +242,40 @@ impl Process for EngineProcess {
         }
         let message = "the connection to the command was lost, and it is still running";
         Err(Status::new(500, "InternalError", message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::header::{HeaderValue, UPGRADE};
+
+    use super::*;
+
+    #[test]
+    fn version_3_adds_the_resize_stream_and_version_4_the_json_status() {
+        let streams = Streams {
+            stdin: true,
+            stdout: true,
+            tty: true,
+            ..Streams::default()
+        };
+        for (protocol, count, is_json) in [
+            (CHANNELS_V1, 3, false),
+            (CHANNELS_V2, 3, false),
+            (CHANNELS_V3, 4, false),
+            (CHANNELS_V4, 4, true),
+            (CHANNELS_V5, 4, true),
+        ] {
+            let mut request = HeaderMap::new();
+            request.insert(UPGRADE, HeaderValue::from_static("SPDY/3.1"));
+            request.insert(
+                "x-stream-protocol-version",
+                HeaderValue::from_static(protocol),
+            );
+            let connection = Connection::negotiate(&request, streams).unwrap();
+            assert_eq!(connection.stream_count(), count, "{protocol}");
+            let success = connection.streams.status_format.encode(Ok(0));
+            assert_eq!(success.is_some(), is_json, "{protocol}");
+        }
     }
 }

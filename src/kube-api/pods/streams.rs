@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmr_io::pipe::Duplex;
 use swarmr_kube_model::Status;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
@@ -13,13 +13,13 @@ use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::link::{CHUNK_BYTES, Link, in_channel};
 
-const STDIN: u8 = 0;
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
-const STATUS: u8 = 3;
-const RESIZE: u8 = 4;
+pub(super) const STDIN: u8 = 0;
+pub(super) const STDOUT: u8 = 1;
+pub(super) const STDERR: u8 = 2;
+pub(super) const STATUS: u8 = 3;
+pub(super) const RESIZE: u8 = 4;
 /// Its message names a channel that the client has closed.
-const CLOSE: u8 = 255;
+pub(super) const CLOSE: u8 = 255;
 /// Ctrl-D twice, which ends a shell even after an incomplete line.
 const EOF_KEYS: &[u8] = b"\x04\x04";
 
@@ -32,6 +32,16 @@ pub(super) struct Streams {
     pub(super) tty: bool,
     /// Whether to end the input if the client disconnects. An engine keeps the terminal open.
     pub(super) ends_shell: bool,
+    pub(super) status_format: StatusFormat,
+}
+
+/// The way in which the end of a process is reported.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) enum StatusFormat {
+    #[default]
+    Json,
+    /// Before version 4 of the protocol: the message of a failure, and nothing after a success.
+    Text,
 }
 
 pub(super) trait Process {
@@ -76,22 +86,30 @@ pub(super) async fn relay(
             }
         }
     };
-    let status = status_of(exit).to_string();
-    // The client may have left.
-    drop(output.send(in_channel(STATUS, status.as_bytes())).await);
+    if let Some(status) = streams.status_format.encode(exit) {
+        // The client may have left.
+        drop(output.send(in_channel(STATUS, status.as_bytes())).await);
+    }
 }
 
-fn status_of(exit: Result<i64, Status>) -> Value {
-    match exit {
-        Ok(0) => json!({"metadata": {}, "status": "Success"}),
-        Ok(code) => json!({
-            "metadata": {},
-            "status": "Failure",
-            "message": format!("command terminated with non-zero exit code: {code}"),
-            "reason": "NonZeroExitCode",
-            "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]},
-        }),
-        Err(error) => error.to_json(),
+impl StatusFormat {
+    pub(super) fn encode(self, exit: Result<i64, Status>) -> Option<String> {
+        let failure = |code: i64| format!("command terminated with non-zero exit code: {code}");
+        Some(match (self, exit) {
+            (Self::Text, Ok(0)) => return None,
+            (Self::Text, Ok(code)) => failure(code),
+            (Self::Text, Err(error)) => error.message,
+            (Self::Json, Ok(0)) => json!({"metadata": {}, "status": "Success"}).to_string(),
+            (Self::Json, Ok(code)) => json!({
+                "metadata": {},
+                "status": "Failure",
+                "message": failure(code),
+                "reason": "NonZeroExitCode",
+                "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]},
+            })
+            .to_string(),
+            (Self::Json, Err(error)) => error.to_json().to_string(),
+        })
     }
 }
 
@@ -199,6 +217,7 @@ async fn send(output: &Sender<Bytes>, channel: u8, data: &[u8]) -> io::Result<()
 mod tests {
     use std::cell::Cell;
 
+    use serde_json::Value;
     use tokio::io::{DuplexStream, duplex};
 
     use super::*;
@@ -225,6 +244,7 @@ mod tests {
         stderr: false,
         tty: false,
         ends_shell: false,
+        status_format: StatusFormat::Json,
     };
 
     /// Sends the messages, and returns what arrives in each channel.
@@ -305,6 +325,25 @@ mod tests {
                 },
             );
             assert_eq!(status(&channels.await)["status"], expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn old_protocols_report_only_a_failure_and_as_text() {
+        let streams = Streams {
+            status_format: StatusFormat::Text,
+            ..PIPES
+        };
+        for (code, expected) in [
+            (0, ""),
+            (3, "command terminated with non-zero exit code: 3"),
+        ] {
+            let process = FakeProcess {
+                code,
+                ..FakeProcess::default()
+            };
+            let channels = run(streams, &process, Vec::new(), async |_: DuplexStream| {}).await;
+            assert_eq!(channels[3], expected.as_bytes());
         }
     }
 

@@ -246,6 +246,29 @@ impl Stream {
         Ok(line.trim_end().to_owned())
     }
 
+    /// Reads the rest of the body.
+    pub(super) fn text(mut self) -> Result<String> {
+        while self.read_more()? {}
+        Ok(String::from_utf8(self.unread)?)
+    }
+
+    /// Reads a text message of less than 64 KiB from an upgraded connection.
+    pub(super) fn websocket_message(&mut self) -> Result<Value> {
+        const PONG: [u8; 2] = [0x8a, 0];
+        let mut header = PONG;
+        while header == PONG {
+            self.reader.read_exact(&mut header)?;
+        }
+        ensure!(header[0] == 0x81 && header[1] < 127, "header {header:?}");
+        let mut length = [0, header[1]];
+        if header[1] == 126 {
+            self.reader.read_exact(&mut length)?;
+        }
+        let mut message = vec![0; u16::from_be_bytes(length).into()];
+        self.reader.read_exact(&mut message)?;
+        Ok(serde_json::from_slice(&message)?)
+    }
+
     /// Returns false at the end of the body.
     fn read_more(&mut self) -> Result<bool> {
         let length = match &mut self.length {

@@ -2,9 +2,7 @@
 //! WebSocket or directly. Other clients open one connection for each port, in plain channels.
 
 mod channels;
-mod dictionary;
-pub(super) mod frame;
-mod spdy;
+mod pairs;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +19,8 @@ use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::PodRequest;
 use super::engine::Ports;
-use super::link::{CHANNELS_V4, CHUNK_BYTES, Handshake, read_chunk};
+use super::handshake::{Handshake, WEBSOCKET_CHANNELS, upgrade_required};
+use super::link::{CHUNK_BYTES, read_chunk};
 use crate::Response;
 
 const SPDY_PROTOCOL: &str = "portforward.k8s.io";
@@ -59,15 +58,13 @@ pub(crate) async fn port_forward(
         connecting.boxed()
     });
     let headers = request.headers();
-    let tunnel = Handshake::websocket(headers, SPDY_IN_WEBSOCKET);
-    if let Some(handshake) = tunnel.or_else(|| Handshake::spdy(headers, SPDY_PROTOCOL)) {
-        return handshake.upgrade(&pod.docker, request, |link| spdy::serve(link, connect));
+    let tunnel = Handshake::websocket(headers, &[SPDY_IN_WEBSOCKET]);
+    if let Some(handshake) = tunnel.or_else(|| Handshake::spdy(headers, &[SPDY_PROTOCOL])) {
+        return handshake.upgrade(&pod.docker, request, |link| pairs::serve(link, connect));
     }
-    let handshake = Handshake::websocket(headers, CHANNELS_V4).ok_or_else(|| {
-        Status::bad_request(format!(
-            "Upgrade request required: port forwarding needs SPDY, or a WebSocket with the \
-             protocol {SPDY_IN_WEBSOCKET} or {CHANNELS_V4}"
-        ))
+    let handshake = Handshake::websocket(headers, WEBSOCKET_CHANNELS).ok_or_else(|| {
+        let websocket = [&[SPDY_IN_WEBSOCKET], WEBSOCKET_CHANNELS].concat();
+        upgrade_required(&websocket, &[SPDY_PROTOCOL])
     })?;
     if requested.is_empty() {
         return Err(Status::bad_request("query parameter \"ports\" is required"));

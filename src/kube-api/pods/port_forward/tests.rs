@@ -1,13 +1,12 @@
 //! Tests of both protocols, with a pod that echoes on port 80.
 
-use flate2::{Compress, Compression, FlushCompress};
 use proptest::prelude::*;
 use tokio::io::{copy, duplex};
 
-use super::dictionary::{CHECKSUM, dictionary};
-use super::frame::{Decoder, Frame};
 use super::*;
 use crate::pods::link::{Link, in_channel};
+use crate::pods::spdy::test_client::{ACCEPTED, Client};
+use crate::pods::spdy::{self, Decoder, Frame};
 
 /// What kubectl 1.34 sends for a connection to port 80 that writes `hello` and closes.
 const RECORDED: &str = "\
@@ -37,121 +36,71 @@ fn pod() -> Connect {
     })
 }
 
-struct Client {
-    link: Link,
-    decoder: Decoder,
-    deflater: Compress,
+fn start() -> Client {
+    let (link, server) = Link::pair();
+    tokio::spawn(pairs::serve(server, pod()));
+    Client::new(link)
 }
 
-impl Client {
-    fn start() -> Self {
-        let (link, server) = Link::pair();
-        tokio::spawn(spdy::serve(server, pod()));
-        let mut deflater = Compress::new(Compression::fast(), true);
-        assert_eq!(deflater.set_dictionary(&dictionary()).unwrap(), CHECKSUM);
-        Self {
-            link,
-            decoder: Decoder::new(),
-            deflater,
-        }
-    }
-
-    async fn send(&self, bytes: Bytes) {
-        self.link.output.send(bytes).await.unwrap();
-    }
-
-    /// Returns the server's response.
-    async fn open(&mut self, stream: u32, kind: &str, port: &str, request: &str) -> Option<Frame> {
-        let mut block = 3_u32.to_be_bytes().to_vec();
-        for text in ["streamtype", kind, "port", port, "requestid", request] {
-            block.extend(u32::try_from(text.len()).unwrap().to_be_bytes());
-            block.extend(text.bytes());
-        }
-        let mut body = [&stream.to_be_bytes()[..], &[0; 6][..]].concat();
-        body.reserve(4096);
-        let flush = FlushCompress::Sync;
-        self.deflater
-            .compress_vec(&block, &mut body, flush)
-            .unwrap();
-        self.send(frame::control(1, &body)).await;
-        self.next().await
-    }
-
-    async fn next(&mut self) -> Option<Frame> {
-        loop {
-            if let Some(frame) = self.decoder.next_frame().unwrap() {
-                return Some(frame);
-            }
-            self.decoder.add(&self.link.input.recv().await?);
-        }
-    }
-
-    async fn expect(&mut self, frames: &[(u32, &'static str, bool)]) {
-        for &(stream, text, is_last) in frames {
-            let data = Bytes::from(text);
-            assert_eq!(
-                self.next().await,
-                Some(Frame::Data {
-                    stream,
-                    data,
-                    is_last
-                })
-            );
-        }
-    }
+const fn headers<'a>(kind: &'a str, port: &'a str, request: &'a str) -> [&'a str; 6] {
+    ["streamtype", kind, "port", port, "requestid", request]
 }
-
-const ACCEPTED: Option<Frame> = Some(Frame::Other);
 
 #[tokio::test]
 async fn kubectls_connection_is_forwarded_and_both_streams_are_closed() {
-    let mut client = Client::start();
+    let mut client = start();
     client.send(recorded().into()).await;
     assert_eq!([client.next().await, client.next().await], [ACCEPTED; 2]);
     client
         .expect(&[(3, "hello", false), (3, "", true), (1, "", true)])
         .await;
-    client.send(frame::ping(7)).await;
+    client.send(spdy::ping(7)).await;
     assert_eq!(client.next().await, Some(Frame::Ping(7)));
 }
 
 #[tokio::test]
 async fn a_refused_connection_is_an_error_and_a_reset_is_none() {
-    let mut client = Client::start();
-    assert_eq!(client.open(1, "error", "81", "0").await, ACCEPTED);
-    assert_eq!(client.open(3, "data", "81", "0").await, ACCEPTED);
+    let mut client = start();
+    assert_eq!(client.open(1, &headers("error", "81", "0")).await, ACCEPTED);
+    assert_eq!(client.open(3, &headers("data", "81", "0")).await, ACCEPTED);
     client
         .expect(&[(1, "refused", false), (3, "", true), (1, "", true)])
         .await;
-    assert_eq!(client.open(5, "error", "80", "1").await, ACCEPTED);
-    assert_eq!(client.open(7, "data", "80", "1").await, ACCEPTED);
-    client.send(frame::refusal(7)).await;
+    assert_eq!(client.open(5, &headers("error", "80", "1")).await, ACCEPTED);
+    assert_eq!(client.open(7, &headers("data", "80", "1")).await, ACCEPTED);
+    client.send(spdy::refusal(7)).await;
     client.expect(&[(7, "", true), (5, "", true)]).await;
 }
 
 #[tokio::test]
 async fn bad_and_surplus_streams_are_refused_and_a_bad_frame_ends_the_session() {
-    let mut client = Client::start();
+    let mut client = start();
     let refused = |stream| Some(Frame::Reset { stream });
-    assert_eq!(client.open(1, "error", "0", "a").await, refused(1));
-    assert_eq!(client.open(3, "data", "80", "a").await, refused(3));
+    assert_eq!(
+        client.open(1, &headers("error", "0", "a")).await,
+        refused(1)
+    );
+    assert_eq!(
+        client.open(3, &headers("data", "80", "a")).await,
+        refused(3)
+    );
     let mut streams = (5..).step_by(2);
     for stream in streams.by_ref().take(CONNECTIONS_MAX) {
         assert_eq!(
             client
-                .open(stream, "error", "80", &stream.to_string())
+                .open(stream, &headers("error", "80", &stream.to_string()))
                 .await,
             ACCEPTED
         );
     }
     let stream = streams.next().unwrap();
     assert_eq!(
-        client.open(stream, "error", "80", "b").await,
+        client.open(stream, &headers("error", "80", "b")).await,
         refused(stream)
     );
     // These headers are small only while they are compressed.
     let goaway = client
-        .open(stream + 2, "error", "80", &"b".repeat(20_000))
+        .open(stream + 2, &headers("error", "80", &"b".repeat(20_000)))
         .await;
     assert_eq!((goaway, client.next().await), (Some(Frame::Other), None));
 }

@@ -1,11 +1,15 @@
-//! The frames of SPDY/3.1 that port forwarding uses, from the server's side. Performs no I/O.
+//! The frames of SPDY/3.1 that Kubernetes uses, from the server's side. Performs no I/O.
+
+mod dictionary;
+#[cfg(test)]
+pub(super) mod test_client;
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::{Decompress, FlushDecompress};
 
-use super::dictionary::{CHECKSUM, dictionary};
+use self::dictionary::{CHECKSUM, dictionary};
 
 /// The first two bytes of a control frame: its marker, and version 3.
 const CONTROL: u16 = 0x8003;
@@ -228,7 +232,7 @@ pub(super) fn protocol_error() -> Bytes {
     control(GOAWAY, &[0, PROTOCOL_ERROR].map(u32::to_be_bytes).concat())
 }
 
-pub(super) fn control(kind: u16, body: &[u8]) -> Bytes {
+fn control(kind: u16, body: &[u8]) -> Bytes {
     encode((u32::from(CONTROL) << 16) | u32::from(kind), 0, body)
 }
 

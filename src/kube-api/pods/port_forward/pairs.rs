@@ -11,9 +11,9 @@ use swarmr_kube_model::Status;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::frame::{self, Decoder, Encoder, Frame, ProtocolError};
 use super::{CONNECTIONS_MAX, Connect, forward_connection, parse_port};
 use crate::pods::link::{Link, QUEUE};
+use crate::pods::spdy::{self, Decoder, Encoder, Frame, ProtocolError};
 
 struct Session {
     output: Sender<Bytes>,
@@ -52,13 +52,13 @@ pub(super) async fn serve(link: Link, connect: Connect) {
                 decoder.add(&bytes);
                 if let Err(error) = session.receive(&mut decoder).await {
                     tracing::debug!(%error, "closing a port forwarding");
-                    return session.send(frame::protocol_error()).await;
+                    return session.send(spdy::protocol_error()).await;
                 }
             }
             Some(ended) = session.running.join_next() => {
                 if let Ok((stream, result)) = ended {
                     let error = result.err().map(|status| status.message);
-                session.close(stream, &error.unwrap_or_default()).await;
+                    session.close(stream, &error.unwrap_or_default()).await;
                 }
             }
         }
@@ -71,7 +71,7 @@ impl Session {
             match frame {
                 Frame::Open { stream, headers } => {
                     if self.open(stream, &headers).await.is_none() {
-                        self.send(frame::refusal(stream)).await;
+                        self.send(spdy::refusal(stream)).await;
                     }
                 }
                 Frame::Data {
@@ -83,7 +83,7 @@ impl Session {
                     self.unpaired.retain(|_, it| *it != stream);
                     self.close(stream, "").await;
                 }
-                Frame::Ping(id) => self.send(frame::ping(id)).await,
+                Frame::Ping(id) => self.send(spdy::ping(id)).await,
                 Frame::Other => {}
             }
         }
@@ -109,7 +109,7 @@ impl Session {
         self.send(reply).await;
         if let Some(error_stream) = error_stream {
             let (input, queued) = mpsc::channel(QUEUE);
-            let wrap = move |data: &[u8]| frame::data(stream, data, false);
+            let wrap = move |data: &[u8]| spdy::data(stream, data, false);
             let forwarding =
                 forward_connection((self.connect)(port), queued, self.output.clone(), wrap);
             let connection = Connection {
@@ -140,15 +140,11 @@ impl Session {
         if let Some(connection) = self.connections.remove(&stream) {
             connection.task.abort();
             if !error.is_empty() {
-                self.send(frame::data(
-                    connection.error_stream,
-                    error.as_bytes(),
-                    false,
-                ))
-                .await;
+                self.send(spdy::data(connection.error_stream, error.as_bytes(), false))
+                    .await;
             }
             for stream in [stream, connection.error_stream] {
-                self.send(frame::data(stream, &[], true)).await;
+                self.send(spdy::data(stream, &[], true)).await;
             }
         }
     }
