@@ -1,5 +1,12 @@
-# Installs every chart of a directory with its default values, and waits until it is ready. A chart
-# may be refused only because it needs admission webhooks.
+# Installs every chart of a directory with its default values, and waits until it is ready. The fake
+# engine runs no programs, so a chart is only accepted if its pods wait for a Secret that it creates itself.
+waits_only_for_secrets() {
+    local reasons
+    reasons=$(kubectl get pods -n "$HELM_NAMESPACE" --output \
+        'jsonpath={range .items[*].status.containerStatuses[*].state.waiting}{.message}{"\n"}{end}' | grep .) &&
+        ! grep -qv '^secret ".*" not found$' <<<"$reasons"
+}
+
 check() {
     local name output
     name=$(basename "$1")
@@ -15,8 +22,9 @@ check() {
         output=$(kubectl get pods -n "$HELM_NAMESPACE" --no-headers | wc -l)
         helm uninstall "$name" --wait --timeout 120s >/dev/null
         echo "ready    $name (pods: $output)"
-    elif [[ $output == *'no matches for kind "'*'WebhookConfiguration"'* ]]; then
-        echo "refused  $name: it needs admission webhooks"
+    elif [[ $output == *'deadline exceeded'* ]] && waits_only_for_secrets; then
+        helm uninstall "$name" --wait --timeout 120s >/dev/null
+        echo "accepted $name: its pods wait for a Secret"
     else
         echo "FAILED   $name: $(tail -5 <<<"$output")"
         kubectl get pods,pvc -n "$HELM_NAMESPACE"
@@ -26,8 +34,8 @@ check() {
 }
 
 # Most of the time goes to the initial delays of probes, so several charts are installed at once.
-export -f check
+export -f check waits_only_for_secrets
 charts=("$CHARTS"/*/)
 printf '%s\0' "${charts[@]}" | xargs -0 -n1 -P8 bash -ec 'check "$0"' | tee results
-((${#charts[@]} == $(grep -cE '^(ready|refused) ' results)))
+((${#charts[@]} == $(grep -cE '^(ready|accepted) ' results)))
 ((20 <= $(grep -c '^ready ' results)))
