@@ -349,7 +349,9 @@ fn draining_task(task: &swarmr_state::Task, state: &State) -> DrainingTask {
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),
     };
-    let mut uses = state.task_volumes(task).into_iter();
+    // A PersistentVolume cannot be moved.
+    let uses = state.task_volumes(task).into_iter();
+    let mut uses = uses.filter(|used| used.nodes.is_none());
     let bound =
         uses.find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none());
     let global = task.slot.node().is_some();

@@ -1,4 +1,4 @@
-//! Makes a volume writable for a group, as Kubernetes' `fsGroup` does.
+//! Makes a volume writable for a group, as Kubernetes' `fsGroup` does, or for every user.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -9,12 +9,27 @@ use rustix::fs::{AtFlags, StatxFlags, statx};
 use crate::error::{Context as _, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
-use crate::walk::walk;
+use crate::walk::{is_empty, walk};
 
 /// Read and write access for the owner and the group.
 const FILE_BITS: u32 = 0o660;
 /// Also search access, and set-group-ID, so that new files get the group too.
 const DIRECTORY_BITS: u32 = 0o2770;
+
+/// The mode with which the engine creates a volume.
+const INITIAL_MODE: u32 = 0o755;
+
+/// Gives a volume the mode 0777 if it is still as the engine created it for `owner`. Other volumes
+/// keep their mode.
+pub fn open_to_all(root: &Path, owner: u32) -> Result<()> {
+    let inode = Inode::root(root)?;
+    let is_initial = inode.stat.uid() == owner && inode.stat.mode() & 0o7777 == INITIAL_MODE;
+    if !is_initial || !is_empty(root)? {
+        return Ok(());
+    }
+    let changed = fs::set_permissions(inode.proc_path(), Permissions::from_mode(0o777));
+    changed.context("set the mode of", root.display())
+}
 
 /// Gives everything in the volume to `group`. Does nothing if the root is already set up, so that a
 /// large volume is walked only once. Leaves other mounts inside the volume unchanged.

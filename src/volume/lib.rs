@@ -21,6 +21,6 @@ mod walk;
 mod writer;
 
 pub use error::{Error, Result};
-pub use group::set_group;
+pub use group::{open_to_all, set_group};
 pub use sub_path::open_sub_path;
 pub use walk::{TreeUsage, allocated, disk_usage, is_empty};

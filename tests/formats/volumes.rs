@@ -16,9 +16,12 @@ use swarmr::state::volume::{
     VolumeWait,
 };
 use swarmr::state::{Change, Command, Op, Reply, State, Task};
+use swarmr_state::DocumentContent;
+use swarmr_state::assignment::AssignedPod;
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::{
-    CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, StoredRecord,
+    CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, PersistentVolume, Storage,
+    StoredRecord, VolumeSource,
 };
 
 use super::samples::{add_node, description, node, setup_ops, spec, task};
@@ -323,4 +326,58 @@ pub(super) fn suspensions() -> Vec<Op> {
     ]
     .map(|steer| Op::SteerService { id, steer })
     .into()
+}
+
+#[test]
+fn persistent_volume_formats_are_compatible_with_releases() {
+    let path = || "/srv/disk".to_owned();
+    let sources = [
+        VolumeSource::HostPath {
+            path: path(),
+            creates: true,
+        },
+        VolumeSource::Local { path: path() },
+        VolumeSource::Nfs {
+            server: "files".to_owned(),
+            path: path(),
+            options: vec!["hard".to_owned()],
+            read_only: true,
+        },
+        VolumeSource::Provisioned {
+            volume: "pvc-data".to_owned(),
+        },
+    ];
+    let pod = AssignedPod {
+        volumes: [
+            ("pvc-a".to_owned(), None),
+            ("pvc-b".to_owned(), Some(sources[0].clone())),
+        ]
+        .into(),
+        ..AssignedPod::default()
+    };
+    let volumes = sources.map(|source| {
+        Storage::Volume(Box::new(PersistentVolume {
+            source,
+            claim_uid: "uid-1".to_owned(),
+            constraints: vec!["node.hostname in (a)".to_owned()],
+        }))
+    });
+    let claims = [
+        Storage::Unbound,
+        Storage::Claim {
+            volume: "disk".to_owned(),
+        },
+    ];
+    let contents = claims
+        .into_iter()
+        .chain(volumes)
+        .map(|storage| DocumentContent {
+            storage: Some(storage),
+            ..DocumentContent::default()
+        });
+    let mut group = Group::open("persistent-volumes", Form::Named);
+    check_sample(&mut group, "documents", &Vec::from_iter(contents));
+    check_sample(&mut group, "pod", &pod);
+    check_sample(&mut group, "no-node", &VolumeProblem::NoNode);
+    group.finish();
 }

@@ -53,6 +53,23 @@ pub(super) fn constraints(pod: k8s::PodSpec<'_>, state: &State) -> Vec<String> {
     all.filter_map(|it| it.constraint(state)).collect()
 }
 
+/// Returns the constraints of a PersistentVolume's node affinity.
+pub(crate) fn selector_constraints(selector: k8s::NodeSelector<'_>, state: &State) -> Vec<String> {
+    let required = merge_terms(selector.node_selector_terms()).unwrap_or_default();
+    let required = required.into_iter();
+    required.filter_map(|it| it.constraint(state)).collect()
+}
+
+/// Returns the constraint that only the node with this name satisfies.
+pub(crate) fn node_constraint(name: &str, state: &State) -> Option<String> {
+    let requirement = Requirement {
+        attribute: HOSTNAME.to_owned(),
+        operator: "In".to_owned(),
+        values: vec![name.to_owned()],
+    };
+    requirement.constraint(state)
+}
+
 /// Rewrites alternative terms as one list of requirements, if that is possible.
 pub(crate) fn merge_terms<'a>(
     mut terms: k8s::List<'a, k8s::NodeSelectorTerm<'a>>,
@@ -163,5 +180,8 @@ pub(super) fn tolerations(pod: k8s::PodSpec<'_>) -> Vec<Toleration> {
         effect: it.effect().parse().ok(),
         ..Toleration::default()
     };
-    pod.tolerations().map(convert).collect()
+    let own = pod
+        .tolerations()
+        .filter(|it| !swarmr_kube_model::tolerations::is_default(*it));
+    own.map(convert).collect()
 }

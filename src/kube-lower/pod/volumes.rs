@@ -11,6 +11,7 @@ use swarmr_spec::extension::{
 use swarmr_spec::file::FileKind;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_spec::mount_options::MountOption;
+use swarmr_state::objects::account_token::ISSUER;
 
 use super::variables::{ROOT_CA_KEY, is_root_ca, object_field, reference, resource_field};
 use super::{Pod, absolute, relative};
@@ -95,12 +96,11 @@ fn task_volume(pod: k8s::PodSpec<'_>, volume: k8s::Volume<'_>) -> TaskVolume {
             default_mode,
         );
         if let Some(token) = projection.service_account_token().if_set() {
-            add_field(
-                &mut lowered,
-                token.path(),
-                PodField::Token,
-                mode(default_mode),
-            );
+            let field = match token.audience() {
+                "" | ISSUER => PodField::Token,
+                audience => PodField::TokenFor(audience.to_owned()),
+            };
+            add_field(&mut lowered, token.path(), field, mode(default_mode));
         }
     }
     lowered

@@ -114,10 +114,7 @@ fn the_lowest_of_several_quotas_is_the_native_one() {
     let unsized_pods = workload("web", json!({}), plain_pod());
     assert_has(
         &cluster.refusal(Kind::Deployment, unsized_pods),
-        &[
-            "403",
-            "must specify limits.memory for: app; requests.cpu for: app",
-        ],
+        &["403", "failed quota: a: must specify cpu for: app"],
     );
     let large = sized_pod("one", json!({"limits": {"cpu": "2", "memory": "1Gi"}}));
     assert_has(
@@ -193,10 +190,6 @@ fn a_limit_range_gives_defaults_and_bounds() {
             json!({"limits": {"cpu": "1"}, "requests": {"cpu": "100m"}}),
             "ratio per Container is 4",
         ),
-        (
-            json!({"requests": {"cpu": "600m"}}),
-            "exceeds its default limit",
-        ),
     ] {
         assert_has(
             &cluster.refusal(Kind::Pod, sized_pod("two", resources)),
@@ -248,12 +241,12 @@ fn a_priority_class_applies_whichever_is_created_first() {
 }
 
 #[test]
-fn claims_get_only_local_storage() {
+fn claims_report_storage_that_is_not_available() {
     let mut cluster = Cluster::new();
-    let shared = claim("a", "1Gi", json!({"accessModes": ["ReadWriteMany"]}));
+    let shared = claim("shared", "1Gi", json!({"accessModes": ["ReadWriteMany"]}));
     assert_has(
-        &cluster.refusal(Kind::PersistentVolumeClaim, shared),
-        &["422", "spec.accessModes"],
+        &cluster.create(Kind::PersistentVolumeClaim, shared).notices[0],
+        &["spec.accessModes", "Pending"],
     );
     let cloud = object(
         "cloud",

@@ -216,8 +216,8 @@ pub(super) fn check_classes(
         return Ok(());
     }
     for (index, template) in set.spec().volume_claim_templates().enumerate() {
-        let path = format!("spec.volumeClaimTemplates[{index}].spec.storageClassName");
-        storage::check_class(lowering, template, &path)?;
+        let path = format!("spec.volumeClaimTemplates[{index}].spec");
+        storage::check_claim(lowering, template, &path)?;
     }
     Ok(())
 }

@@ -13,11 +13,7 @@ const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 pub(super) fn affinity(affinity: Cursor<'_, '_>) {
     let node = affinity.get("nodeAffinity");
-    if let Some(selector) = node.optional(REQUIRED) {
-        let terms = selector.get("nodeSelectorTerms");
-        terms.require_with("must have at least one node selector term");
-        terms.items().for_each(node_term);
-    }
+    node.optional(REQUIRED).into_iter().for_each(node_selector);
     for preference in node.get(PREFERRED).items() {
         weight(preference.get("weight"));
         node_term(preference.get("preference"));
@@ -30,6 +26,14 @@ pub(super) fn affinity(affinity: Cursor<'_, '_>) {
             pod_term(preference.get("podAffinityTerm"));
         }
     }
+}
+
+pub(super) fn node_selector(selector: Cursor<'_, '_>) {
+    let terms = selector.get("nodeSelectorTerms");
+    if terms.count() == 0 {
+        terms.required("must have at least one node selector term");
+    }
+    terms.items().for_each(node_term);
 }
 
 fn weight(weight: Cursor<'_, '_>) {

@@ -1,4 +1,4 @@
-//! Validation of a pod's volumes, of claims and of storage classes.
+//! Validation of a pod's volumes, of claims, of PersistentVolumes and of storage classes.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::container::{FILE_FIELDS, field_reference, resource_reference};
 use super::cursor::Cursor;
-use super::{metadata, names};
+use super::{metadata, names, scheduling};
+use crate::FieldError;
 use crate::json::{Path, entries, same_except};
 use crate::quantity::Quantity;
 
@@ -21,6 +22,11 @@ const SOURCES: [&str; 8] = [
     "configMap",
     "projected",
 ];
+
+/// The sources of a PersistentVolume, in the same order.
+const PERSISTENT_SOURCES: &str = "hostPath gcePersistentDisk awsElasticBlockStore glusterfs flocker nfs rbd \
+    quobyte cephfs iscsi cinder fc flexVolume azureFile vsphereVolume photonPersistentDisk portworxVolume \
+    azureDisk scaleIO local storageos csi";
 
 /// Returns the names of the valid volumes.
 pub(super) fn volumes<'v>(list: Cursor<'v, '_>) -> BTreeSet<&'v str> {
@@ -158,6 +164,21 @@ pub(super) fn claim_spec(spec: Cursor<'_, '_>) {
     let modes = spec.get("accessModes");
     modes.require_with("at least 1 access mode is required");
     metadata::selector(spec.get("selector"));
+    access_modes(modes);
+    let resources = spec.get("resources");
+    let size = Cursor {
+        value: &resources.value["requests"]["storage"],
+        path: Path::Key(&resources.path, "storage"),
+        errors: spec.errors,
+        budget: spec.budget,
+    };
+    if size.require() && size.quantity() <= Some(Quantity::default()) {
+        size.invalid("must be greater than zero");
+    }
+    spec.get("storageClassName").check_if_set(names::subdomain);
+}
+
+fn access_modes(modes: Cursor<'_, '_>) {
     for mode in modes.items() {
         let choices = [
             "ReadOnlyMany",
@@ -171,17 +192,58 @@ pub(super) fn claim_spec(spec: Cursor<'_, '_>) {
     if (1..modes.count()).contains(&modes.items().filter(is_exclusive).count()) {
         modes.forbidden("may not use ReadWriteOncePod with other access modes");
     }
-    let resources = spec.get("resources");
-    let size = Cursor {
-        value: &resources.value["requests"]["storage"],
-        path: Path::Key(&resources.path, "storage"),
-        errors: spec.errors,
-        budget: spec.budget,
-    };
-    if size.require() && size.quantity() <= Some(Quantity::default()) {
-        size.invalid("must be greater than zero");
+}
+
+pub(super) fn persistent_volume(root: Cursor<'_, '_>, old_spec: Option<&Value>) {
+    let spec = root.get("spec");
+    spec.get("accessModes").require();
+    access_modes(spec.get("accessModes"));
+    capacity(spec.get("capacity"));
+    let policy = spec.get("persistentVolumeReclaimPolicy");
+    if let Some(affinity) = spec.optional("nodeAffinity") {
+        let required = affinity.get("required");
+        if required.require_with("must specify required node constraints") {
+            scheduling::node_selector(required);
+        }
+    }
+    let sources = Vec::from_iter(PERSISTENT_SOURCES.split_whitespace());
+    match spec.first_of(&sources, "volume type") {
+        None => spec.required("must specify a volume type"),
+        Some("local") => {
+            spec.get("local.path").check_required(names::no_backsteps);
+            (spec.get("nodeAffinity")).require_with("Local volume requires node affinity");
+        }
+        Some(name) => source(name, spec.get(name)),
+    }
+    if spec.get("hostPath.path").value == "/" && policy.value == "Recycle" {
+        policy.forbidden("may not be 'recycle' for a hostPath mount of '/'");
     }
     spec.get("storageClassName").check_if_set(names::subdomain);
+    let Some(old) = old_spec else {
+        return;
+    };
+    if sources.iter().any(|it| spec.value[*it] != old[*it]) {
+        (spec.get("persistentvolumesource"))
+            .forbidden("spec.persistentvolumesource is immutable after creation");
+    }
+    // Kubernetes reports these two without `spec`.
+    let spec = root.with(spec.value);
+    spec.immutable(old, &["volumeMode"]);
+    if !old["nodeAffinity"].is_null() {
+        spec.immutable(old, &["nodeAffinity"]);
+    }
+}
+
+fn capacity(capacity: Cursor<'_, '_>) {
+    capacity.require();
+    if !capacity.has("storage") || capacity.entries().count() > 1 {
+        capacity.report(|path| FieldError::unsupported(path, capacity.value, &["storage"]));
+    }
+    for (_, size) in capacity.entries() {
+        if size.quantity() <= Some(Quantity::default()) {
+            size.invalid("must be greater than zero");
+        }
+    }
 }
 
 pub(super) fn claim(spec: Cursor<'_, '_>, old: Option<&Value>) {

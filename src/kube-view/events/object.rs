@@ -9,6 +9,7 @@ use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Service, State, run_job_name};
 
 use super::{Event, Subject};
+use crate::cluster::storage;
 use crate::delta::Key;
 use crate::kinds;
 use crate::pod::find::is_withheld;
@@ -23,6 +24,14 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::HorizontalPodAutoscaler,
     Kind::Service,
     Kind::PersistentVolumeClaim,
+];
+
+const JOB_FAILURES: [&str; 5] = [
+    "BackoffLimitExceeded",
+    "DeadlineExceeded",
+    "FailedIndexes",
+    "MaxFailedIndexesExceeded",
+    "PodFailurePolicy",
 ];
 
 pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
@@ -40,18 +49,7 @@ pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
             k8s::Service::new(object.json()),
             created_at,
         )),
-        Kind::PersistentVolumeClaim => Vec::from_iter(match object.status().phase() {
-            "Pending" => {
-                let message = "the volume is created on the node of the first pod that mounts it";
-                Some(Event::normal("WaitForFirstConsumer", created_at, message))
-            }
-            "Lost" => Some(Event::warning(
-                "ClaimLost",
-                created_at,
-                "the volume's node or its data is gone",
-            )),
-            _ => None,
-        }),
+        Kind::PersistentVolumeClaim => Vec::from_iter(claim_event(state, object, created_at)),
         _ => {
             let service = workload::find(state, kind, (&key.0, &key.1));
             let mut events = service
@@ -68,6 +66,27 @@ pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
         resource_version: object.metadata().resource_version().to_owned(),
     };
     events.into_iter().map(|it| it.render(&subject)).collect()
+}
+
+fn claim_event(state: &State, claim: k8s::Object<'_>, at: Timestamp) -> Option<Event> {
+    let document = state.document_by_uid(claim.metadata().uid())?;
+    let problem = state
+        .is_unbound(document)
+        .then(|| storage::binding_problem(state, document));
+    match (claim.status().phase(), problem) {
+        ("Pending", Some(problem)) => Some(Event::warning("FailedBinding", at, problem)),
+        ("Pending", None) => {
+            let message = "the volume is created on the node of the first pod that mounts it";
+            Some(Event::normal("WaitForFirstConsumer", at, message))
+        }
+        ("Lost", Some(problem)) => Some(Event::warning("ClaimLost", at, problem)),
+        ("Lost", None) => Some(Event::warning(
+            "ClaimLost",
+            at,
+            "the volume's node or its data is gone",
+        )),
+        _ => None,
+    }
 }
 
 fn rescalings(service: &Service) -> Vec<Event> {
@@ -100,9 +119,12 @@ fn condition_event(condition: k8s::Condition<'_>) -> Option<Event> {
     let message = condition.message();
     match (condition.type_(), condition.reason()) {
         ("Complete", _) => Some(Event::normal("Completed", at, "Job completed")),
+        ("Suspended", "JobResumed") => Some(Event::normal("Resumed", at, message)),
         ("Suspended", _) => Some(Event::normal("Suspended", at, message)),
-        ("Failed", "DeadlineExceeded") => Some(Event::warning("DeadlineExceeded", at, message)),
-        ("Failed", _) => Some(Event::warning("BackoffLimitExceeded", at, message)),
+        ("Failed", reason) => {
+            let mut known = JOB_FAILURES.into_iter();
+            Some(Event::warning(known.find(|it| *it == reason)?, at, message))
+        }
         _ => None,
     }
 }
@@ -113,7 +135,10 @@ fn service_events(state: &State, kind: Kind, service: &Service) -> Vec<Event> {
     if let Some(task) = withheld.min_by_key(|it| it.slot) {
         let at = task.meta.updated_at;
         events.extend(task.waiting.as_deref().map(|waiting| match waiting {
-            Waiting::Quota(_) => Event::warning("FailedCreate", at, waiting.to_string()),
+            Waiting::Quota(_) => {
+                let why = crate::cluster::quota::refusal(state, task).unwrap_or_default();
+                Event::warning("FailedCreate", at, format!("Error creating: {why}"))
+            }
             _ => Event::normal("Waiting", at, waiting.to_string()),
         }));
     }

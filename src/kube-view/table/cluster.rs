@@ -118,8 +118,7 @@ pub(super) fn claim(now: Timestamp) -> Vec<Column> {
         access_modes(|it| k8s::PersistentVolumeClaim::new(it).status().access_modes()),
         Column::text("StorageClass", |it| {
             k8s::PersistentVolumeClaim::new(it)
-                .spec()
-                .storage_class_name()
+                .class_name()
                 .unwrap_or_default()
         }),
         attributes_class(),
@@ -157,7 +156,7 @@ pub(super) fn volume(now: Timestamp) -> Vec<Column> {
             scalar(claim.map(|it| format!("{}/{}", it.namespace(), it.name())))
         }),
         Column::text("StorageClass", |it| {
-            k8s::PersistentVolume::new(it).spec().storage_class_name()
+            k8s::PersistentVolume::new(it).class_name()
         }),
         attributes_class(),
         Column::text("Reason", |it| {

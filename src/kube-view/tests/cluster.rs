@@ -171,6 +171,7 @@ impl Cluster {
             uid: text(&object["metadata"]["uid"]).to_owned(),
             body: SecretPayload::new(object.to_string()),
             service: lowered.service,
+            storage: swarmr_kube_lower::storage_of(&self.state, resource.kind, &object),
             ..DocumentContent::default()
         };
         self.commit(resource.kind, &object, Some(content), lowered)

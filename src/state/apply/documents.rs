@@ -10,7 +10,9 @@ use super::{Applied, not_found};
 use crate::State;
 use crate::command::{DocumentChange, DocumentWrite, Op, Reply};
 use crate::objects::account_token::ACCOUNTS;
-use crate::objects::document::{CLAIMS, Document, DocumentContent, DocumentKey};
+use crate::objects::document::{
+    CLAIMS, Document, DocumentContent, DocumentKey, PERSISTENT_VOLUMES,
+};
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 
@@ -55,7 +57,9 @@ impl State {
 
     fn check_unchanged_documents(&self, write: &DocumentWrite) -> Result<(), Rejected> {
         for change in &write.changes {
-            if self.document(&change.key).map(|it| it.meta.version) != change.version {
+            if self.document(&change.key).map(|it| it.meta.version) != change.version
+                || self.abandons_local_volume(change, write.seen)
+            {
                 return Err(Rejected::DocumentChanged {
                     name: change.key.to_string(),
                 });
@@ -80,6 +84,20 @@ impl State {
             }),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether a change gives a PersistentVolume to a claim whose local volume a pod got after
+    /// log index `seen`.
+    fn abandons_local_volume(&self, change: &DocumentChange, seen: u64) -> bool {
+        let DocumentChange { key, content, .. } = change;
+        if key.resource != CLAIMS || content.as_ref().is_none_or(|it| it.storage.is_none()) {
+            return false;
+        }
+        let volume = claim_volume(&key.namespace, &key.name);
+        self.local_claim(&volume).is_some()
+            && self
+                .volume(&volume)
+                .is_some_and(|it| it.meta.version > seen)
     }
 
     /// Checks that keys and UIDs stay unique, and that the documents stay within their total size.
@@ -134,7 +152,7 @@ impl State {
         if self.document_users.has(&key) || key.is_token_key() || key.resource == ACCOUNTS {
             self.touched.mark_all_assignments(index);
         }
-        if key.resource == CLAIMS {
+        if key.resource == CLAIMS || key.resource == PERSISTENT_VOLUMES {
             self.touch_waiting(index);
             self.touched.mark_all_assignments(index);
         }

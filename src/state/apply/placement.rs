@@ -96,7 +96,9 @@ impl State {
         if let Some(spec) = spec.filter(|_| requirements.has_volumes) {
             let service = &requirements.service;
             let uses = self.volume_uses(service.id, &service.spec, spec, slot);
-            if !self.volumes_allow(&uses, node) {
+            if !self.volumes_allow(&uses, node)
+                || (spec.is_workload() && self.awaits_binding(&uses))
+            {
                 return Err(PlacementError::NotEligible);
             }
         }

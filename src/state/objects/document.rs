@@ -11,8 +11,10 @@ use swarmr_spec::secret::SecretPayload;
 use super::meta::Meta;
 
 pub use super::pod::{TaskMetadata, run_job_name, run_job_uid};
+use super::volume::Storage;
 
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
+pub(crate) const PERSISTENT_VOLUMES: &str = "persistentvolumes";
 pub(crate) const SECRETS: &str = "secrets";
 
 /// No definition can have this name, so the API never serves it.
@@ -80,6 +82,9 @@ pub struct DocumentContent {
     /// The service that runs a workload.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceId>,
+    /// Set for PersistentVolumes, and for the claims that need one. Needs format level 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Storage>,
 }
 
 impl DocumentContent {

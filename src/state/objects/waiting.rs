@@ -44,7 +44,7 @@ pub enum Waiting {
     Recreate,
     /// Tasks on this node are stopping, and their room is kept for it.
     Preempting { node: NodeId },
-    /// This PersistentVolumeClaim does not exist, or is being deleted.
+    /// This PersistentVolumeClaim does not exist, waits for a PersistentVolume, or is being deleted.
     Claim(String),
     /// It is ready, but counts as available only from this time.
     MinReady(Timestamp),
@@ -152,7 +152,7 @@ impl fmt::Display for Waiting {
             }
             Self::Claim(name) => write!(
                 f,
-                "waiting for PersistentVolumeClaim {name:?}, which does not exist or is being deleted"
+                "waiting for PersistentVolumeClaim {name:?}, which does not exist, is not bound to a volume or is being deleted"
             ),
             Self::MinReady(until) => {
                 write!(f, "ready, and available from {}", until.whole_seconds())

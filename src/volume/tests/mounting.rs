@@ -92,3 +92,23 @@ fn nested_mount_is_rejected_as_sub_path_and_skipped_by_set_group() {
     assert!(error.contains("leads out of the volume"), "{error}");
     assert_eq!((owner_and_mode(&root).1, snapshot()), (2000, before));
 }
+
+#[test]
+fn only_an_empty_volume_with_the_initial_owner_and_mode_is_opened_to_all() {
+    for (mode, has_file, is_owner, expected) in [
+        (0o755, false, true, 0o777),
+        (0o755, true, true, 0o755),
+        (0o755, false, false, 0o755),
+        (0o700, false, true, 0o700),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        if has_file {
+            fs::write(root.join("row"), "").unwrap();
+        }
+        fs::set_permissions(root, Permissions::from_mode(mode)).unwrap();
+        let owner = fs::metadata(root).unwrap().uid() + u32::from(!is_owner);
+        swarmr_volume::open_to_all(root, owner).unwrap();
+        assert_eq!(fs::metadata(root).unwrap().mode() & 0o7777, expected);
+    }
+}

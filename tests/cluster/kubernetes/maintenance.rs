@@ -10,12 +10,12 @@ use testhosts::eventually;
 use super::{CONFIG_MAPS, Cluster, NAMESPACES, PODS, deployment, named, names, port_of};
 use crate::cluster::helpers::{ClusterBackup, WAIT_LIMIT, run};
 
-const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+pub(super) const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
-const SETS: &str = "/apis/apps/v1/namespaces/default/statefulsets";
+pub(super) const SETS: &str = "/apis/apps/v1/namespaces/default/statefulsets";
 
-fn claim(name: &str) -> Value {
+pub(super) fn claim(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1Gi"}},
@@ -35,7 +35,7 @@ fn create_database(cluster: &Cluster, replicas: u32) -> String {
 }
 
 /// Returns once the leader has made a pass over the current state.
-fn wait_for_pass(cluster: &Cluster) {
+pub(super) fn wait_for_pass(cluster: &Cluster) {
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "gone", "uid": "1"});
     let dependent = json!({"metadata": {"name": "dependent", "ownerReferences": [owner]}});
     cluster.create(CONFIG_MAPS, &dependent);
@@ -99,8 +99,7 @@ fn a_retained_volume_outlives_its_claim_and_its_class() {
     retained["spec"]["storageClassName"] = json!("keep");
     cluster.create(CLAIMS, &retained);
     let classes = "/apis/storage.k8s.io/v1/storageclasses";
-    let class =
-        json!({"metadata": {"name": "keep"}, "provisioner": "a.test/b", "reclaimPolicy": "Retain"});
+    let class = json!({"metadata": {"name": "keep"}, "provisioner": "rancher.io/local-path", "reclaimPolicy": "Retain"});
     cluster.create(classes, &class);
     let set = create_database(&cluster, 1);
     let policy = "/metadata/annotations/swarmr.io~1reclaim-policy";

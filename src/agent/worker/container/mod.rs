@@ -1,6 +1,7 @@
 //! Builds a task's container configuration, with templates expanded and labels set. It is
 //! independent of the engine: `swarmr_runtime_docker` converts it to Docker's API.
 
+mod claims;
 pub(super) mod oom;
 
 use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
@@ -77,6 +78,9 @@ pub(super) fn base_container(
         Some(_) => with_volume_names(spec, &fields(config, node_description))?,
         None => expand_templates(spec, &fields(config, node_description))?,
     };
+    if let Some(pod) = &config.pod {
+        claims::replace_volumes(&mut spec.mounts, &pod.assigned.volumes);
+    }
     check_runtime_supported(template.runtime.as_deref())?;
     let mut limits = resources.limits.unwrap_or_default();
     if config.spec.semantics().clamps_limits {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarmr_runtime::container::DesiredContainer;
+use swarmr_spec::container::Mount;
 use swarmr_spec::extension::TaskVolume;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -54,6 +55,11 @@ impl PodWorker {
         desired: &mut DesiredContainer,
         mut environment: Option<Environment>,
     ) -> Result<(), LaunchError> {
+        self.check_claims()?;
+        // The directories of subpaths get the mode of their volume.
+        if desired.spec.mounts.iter().any(|it| it.sub_path().is_some()) {
+            self.open_new_claims(position).await?;
+        }
         let is_kubernetes = environment.is_some();
         let mut expand = |path: &str| match &mut environment {
             Some(environment) => environment.expand_path(path),
@@ -61,11 +67,13 @@ impl PodWorker {
         };
         let mounts = &mut desired.spec.mounts;
         for (index, mount) in mounts.iter_mut().enumerate() {
-            let Some(path) = mount.sub_path().filter(|_| mount.is_named_volume()) else {
+            // A pod's bind mount has a subpath if it is that of a PersistentVolume.
+            let is_volume = mount.is_named_volume() || is_kubernetes;
+            let Some(path) = mount.sub_path().filter(|_| is_volume) else {
                 continue;
             };
             let path = expand(path)?;
-            let volume = self.held(&mount.source).await?;
+            let volume = self.held(mount).await?;
             let part = (mount.source.as_str(), &path);
             if let Some(source) = self.bind((position, index), volume, part, true).await? {
                 *mount = bind_mount(&source, &mount.target, mount.read_only);
@@ -108,23 +116,22 @@ impl PodWorker {
         self.create_mount_points(mounts, &targets).await
     }
 
-    /// Gives the named volumes that a container can write to the task's group.
+    /// Opens a container's new claims, and gives the volumes that it can write to the task's group.
     pub(super) async fn set_groups(&mut self, position: usize) -> Result<(), LaunchError> {
+        self.open_new_claims(position).await?;
         let group = fs_group(&self.config.spec);
         let Some(group) = group.filter(|_| self.base.shared.storage.is_some()) else {
             return Ok(());
         };
-        let mut used = Vec::new();
-        for (other, record) in self.pod.members.iter().enumerate() {
-            if record.has_run() {
-                used.extend(self.written_volumes(other)?);
+        let used = self.used_sources()?;
+        for mount in self.mounts_of(position)? {
+            if mount.read_only || !self.takes_group(&mount) {
+                continue;
             }
-        }
-        for name in self.written_volumes(position)? {
             let owner = self.shared_confinement().await?.owner(0, group);
-            let volume = self.held(&name).await?;
-            let action = format!("set the group of volume {name}");
-            let was_used = used.contains(&name);
+            let volume = self.held(&mount).await?;
+            let action = format!("set the group of volume {}", mount.source);
+            let was_used = used.contains(&mount.source);
             self.blocking(&action, move || {
                 let (_, group) = owner.ok_or("it is outside the engine's range of ids")?;
                 let root = volume.root()?;
@@ -140,13 +147,22 @@ impl PodWorker {
         Ok(())
     }
 
-    /// Returns the named volumes that a container can write.
-    fn written_volumes(&self, position: usize) -> Result<Vec<String>, LaunchError> {
+    pub(super) fn mounts_of(&self, position: usize) -> Result<Vec<Mount>, LaunchError> {
         let member = &self.members[position];
         let desired = desired_member(&self.config, &self.node_description(), member, None)?;
-        let mounts = desired.spec.mounts.into_iter();
-        let written = mounts.filter(|mount| mount.is_named_volume() && !mount.read_only);
-        Ok(written.map(|mount| mount.source).collect())
+        Ok(desired.spec.mounts)
+    }
+
+    /// Returns the sources of the writable mounts of the containers that have run.
+    pub(super) fn used_sources(&self) -> Result<Vec<String>, LaunchError> {
+        let mut used = Vec::new();
+        for (position, record) in self.pod.members.iter().enumerate() {
+            if record.has_run() {
+                let mounts = self.mounts_of(position)?.into_iter();
+                used.extend(mounts.filter(|it| !it.read_only).map(|it| it.source));
+            }
+        }
+        Ok(used)
     }
 
     async fn scratch(&mut self, volume: &TaskVolume) -> Result<Option<PathBuf>, LaunchError> {
@@ -166,7 +182,14 @@ impl PodWorker {
         created.map(Some).map_err(LaunchError::Fatal)
     }
 
-    async fn held(&self, name: &str) -> Result<HeldVolume, LaunchError> {
+    async fn held(&self, mount: &Mount) -> Result<HeldVolume, LaunchError> {
+        let name = &mount.source;
+        if !mount.is_named_volume() {
+            return Ok(HeldVolume {
+                mountpoint: name.into(),
+                in_sandbox: None,
+            });
+        }
         let volume = self.base.shared.runtime.inspect_volume(name).await?;
         let volume =
             volume.ok_or_else(|| LaunchError::Fatal(format!("volume {name} was removed")))?;

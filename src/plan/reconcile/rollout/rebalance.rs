@@ -58,7 +58,7 @@ pub(crate) fn step(
     }
     let is_bound = running
         .iter()
-        .any(|task| volumes::pinning_volume(reconciler, task).is_some());
+        .any(|task| volumes::is_restricted(reconciler, task));
     let best = if !is_bound && extension.is_none_or(wants_spread) {
         Nodes::of(reconciler, capacity, &running, requested).best(reconciler)
     } else {

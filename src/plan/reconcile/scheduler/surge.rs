@@ -60,9 +60,7 @@ fn place_behind(
     let is_possible = demand.request.is_empty()
         && capacity.exhausted_for(&demand.networks, node).is_none()
         && quota::exceeded(reconciler, capacity, task.spec_version).is_none()
-        && volumes
-            .iter()
-            .all(|it| it.bound_node().is_none_or(|bound| bound == node))
+        && volumes.iter().all(|it| it.is_reachable_from(node))
         && (task.gate.after == Some(old.id) || reconciler.gate_behind(task.id, old.id));
     is_possible.then_some(node)
 }

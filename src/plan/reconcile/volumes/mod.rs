@@ -51,6 +51,12 @@ pub(crate) fn pinning_volume(reconciler: &ServiceReconciler<'_>, task: &Task) ->
     pinning.map(|used| used.name)
 }
 
+/// Returns whether a volume keeps a placed task from some of the other nodes.
+pub(crate) fn is_restricted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    pinning_volume(reconciler, task).is_some()
+        || of(reconciler, task).iter().any(|it| it.nodes.is_some())
+}
+
 /// Returns whether a running task's volume may be bound to `node` now. A copy that is outdated
 /// because its binding was released is bound again only by a new placement.
 fn is_bindable(reconciler: &ServiceReconciler<'_>, used: &VolumeUse, node: NodeId) -> bool {
@@ -99,6 +105,8 @@ pub(crate) fn evict(reconciler: &mut ServiceReconciler<'_>) {
 
 fn must_leave(reconciler: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> bool {
     let mut uses = of(reconciler, task);
+    // The node affinity of a PersistentVolume applies only to placements.
+    uses.retain(|used| used.nodes.is_none());
     let is_released =
         |used: &VolumeUse| used.affinity == Affinity::Binds && !is_bindable(reconciler, used, node);
     if uses

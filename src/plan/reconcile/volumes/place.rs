@@ -186,21 +186,27 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<RequiredNodes>, 
             let to = state.volume_host(name, volume_move.to);
             return Err(wait(name, volume_move.from, VolumeProblem::Moving { to }));
         }
-        if let Some(node) = used.bound_node()
+        if let Some(node) = used.bound_node().filter(|_| used.nodes.is_none())
             && state.volume_node(name) == Some(node)
             && let Some(problem) = state.bound_copy_problem(name)
         {
             return Err(wait(name, node, problem));
         }
-        let nodes = match used.affinity {
-            VolumeAffinity::Bound(node) => vec![node],
+        let nodes = match (used.affinity, &used.nodes) {
+            (_, Some(nodes)) if nodes.is_empty() => {
+                return Err(wait(name, NodeId::from_bits(0), VolumeProblem::NoNode));
+            }
+            (_, Some(nodes)) => nodes.clone(),
+            (VolumeAffinity::Bound(node), None) => vec![node],
             // An unbound volume restricts the task to the nodes that have a usable copy. If the
             // name is already bound, this service keeps its data separately, and the existing
             // copies belong to other services.
-            VolumeAffinity::Binds if state.volume_node(name).is_none() => {
+            (VolumeAffinity::Binds, None) if state.volume_node(name).is_none() => {
                 state.volume_holders(name)
             }
-            VolumeAffinity::Binds | VolumeAffinity::Preferred | VolumeAffinity::None => continue,
+            (VolumeAffinity::Binds | VolumeAffinity::Preferred | VolumeAffinity::None, None) => {
+                continue;
+            }
         };
         match (&mut required, nodes.first().copied()) {
             (_, None) => {}

@@ -57,6 +57,8 @@ impl State {
     /// if the volume has no data yet or does not restrict placement.
     fn nodes_with_data(&self, used: &VolumeUse) -> Vec<NodeId> {
         match used.affinity {
+            // As in Kubernetes, the pod waits if its PersistentVolume is on a node that it excludes.
+            _ if used.nodes.is_some() => Vec::new(),
             Affinity::Bound(node) if !self.is_only_reserved(&used.name, node) => vec![node],
             Affinity::Binds => self.volume_holders(&used.name),
             Affinity::Bound(_) | Affinity::None | Affinity::Preferred => Vec::new(),

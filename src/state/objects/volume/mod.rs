@@ -1,6 +1,7 @@
 //! Named volumes: the copies that nodes report, and the bindings that keep tasks with their data.
 
 mod deleted;
+mod persistent;
 mod record;
 mod transfer;
 mod usage;
@@ -19,6 +20,7 @@ use super::node::NodeDescription;
 use crate::State;
 
 pub use deleted::{DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity};
+pub use persistent::{ClaimSources, PersistentVolume, Storage, VolumeSource};
 pub use record::{AssignedVolume, CopyRecord, StoredRecord};
 pub use transfer::{
     AssignedImage, AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,

@@ -237,7 +237,7 @@ impl State {
         if !self.volumes.is_empty() {
             for service in self.services().filter(|it| it.spec.has_named_volumes()) {
                 let uses = self.slot_volumes(service.id, &service.spec);
-                for used in uses.into_iter().flatten() {
+                for used in uses.into_iter().flatten().filter(|it| it.nodes.is_none()) {
                     if let Some(node) = used.bound_node() {
                         let owner = format!("service {}", service.name());
                         owners.insert((node, used.name), Some(owner));
@@ -245,7 +245,8 @@ impl State {
                 }
             }
         }
-        for claim in self.documents(CLAIMS, None) {
+        let claims = self.documents(CLAIMS, None);
+        for claim in claims.filter(|it| it.content.storage.is_none()) {
             let name = claim_volume(&claim.key.namespace, &claim.key.name);
             let holders = self.volume_holders(&name);
             for node in holders.into_iter().chain(self.volume_node(&name)) {

@@ -26,6 +26,8 @@ pub struct VolumeUse {
     pub name: String,
     pub writable: bool,
     pub affinity: Affinity,
+    /// The only nodes that can mount it, if it is a PersistentVolume that restricts them.
+    pub nodes: Option<Vec<NodeId>>,
 }
 
 /// How a volume restricts the node of a task.
@@ -48,6 +50,12 @@ impl VolumeUse {
         }
     }
 
+    /// Returns whether a task on that node gets the volume's data.
+    pub fn is_reachable_from(&self, node: NodeId) -> bool {
+        self.bound_node().is_none_or(|bound| bound == node)
+            && self.nodes.as_ref().is_none_or(|it| it.contains(&node))
+    }
+
     pub const fn is_local(&self) -> bool {
         !matches!(self.affinity, Affinity::None)
     }
@@ -65,12 +73,18 @@ impl State {
     ) -> Vec<VolumeUse> {
         let used = spec.named_volumes().filter_map(|mount| {
             let name = volume_name(mount, service, spec, slot)?;
+            if spec.is_workload()
+                && let Some(used) = self.persistent_use(&name, !mount.read_only)
+            {
+                return Some(used);
+            }
             let mut newer = current.named_volumes();
             let newer = newer.find(|it| it.source == mount.source && it.target == mount.target);
             let pin = newer.unwrap_or(mount).pin();
             Some(VolumeUse {
                 affinity: self.affinity(&name, mount, pin, current),
                 writable: !mount.read_only,
+                nodes: None,
                 name,
             })
         });
@@ -141,8 +155,8 @@ impl State {
                 .all(|(task, _)| task.has_ended())
     }
 
-    /// Returns the Kubernetes claim whose data is in a volume.
-    fn claim_of(&self, volume: &str) -> Option<&Arc<Document>> {
+    /// Returns the Kubernetes claim that workloads mount under a volume's name.
+    pub fn claim_of(&self, volume: &str) -> Option<&Arc<Document>> {
         let namespace = self.namespace_of(volume);
         let name = short_name(namespace, volume).strip_prefix("pvc-")?;
         self.document(&DocumentKey::new(CLAIMS, namespace, name))
@@ -151,7 +165,9 @@ impl State {
     /// Returns whether a claim that is not being deleted needs a volume. That counts from format level 4.
     pub(crate) fn is_claimed(&self, volume: &str) -> bool {
         self.level() >= ClusterVersion::FOURTH
-            && self.claim_of(volume).is_some_and(|it| !it.content.deleting)
+            && self
+                .local_claim(volume)
+                .is_some_and(|it| !it.content.deleting)
     }
 
     /// Returns the tasks that mount a volume and were assigned to a node, including finished ones,
@@ -193,7 +209,7 @@ impl State {
                 volume_move.stopping_since.is_some()
                     && (node == volume_move.from || node == volume_move.to)
             });
-            !is_frozen && used.bound_node().is_none_or(|bound| bound == node)
+            !is_frozen && used.is_reachable_from(node)
         })
     }
 

@@ -8,6 +8,9 @@ use swarmr_spec::{Availability, NodeId};
 use crate::State;
 use crate::objects::task::NodeRejection;
 
+/// The start of [`VolumeWait::volume`] for a PersistentVolume. No local volume's name has a slash.
+const PERSISTENT: &str = "pv/";
+
 /// A volume that a task waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeWait {
@@ -46,12 +49,15 @@ pub enum VolumeProblem {
     },
     /// The cluster was just restored, and the nodes may not have reported their volumes yet.
     Unreported,
+    /// No node can mount the PersistentVolume. The wait's node has no meaning.
+    NoNode,
 }
 
 impl State {
     pub fn volume_wait(&self, name: &str, node: NodeId, problem: VolumeProblem) -> VolumeWait {
+        let persistent = self.claim_of(name).and_then(|it| it.claimed_volume());
         VolumeWait {
-            volume: name.to_owned(),
+            volume: persistent.map_or_else(|| name.to_owned(), |it| format!("{PERSISTENT}{it}")),
             node,
             hostname: self.volume_host(name, node),
             problem,
@@ -120,6 +126,7 @@ impl VolumeWait {
             VolumeProblem::Unreported => format!(
                 "volume {volume} may be on another node, such as {hostname}, because the cluster was just restored"
             ),
+            VolumeProblem::NoNode => format!("no node can mount volume {volume}"),
             VolumeProblem::Rejected(why) => {
                 format!("{location}, which cannot run the task ({why})")
             }
@@ -133,7 +140,18 @@ impl VolumeWait {
         } = self;
         let release = format!("give up the data with `swarmr volume release {volume}`");
         let moving = format!("move the data with `swarmr volume move {volume} NODE`");
+        let is_persistent = volume.starts_with(PERSISTENT);
         match &self.problem {
+            VolumeProblem::NoNode => {
+                "add a node that satisfies its node affinity, or upgrade swarmr on such a node"
+                    .to_owned()
+            }
+            // swarmr can neither move nor release the data of a PersistentVolume.
+            VolumeProblem::Down if is_persistent => "bring the node back".to_owned(),
+            VolumeProblem::Drained | VolumeProblem::Paused if is_persistent => {
+                format!("run `swarmr node activate {hostname}`")
+            }
+            _ if is_persistent => "change the workload or the node".to_owned(),
             VolumeProblem::Down => format!("bring the node back, or {release}"),
             VolumeProblem::Drained | VolumeProblem::Paused => {
                 format!("{moving}, or run `swarmr node activate {hostname}`")
