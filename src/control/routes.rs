@@ -32,7 +32,7 @@ pub fn list_routes(
         let route = &group.first().filter(|_| is_listed)?.route;
         let source = route.certificate_source();
         let certificate = source.map(|source| describe(state, &host, &source, now));
-        let mut problems = backend_problems(&group);
+        let mut problems = backend_problems(state, &group);
         if route.redirects() {
             problems.extend(certificate.as_ref().and_then(certificate_problem));
         }
@@ -73,13 +73,12 @@ fn target(state: &State, assigned: &AssignedRoute) -> RouteTarget {
     }
 }
 
-fn backend_problems(group: &[AssignedRoute]) -> Vec<String> {
+fn backend_problems(state: &State, group: &[AssignedRoute]) -> Vec<String> {
     let receives = |it: &&AssignedRoute| it.route.weight != Some(0);
     if !group.iter().any(|it| receives(&it)) {
         return vec!["No service receives requests, because all weights are 0.".to_owned()];
     }
-    // A service that scales to zero is started by the next request.
-    let is_down = |it: &&AssignedRoute| it.backends.is_empty() && !it.wakes;
+    let is_down = |it: &&AssignedRoute| !state.has_destination(it);
     let down = group.iter().filter(receives).filter(is_down);
     down.map(|it| format!("Service {} has no task that is ready.", it.service_name))
         .collect()

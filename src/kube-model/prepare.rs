@@ -22,6 +22,7 @@ pub fn prepare(resource: &Resource, object: &mut Value, current: Option<&Value>)
         match (resource.kind, current) {
             (Kind::Job, _) => job(fields, current.is_none()),
             (Kind::PersistentVolumeClaim, None) => claim(fields),
+            (Kind::PersistentVolume, None) => volume(fields),
             (Kind::Service, _) => service(fields, current),
             (Kind::Namespace, _) => namespace(fields, current),
             (Kind::DaemonSet, _) => daemon_set(fields, current),
@@ -59,6 +60,9 @@ fn generation(resource: &Resource, object: &Value, current: Option<&Value>) -> O
         | Kind::NetworkPolicy
         | Kind::PriorityClass
         | Kind::CustomResourceDefinition => new.spec() == old.spec(),
+        Kind::MutatingWebhookConfiguration
+        | Kind::ValidatingWebhookConfiguration
+        | Kind::PodTemplate => same_content(""),
         Kind::EndpointSlice => {
             same_content("") && new.metadata().labels() == old.metadata().labels()
         }
@@ -106,6 +110,14 @@ fn claim(claim: &mut Object) -> Option<()> {
     Some(())
 }
 
+fn volume(volume: &mut Object) -> Option<()> {
+    add_finalizer(
+        object_at(volume, "metadata")?,
+        crate::storage::VOLUME_PROTECTION,
+    );
+    Some(())
+}
+
 fn add_finalizer(object: &mut Object, finalizer: &str) {
     let mut finalizers = items(field(object, "finalizers")).to_vec();
     if !finalizers.iter().any(|it| it == finalizer) {
@@ -140,6 +152,15 @@ fn daemon_set(object: &mut Object, current: Option<&Value>) -> Option<()> {
 
 /// Keeps the address and ports that were allocated, and aligns the two forms of the address.
 fn service(service: &mut Object, current: Option<&Value>) -> Option<()> {
+    let was_balancer =
+        current.is_some_and(|it| k8s::Service::new(it).spec().type_() == "LoadBalancer");
+    let is_balancer = k8s::ServiceSpec::new(field(service, "spec")).type_() == "LoadBalancer";
+    if was_balancer
+        && !is_balancer
+        && let Some(balancer) = object_at(service, "status.loadBalancer")
+    {
+        balancer.clear();
+    }
     let spec = object_at(service, "spec").filter(|it| field(it, "type") != "ExternalName")?;
     let old = current.map(k8s::Service::new).unwrap_or_default().spec();
     let is_new_address = spec
@@ -179,11 +200,12 @@ fn service(service: &mut Object, current: Option<&Value>) -> Option<()> {
 /// A definition is served from the moment that it is stored, so it is established at once.
 fn definition(definition: &mut Object) -> Option<()> {
     let spec = k8s::CustomResourceDefinitionSpec::new(field(definition, "spec"));
-    // Versions differ only in name, so nothing has to be migrated before one is removed.
+    // Without a webhook, versions differ only in name, so one can be removed without a migration.
+    let is_converted = spec.conversion().strategy() == "Webhook";
     let previous =
         k8s::CustomResourceDefinitionStatus::new(field(definition, "status")).stored_versions();
     let is_defined = |name: &&str| spec.versions().any(|it| it.name() == *name);
-    let mut stored = Vec::from_iter(previous.filter(is_defined));
+    let mut stored = Vec::from_iter(previous.filter(|it| is_converted || is_defined(it)));
     let storage = spec.versions().find(|it| it.storage())?.name();
     if !stored.contains(&storage) {
         stored.push(storage);

@@ -12,7 +12,7 @@ use swarmr_spec::namespace::{NamespaceRoles, NamespaceSpec, QuotaResource};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::selector::{ManualEndpoint, SelectorServiceSpec};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{ClientId, NetworkId, Role, SecretId, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::assignment::{AssignmentCache, AssignmentDelta, Stamp};
@@ -139,6 +139,7 @@ fn report() -> Op {
             }),
             ..ContainerReport::default()
         }],
+        ..TaskDetail::default()
     };
     Op::Report(vec![TaskReport {
         node: node(1),
@@ -308,5 +309,30 @@ fn isolation_state_format_is_compatible_with_releases() {
         Rejected::Conflict { problem },
     ];
     check_sample(&mut group, "rejected", &rejected);
+    group.finish();
+}
+
+#[test]
+fn manual_endpoint_formats_are_compatible_with_releases() {
+    let endpoint = ManualEndpoint::new(
+        [198, 51, 100, 7].into(),
+        "nas".to_owned(),
+        vec![Some(5000), None],
+    );
+    let spec = Box::new(SelectorServiceSpec {
+        name: "nas".to_owned(),
+        network: NETWORK.to_string(),
+        ports: ["80", "53/udp"].map(|it| it.parse().unwrap()).into(),
+        kubernetes: true,
+        endpoints: vec![endpoint],
+        ..SelectorServiceSpec::default()
+    });
+    let write = Op::WriteSelectorService {
+        version: None,
+        spec,
+    };
+    assert_eq!(write.needs(), ClusterVersion::FOURTH);
+    let mut group = Group::open("endpoints", Form::Named);
+    check_sample(&mut group, "write", &write);
     group.finish();
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::assignment::{Assignment, NetworkEndpoint};
+use swarmr_state::objects::host_network::Prefix;
 
 /// The failure detector's state for an unresponsive node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub struct Exclusions {
     pub unready: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
     pub silent: BTreeMap<NodeId, PeerFailure>,
+    /// The subnets of this node's local container networks, to which no manual endpoint may lead.
+    pub engine_subnets: Vec<Prefix>,
 }
 
 impl Exclusions {
@@ -62,6 +65,7 @@ impl Exclusions {
             dead,
             unready: BTreeSet::new(),
             silent,
+            engine_subnets: Vec::new(),
         }
     }
 

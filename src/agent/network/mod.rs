@@ -9,6 +9,7 @@ pub(crate) mod gossip_health;
 pub(crate) mod health;
 mod idle;
 pub mod kernel_driver;
+mod manual_endpoints;
 mod names;
 pub(crate) mod progress;
 pub(crate) mod proxy;

@@ -120,6 +120,8 @@ impl NetworkReconciler {
                 self.publish(&engine_networks, &data_path, assignment, None);
                 let mut exclusions = Exclusions::new(self.statuses.dead(), &gossip, assignment);
                 exclusions.unready = self.statuses.unready();
+                exclusions.engine_subnets =
+                    node_description.host_network.engine_subnets().collect();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
                 let in_force = data_path.in_force.clone();
                 self.proxy.submit(assignment, &exclusions, &in_force);
@@ -159,6 +161,7 @@ impl NetworkReconciler {
                 Ok(()) = self.node_description.changed() => {}
                 Ok(()) = self.standalone.changed() => {}
                 Ok(()) = self.engine.changed() => {}
+                () = self.proxy.external_names.changed() => {}
                 () = self.signals.missing.notified() => engine_networks.verify_again(),
                 () = self.signals.released.notified() => engine_networks.released(),
                 () = self.signals.repair_requested.notified() => {

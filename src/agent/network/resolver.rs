@@ -17,7 +17,7 @@ use swarmr_state::objects::node::NodeDescription;
 use super::names::stack_key;
 use crate::task::config::local_networks_of;
 
-const DNS_PORT: u16 = 53;
+pub(super) const DNS_PORT: u16 = 53;
 
 /// The containers on this node.
 pub(crate) struct LocalContainers<'a> {
@@ -66,6 +66,7 @@ pub(crate) fn configure(
         return;
     }
     table.upstreams = Some(with_port(default_upstreams(node).iter().copied()));
+    add_host(table, assignment, node);
     let shadowed = shadowed_networks(table, assignment);
     let specs = assignment.specs.iter();
     let specs: BTreeMap<_, _> = specs
@@ -106,6 +107,22 @@ pub(crate) fn configure(
     }
     for container in containers.standalone.iter().filter(|it| it.pid.is_some()) {
         add_standalone(table, assignment, container, &shadowed);
+    }
+}
+
+/// Lets pods on the host network use `kube-dns`. The engine masquerades their queries, which then come
+/// from one of the host's addresses.
+fn add_host(table: &mut Table, assignment: &Assignment, node: &NodeDescription) {
+    let Some(dns) = assignment.selectors.iter().find(|it| it.cluster_dns) else {
+        return;
+    };
+    for own in &node.host_network.addresses {
+        if let IpAddr::V4(address) = own.address {
+            table
+                .callers
+                .entry(address)
+                .or_insert_with(|| vec![dns.network.to_string()]);
+        }
     }
 }
 

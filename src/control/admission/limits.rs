@@ -7,6 +7,7 @@
 
 use serde::Serialize;
 use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::validate::Problem;
 use swarmr_spec::{ServiceId, ServiceSpec, budget};
 use swarmr_state::command::{ServiceAction, ServiceChange};
@@ -179,7 +180,16 @@ pub fn check(op: &Op, state: &State, limits: &ClusterLimits) -> Result<(), Admis
             let stored = state.selector_service(&spec.name).map(|it| &it.spec);
             let count = (state.selector_services().count(), limits.selector_services);
             let words = ("selector service", "selector services");
-            check_object(words, (&**spec, stored), count)?;
+            // Endpoints have a limit of their own.
+            let measured = |spec: &SelectorServiceSpec| SelectorServiceSpec {
+                endpoints: Vec::new(),
+                ..spec.clone()
+            };
+            check_object(
+                words,
+                (&measured(spec), stored.map(measured).as_ref()),
+                count,
+            )?;
             let old = stored.map_or(0, |it| it.routes.len());
             let new = spec.routes.len();
             if new > old {

@@ -169,5 +169,7 @@ fn routes_may_differ(previous: &State, state: &State) -> bool {
             .cluster()
             .map(|it| (it.id, it.meta.version, state.level()))
     };
-    version(previous) != version(state) || state.changed_services(previous).next().is_some()
+    version(previous) != version(state)
+        || state.changed_services(previous).next().is_some()
+        || state.changed_selector_services(previous).next().is_some()
 }

@@ -27,7 +27,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         if report.problems.len() >= limit {
             break;
         }
-        if first.backends.is_empty() && !first.wakes {
+        if !state.has_destination(first) {
             describe_missing_backends(state, first, report);
         } else if let Some(failing) = failing.get(&first.service) {
             describe_errors(routes, failing, report);

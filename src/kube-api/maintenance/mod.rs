@@ -7,6 +7,8 @@ mod contents;
 mod expiry;
 mod owners;
 mod pass;
+mod services;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use std::time::Duration;
 
 use swarmr_control::compute;
 use swarmr_control::request::WriteError;
+use swarmr_kube_lower::ServiceInputs;
 use swarmr_state::{DocumentWrite, State};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -73,6 +76,7 @@ fn is_enabled(state: &State) -> bool {
 async fn run_while_enabled(api: &Api) {
     let mut states = api.context.control.watch_state();
     let mut volumes_tried = BTreeMap::new();
+    let mut settled_services = None;
     loop {
         // `run` reads the same channel, so that it does not start this again at once.
         if !is_enabled(&states.borrow_and_update()) {
@@ -83,7 +87,8 @@ async fn run_while_enabled(api: &Api) {
             sleep(FOLLOWER_INTERVAL).await;
             continue;
         }
-        let (pause, wake_after) = run_leader_pass(api, &mut volumes_tried).await;
+        let (pause, wake_after) =
+            run_leader_pass(api, &mut volumes_tried, &mut settled_services).await;
         sleep(pause).await;
         if let Ok(Err(_)) = timeout(wake_after, states.changed()).await {
             return;
@@ -95,6 +100,7 @@ async fn run_while_enabled(api: &Api) {
 async fn run_leader_pass(
     api: &Api,
     volumes_tried: &mut BTreeMap<String, Instant>,
+    settled_services: &mut Option<ServiceInputs>,
 ) -> (Duration, Duration) {
     let is_complete = bootstrap::run(api).await.is_ok();
     let state = api.local_state();
@@ -109,8 +115,10 @@ async fn run_leader_pass(
         contents::empty_deleted_namespaces(&mut pass);
         contents::empty_deleted_definitions(&mut pass, are_dependents_collected);
         claims::reconcile(&mut pass);
+        volumes::reconcile(&mut pass);
         expiry::remove_expired(&mut pass);
         pass.add_pending_load_balancers();
+        services::refresh(&mut pass, settled_services);
     });
     let pause = PASS_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
     let mut wake_after = pass.wake_after;

@@ -6,6 +6,8 @@ use swarmr_kube_model::k8s;
 use swarmr_spec::Nanos;
 use swarmr_spec::routing::{BackendProtocol, HttpRoute};
 
+use super::certificates::is_issuer_annotation;
+
 /// The prefixes under which the built-in proxy understands the settings of ingress-nginx.
 const PREFIXES: [&str; 2] = ["nginx.ingress.kubernetes.io/", "ingress.kubernetes.io/"];
 /// Parts of the domains of ingress controllers and of their helpers.
@@ -39,11 +41,11 @@ pub(crate) fn treatment(key: &str, value: &str) -> Treatment {
     let contains_any =
         |text: &str, parts: &str| parts.split_whitespace().any(|it| text.contains(it));
     let is_for_controller = contains_any(domain, CONTROLLERS)
-        || (domain == "kubernetes.io" && (name.starts_with("ingress.") || name == "tls-acme"));
+        || (domain == "kubernetes.io" && name.starts_with("ingress."));
     let is_protective = (contains_any(name, PROTECTIVE) && !domain.ends_with("cert-manager.io"))
         || (name == "backend-protocol" && value.to_ascii_uppercase().ends_with('S'))
         || (name == "scheme" && value == "internal");
-    if !is_for_controller || name == "ingress.class" {
+    if !is_for_controller || name == "ingress.class" || is_issuer_annotation(key) {
         Treatment::Accepted
     } else if is_protective {
         Treatment::Protective

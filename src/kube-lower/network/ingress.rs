@@ -7,6 +7,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
 
+use super::certificates;
 use super::routes::Routes;
 use super::service::update_routes;
 use crate::fields;
@@ -72,6 +73,13 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         let errors = routes.errors_of(&name);
         if !errors.is_empty() {
             return Err(lowering.invalid(errors));
+        }
+        let served = lowering.object.filter(|it| is_served(lowering, it));
+        for notice in served
+            .into_iter()
+            .flat_map(|it| certificates::notices(lowering.state, k8s::Ingress::new(it)))
+        {
+            lowering.notice(notice);
         }
         for service in routes.services_of(&name) {
             if lowering.find(Kind::Service, &namespace, service).is_none() {

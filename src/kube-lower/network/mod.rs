@@ -1,7 +1,10 @@
 //! Translation of Services, Ingresses and network policies.
 
 pub(crate) mod annotations;
+mod certificates;
+pub(crate) mod endpoints;
 pub(crate) mod ingress;
 pub(crate) mod policy;
+pub(crate) mod refresh;
 mod routes;
 pub(crate) mod service;

@@ -7,13 +7,16 @@ use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{FieldError, Kind};
 use swarmr_spec::extension::PortRef;
 use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute, RouteTls};
-use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec};
+use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec, service_of_dns_name};
 use swarmr_spec::validate::validate_selector_service;
 
-use super::{annotations, ingress};
-use crate::json::{name_of, port};
+use super::{annotations, certificates, ingress};
+use crate::json::{name_of, namespace_of, port};
 use crate::lowering::Lowering;
 use crate::problems;
+
+/// The paths at which solvers, such as cert-manager's, answer ACME's HTTP-01 challenges.
+const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 /// One path of an Ingress, or its default backend for one host.
 struct Entry {
@@ -61,11 +64,13 @@ impl Routes {
         }
         // A host has one certificate, whichever Ingress names it.
         for Entry { route, .. } in &mut entries {
-            let tls = ingresses
-                .iter()
-                .find_map(|it| certificate(k8s::Ingress::new(it), &route.host));
-            route.redirect = route.redirect.filter(|_| tls.is_some());
-            route.tls = tls.unwrap_or(RouteTls::Off);
+            route.tls = certificates::of_host(lowering.state, &ingresses, &route.host);
+            if route.tls == RouteTls::Off {
+                route.redirect = None;
+            } else if route.path.starts_with(CHALLENGE_PATH) {
+                // The certificate that is being renewed may have expired.
+                route.redirect = Some(false);
+            }
         }
         Self(entries)
     }
@@ -135,30 +140,51 @@ impl Routes {
                 PortRef::Name(name) => it.name() == name,
             };
             let mut tcp = spec.ports().filter(|it| it.protocol() == "TCP");
-            let found = tcp
-                .find(is_wanted)
-                .filter(|_| spec.type_() != "ExternalName");
-            let Some(found) = found else {
+            let found = tcp.find(is_wanted);
+            let number = if spec.type_() == "ExternalName" {
+                external_port(found, &entry.port)
+            } else {
+                found.map(|it| port(it.port()))
+            };
+            let Some(number) = number else {
                 lowering.notice(format!(
-                    "Ingress {} does not serve {}, because Service {name} lacks that TCP port or is an ExternalName",
+                    "Ingress {} does not serve {}, because Service {name} lacks that TCP port",
                     entry.ingress,
                     entry.route.address()
                 ));
                 continue;
             };
             let mut route = entry.route.clone();
-            route.port = port(found.port());
+            route.port = number;
             if matches!(
-                found.app_protocol().unwrap_or_default(),
+                found.and_then(|it| it.app_protocol()).unwrap_or_default(),
                 "kubernetes.io/h2c" | "grpc"
             ) {
                 route.protocol = BackendProtocol::H2c;
             }
             routes.push(route);
         }
+        let aliased = service_of_dns_name(spec.external_name()).filter(|_| !routes.is_empty());
+        if aliased.is_some_and(|(namespace, _)| namespace != namespace_of(service)) {
+            lowering.notice(format!(
+                "Ingresses cannot reach another namespace through the ExternalName Service {name}; create the Ingress in that namespace"
+            ));
+        }
         // The order of Ingresses depends on which one is written, and must not change the spec.
         routes.sort_by_key(HttpRoute::address);
         routes
+    }
+}
+
+/// Returns the port at an external name. Such a Service need not declare the ports that are given by number.
+fn external_port(declared: Option<k8s::ServicePort<'_>>, wanted: &PortRef) -> Option<u16> {
+    match (declared, wanted) {
+        (Some(declared), _) => match declared.target_port() {
+            Some(k8s::IntOrString::Int(number)) => checked(Some(number)),
+            _ => checked(declared.port()),
+        },
+        (None, PortRef::Number(number)) => Some(*number),
+        (None, PortRef::Name(_)) => None,
     }
 }
 
@@ -227,27 +253,4 @@ fn fallbacks(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
         entry(ingress, "spec.defaultBackend".to_owned(), backend, route)
     };
     hosts.into_iter().map(fallback).collect()
-}
-
-/// Returns the certificate that an Ingress names for a host.
-fn certificate(ingress: k8s::Ingress<'_>, wanted: &str) -> Option<RouteTls> {
-    let spec = ingress.spec();
-    let domain = wanted.split_once('.').map(|(_, domain)| domain);
-    let is_wanted = |listed: &str| {
-        listed == wanted
-            || listed
-                .strip_prefix("*.")
-                .is_some_and(|it| Some(it) == domain)
-    };
-    let covers = |tls: &k8s::IngressTLS<'_>| {
-        if tls.hosts().is_empty() {
-            spec.rules().any(|it| it.host() == wanted)
-        } else {
-            tls.hosts().any(is_wanted)
-        }
-    };
-    Some(match spec.tls().find(covers)?.secret_name() {
-        "" => RouteTls::Cluster,
-        name => RouteTls::KubernetesSecret(name.to_owned()),
-    })
 }

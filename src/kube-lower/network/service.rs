@@ -4,18 +4,21 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarmr_kube_model::k8s::checked;
 use swarmr_kube_model::{FieldError, Kind, Status, k8s};
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::{DEFAULT, qualify};
 use swarmr_spec::routing::HttpRoute;
-use swarmr_spec::selector::{LabelSelector, SelectorPort, SelectorServiceSpec};
+use swarmr_spec::selector::{
+    DNS_NAMESPACE, DNS_SERVICE, LabelSelector, SelectorPort, SelectorServiceSpec,
+};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::validate::validate_selector_service;
 use swarmr_state::objects::task_labels::SHORT_NAME_LABEL;
 use swarmr_state::{Op, SelectorService, State};
 
+use super::endpoints;
 use super::routes::Routes;
 use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
@@ -33,6 +36,23 @@ const FIELDS: [(&str, &str); 4] = [
 
 pub(crate) fn is_api_service(service: &Value) -> bool {
     namespace_of(service) == DEFAULT && name_of(service) == API_SERVICE
+}
+
+/// Returns the Service whose address leads to the cluster's DNS. Charts name it as their resolver.
+pub(crate) fn dns_service() -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {
+            "name": DNS_SERVICE,
+            "namespace": DNS_NAMESPACE,
+            "labels": {"k8s-app": DNS_SERVICE, "kubernetes.io/cluster-service": "true"},
+        },
+        "spec": {"ports": [
+            {"name": "dns", "port": 53, "protocol": "UDP"},
+            {"name": "dns-tcp", "port": 53, "protocol": "TCP"},
+        ]},
+    })
 }
 
 /// Returns the selector service of that name if a Service owns it.
@@ -136,7 +156,10 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     report_unreachable(lowering, service)?;
     let namespace = lowering.namespace.clone();
     let routes = Routes::of_namespace(lowering, &namespace).to_service(lowering, service);
-    let spec = selector_service(lowering, service, existing, routes)?;
+    let spec = SelectorServiceSpec {
+        endpoints: endpoints::of_service(lowering, service),
+        ..selector_service(lowering, service, existing, routes)?
+    };
     let problems = validate_selector_service(&spec);
     if !problems.is_empty() {
         return Err(lowering.invalid(problems::by_prefix(&problems, &FIELDS)));
@@ -201,6 +224,7 @@ fn selector_service(
         name: qualify(&lowering.namespace, &lowering.name),
         network: network.id.to_string(),
         kubernetes: true,
+        routes,
         ..SelectorServiceSpec::default()
     };
     if spec.type_() == "ExternalName" {
@@ -245,7 +269,6 @@ fn selector_service(
         publish_not_ready: spec.publish_not_ready_addresses(),
         sticky: spec.session_affinity() == "ClientIP",
         api_server: is_api_service(service),
-        routes,
         ..lowered
     })
 }

@@ -1,10 +1,13 @@
 //! Tests that send objects through defaulting, validation, lowering and `apply`, and read the result.
 
+mod certificates;
 mod claims;
 mod cluster;
+mod endpoints;
 mod jobs;
 mod network;
 mod pods;
+mod quotas;
 mod security;
 mod workloads;
 

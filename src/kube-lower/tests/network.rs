@@ -7,7 +7,7 @@ use swarmr_state::SelectorService;
 use super::*;
 use crate::pending;
 
-fn service(name: &str, spec: Value) -> Value {
+pub(super) fn service(name: &str, spec: Value) -> Value {
     let base = json!({"selector": {"app": name}, "ports": [{"name": "http", "port": 80, "targetPort": "web"}]});
     object(name, json!({"spec": merged(base, spec)}))
 }
@@ -16,7 +16,7 @@ fn backend(service: &str) -> Value {
     json!({"service": {"name": service, "port": {"name": "http"}}})
 }
 
-fn ingress(name: &str, path: &str, service: &str, more: Value) -> Value {
+pub(super) fn ingress(name: &str, path: &str, service: &str, more: Value) -> Value {
     let paths = json!([{"path": path, "pathType": "Prefix", "backend": backend(service)}]);
     merged(
         object(
@@ -27,7 +27,7 @@ fn ingress(name: &str, path: &str, service: &str, more: Value) -> Value {
     )
 }
 
-fn annotated(key: &str, value: &str) -> Value {
+pub(super) fn annotated(key: &str, value: &str) -> Value {
     ingress(
         "site",
         "/",
@@ -37,13 +37,13 @@ fn annotated(key: &str, value: &str) -> Value {
 }
 
 impl Cluster {
-    fn selector(&self, name: &str) -> Option<&SelectorService> {
+    pub(super) fn selector(&self, name: &str) -> Option<&SelectorService> {
         self.state
             .selector_service(&format!("{SHOP}_{name}"))
             .map(Arc::as_ref)
     }
 
-    fn routes(&self, name: &str) -> &[HttpRoute] {
+    pub(super) fn routes(&self, name: &str) -> &[HttpRoute] {
         &self.selector(name).unwrap().spec.routes
     }
 
@@ -127,12 +127,8 @@ fn services_of_every_type_are_lowered() {
         ),
         &["422", "valid range"],
     );
-    assert_has(
-        &cluster
-            .create(Kind::Service, service("empty", json!({"selector": null})))
-            .warnings[0],
-        &["only the pods that it selects"],
-    );
+    let empty = cluster.create(Kind::Service, service("empty", json!({"selector": null})));
+    assert_eq!(empty.warnings, [""; 0]);
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub(super) fn apply(type_name: &str, object: &mut Object) {
             set_default(object, "name", "");
             set_default(object, "protocol", "TCP");
         }
+        "core.v1.LoadBalancerIngress" if object.contains_key("ip") => {
+            set_default(object, "ipMode", "VIP");
+        }
         "core.v1.Secret" => {
             set_default(object, "type", "Opaque");
             for (key, value) in entries(&object.remove("stringData").unwrap_or_default()) {

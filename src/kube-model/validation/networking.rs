@@ -10,6 +10,7 @@ use super::{metadata, names};
 use crate::json::entries;
 
 pub(super) fn ingress(ingress: Cursor<'_, '_>, old: Option<&Value>) {
+    super::service::load_balancer_status(ingress);
     let spec = ingress.get("spec");
     if !spec.has("rules") && !spec.has("defaultBackend") {
         let why = "either `defaultBackend` or `rules` must be specified";

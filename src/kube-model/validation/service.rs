@@ -1,7 +1,7 @@
 //! Validation of Services and their endpoints.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde_json::{Value, json};
 
@@ -177,5 +177,33 @@ pub(super) fn endpoint_slice(slice: Cursor<'_, '_>, old: Option<&Value>) {
     }
     if let Some(old) = old {
         slice.immutable(old, &["addressType"]);
+    }
+}
+
+pub(super) fn service_status(service: Cursor<'_, '_>) {
+    let points = service.get("status.loadBalancer.ingress");
+    if service.get("spec.type").text() != "LoadBalancer" {
+        return points.forbid("may only be used when `spec.type` is 'LoadBalancer'");
+    }
+    load_balancer_status(service);
+    for point in points.items().filter(|it| it.has("ipMode")) {
+        let mode = point.get("ipMode");
+        if point.has("ip") {
+            mode.one_of(&["Proxy", "VIP"]);
+        } else {
+            mode.forbidden("may not be specified when `ip` is not set");
+        }
+    }
+}
+
+/// Checks the addresses in the status of a Service or an Ingress.
+pub(super) fn load_balancer_status(object: Cursor<'_, '_>) {
+    for point in object.get("status.loadBalancer.ingress").items() {
+        point.get("ip").check_if_set(names::ip);
+        let hostname = point.get("hostname");
+        hostname.check_if_set(names::subdomain);
+        if hostname.text().parse::<IpAddr>().is_ok() {
+            hostname.invalid("must be a DNS name, not an IP address");
+        }
     }
 }

@@ -5,12 +5,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
+use swarmr_kube_model::endpoints::{MANAGED_BY, SELECTOR_CONTROLLER, SERVICE_NAME};
 use swarmr_kube_model::k8s;
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Document, SelectorService, State, Task};
 
-use super::service;
+use super::{mirror, service};
 use crate::delta::{Delta, Key, covers, document_keys};
 use crate::json::{self, compact, computed, controlled_by, derived_uid, hash};
 use crate::pod::find::{affected_tasks, is_withheld};
@@ -241,24 +242,22 @@ pub(crate) fn get(state: &State, key: (&str, &str)) -> Option<Value> {
 
 pub(crate) fn slice(state: &State, (namespace, name): (&str, &str)) -> Option<Value> {
     let (owner, _) = name.rsplit_once('-')?;
-    let mut backends = Backends::of(state, (namespace, owner))?;
+    let Some(mut backends) = Backends::of(state, (namespace, owner)) else {
+        return mirror::slices(state, namespace, owner).remove(name);
+    };
     let members = backends.take_slices().remove(name)?;
     let (mut object, service) = backends.object(Kind::EndpointSlice, name);
     let mut slice = k8s::EndpointSlice::edit(&mut object);
     let mut metadata = slice.metadata();
     metadata.generate_name().set(format!("{owner}-"));
+    metadata.generation().set(1);
     metadata.owner_references().set(controlled_by(
         Kind::Service,
         owner,
         &backends.document.content.uid,
     ));
-    metadata
-        .labels()
-        .insert("kubernetes.io/service-name", owner);
-    metadata.labels().insert(
-        "endpointslice.kubernetes.io/managed-by",
-        "endpointslice-controller.k8s.io",
-    );
+    metadata.labels().insert(SERVICE_NAME, owner);
+    metadata.labels().insert(MANAGED_BY, SELECTOR_CONTROLLER);
     slice.address_type().set("IPv4");
     slice
         .ports()
@@ -292,7 +291,8 @@ fn slices(state: &State, (namespace, name): &Key) -> BTreeMap<String, Vec<Member
 pub(crate) fn slice_keys(state: &State, scope: Option<&str>) -> Vec<Key> {
     let services = document_keys(state, Kind::Service.key(), scope).into_iter();
     let keys = services.flat_map(|service| {
-        let names = slices(state, &service).into_keys();
+        let mirrored = mirror::slices(state, &service.0, &service.1).into_keys();
+        let names = slices(state, &service).into_keys().chain(mirrored);
         names.map(move |name| (service.0.clone(), name))
     });
     keys.collect()
@@ -342,6 +342,14 @@ pub(crate) fn affected_slices(delta: &Delta<'_>) -> Vec<Key> {
     let rewritten = rewritten(delta);
     let nodes = delta.nodes();
     let mut keys = Vec::new();
+    let written = delta.document_keys(Kind::Endpoints.key());
+    for (namespace, service) in rewritten.iter().chain(&written) {
+        let mirrored = delta
+            .states()
+            .map(|it| mirror::slices(it, namespace, service));
+        let names = mirrored.into_iter().flat_map(BTreeMap::into_keys);
+        keys.extend(names.map(|name| (namespace.clone(), name)));
+    }
     for service in affected(delta) {
         let [old, new] = delta.states().map(|state| slices(state, &service));
         let changed = old.iter().chain(&new).filter(|(name, members)| {

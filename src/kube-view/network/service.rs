@@ -1,6 +1,10 @@
 //! The addresses of Services and Ingresses.
+//!
+//! A document has `status.loadBalancer` only if a client wrote something other than what is computed.
+//! That is then shown instead, even if it is empty, so that its controller has nothing to correct.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
@@ -11,7 +15,7 @@ use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_state::{Document, SelectorService, State};
 
 use crate::delta::{Delta, Key, covers, document_keys, key};
-use crate::json::{self};
+use crate::json::{self, compact};
 
 /// Every node accepts the traffic, but a status lists only this many.
 const ADDRESSES_MAX: usize = 16;
@@ -32,18 +36,13 @@ pub(super) fn key_of(state: &State, native: &SelectorService) -> Key {
     key(namespace, name.strip_suffix(".lb").unwrap_or(name))
 }
 
-/// Sets an object's load balancer to the nodes that are up, and returns their last change.
-fn add_node_addresses(state: &State, object: &mut Value) -> u64 {
+/// Returns the status of a load balancer on the nodes that are up, and their last change.
+fn node_addresses(state: &State, point: impl Fn(IpAddr) -> Value) -> (Value, u64) {
     let up = state.nodes().filter(|it| !it.is_down());
     let addresses = BTreeSet::from_iter(up.map(|it| it.advertised_addresses()[0]));
-    let points = addresses.into_iter().take(ADDRESSES_MAX);
-    let points = Value::from_iter(points.map(|ip| json!({"ip": ip})));
-    k8s::Object::edit(object)
-        .status()
-        .load_balancer()
-        .ingress()
-        .set_unless_empty(points);
-    state.nodes().map(|it| it.meta.version).max().unwrap_or(0)
+    let points = Value::from_iter(addresses.into_iter().take(ADDRESSES_MAX).map(point));
+    let version = state.nodes().map(|it| it.meta.version).max().unwrap_or(0);
+    (compact(json!({"ingress": points}), &[]), version)
 }
 
 pub(crate) fn view(state: &State, document: &Document) -> Value {
@@ -71,10 +70,13 @@ pub(crate) fn view(state: &State, document: &Document) -> Value {
         }
         version = version.max(native.meta.version);
     }
-    editor.status().set(json!({"loadBalancer": {}}));
-    if let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) {
-        let nodes = add_node_addresses(state, &mut service);
-        version = version.max(balancer.meta.version).max(nodes);
+    let (balancer, changed) = service_balancer(state, namespace, name);
+    version = version.max(changed);
+    if !k8s::Object::new(&service).status().load_balancer().is_set() {
+        k8s::Object::edit(&mut service)
+            .status()
+            .load_balancer()
+            .set(balancer);
     }
     json::set_version(&mut service, version);
     service
@@ -93,23 +95,78 @@ pub(crate) fn affected(delta: &Delta<'_>) -> Vec<Key> {
 
 pub(crate) fn ingress(state: &State, document: &Document) -> Value {
     let mut ingress = document.json();
-    let classes = state.documents_written(Kind::IngressClass.key());
-    let mut version = document.meta.version.max(classes);
-    let class = k8s::Ingress::new(&ingress).class_name();
-    let is_served = class.is_none_or(|class| {
-        let class = json::document(state, Kind::IngressClass, "", class);
-        class.is_some_and(|it| {
-            k8s::IngressClass::new(&it.json()).spec().controller() == INGRESS_CONTROLLER
-        })
-    });
-    k8s::Ingress::edit(&mut ingress)
-        .status()
-        .set(json!({"loadBalancer": {}}));
-    if is_served {
-        version = version.max(add_node_addresses(state, &mut ingress));
+    let (balancer, changed) = ingress_balancer(state, &ingress);
+    // The controller that wrote the status is gone if its class has since become swarmr's.
+    let class = class_of(state, &ingress);
+    let is_taken_over =
+        class.is_some_and(|it| it.meta.created_at > document.meta.updated_at && is_own_class(it));
+    if is_taken_over || !k8s::Object::new(&ingress).status().load_balancer().is_set() {
+        k8s::Object::edit(&mut ingress)
+            .status()
+            .load_balancer()
+            .set(balancer);
     }
-    json::set_version(&mut ingress, version);
+    let classes = state.documents_written(Kind::IngressClass.key());
+    json::set_version(
+        &mut ingress,
+        document.meta.version.max(classes).max(changed),
+    );
     ingress
+}
+
+fn class_of<'a>(state: &'a State, ingress: &Value) -> Option<&'a Document> {
+    json::document(
+        state,
+        Kind::IngressClass,
+        "",
+        k8s::Ingress::new(ingress).class_name()?,
+    )
+}
+
+fn is_own_class(class: &Document) -> bool {
+    k8s::IngressClass::new(&class.json()).spec().controller() == INGRESS_CONTROLLER
+}
+
+/// Returns the computed `status.loadBalancer` of an Ingress, and its last change.
+fn ingress_balancer(state: &State, ingress: &Value) -> (Value, u64) {
+    let has_class = k8s::Ingress::new(ingress).class_name().is_some();
+    if !has_class || class_of(state, ingress).is_some_and(is_own_class) {
+        node_addresses(state, |ip| json!({"ip": ip}))
+    } else {
+        (json!({}), 0)
+    }
+}
+
+/// Returns the computed `status.loadBalancer` of a Service, and its last change.
+fn service_balancer(state: &State, namespace: &str, name: &str) -> (Value, u64) {
+    let Some(balancer) = state.selector_service(&load_balancer_name(namespace, name)) else {
+        return (json!({}), 0);
+    };
+    let (status, changed) = node_addresses(state, |ip| json!({"ip": ip, "ipMode": "VIP"}));
+    (status, changed.max(balancer.meta.version))
+}
+
+/// Removes the load balancer from the status of an updated Service or Ingress if it is the computed
+/// one, or if the object passes to another controller.
+pub(crate) fn remove_computed_status(state: &State, kind: Kind, object: &mut Value) {
+    let metadata = k8s::metadata(object);
+    let Some(stored) = json::document(state, kind, metadata.namespace(), metadata.name()) else {
+        return;
+    };
+    let stored = stored.json();
+    let (computed, _) = match kind {
+        Kind::Ingress => ingress_balancer(state, &stored),
+        _ => service_balancer(state, metadata.namespace(), metadata.name()),
+    };
+    let changes_controller = match kind {
+        Kind::Ingress => {
+            k8s::Ingress::new(object).class_name() != k8s::Ingress::new(&stored).class_name()
+        }
+        _ => k8s::Service::new(object).spec().type_() != k8s::Service::new(&stored).spec().type_(),
+    };
+    if changes_controller || *k8s::Object::new(object).status().load_balancer().json() == computed {
+        k8s::Object::edit(object).status().load_balancer().take();
+    }
 }
 
 pub(crate) fn affected_ingresses(delta: &Delta<'_>) -> Vec<Key> {

@@ -62,7 +62,11 @@ fn load_balancers_and_ingresses_have_the_addresses_of_the_nodes() {
     let pending = json!({"loadBalancer": {}});
     cluster.put(service("first", "web", "LoadBalancer"));
     cluster.put(service("second", "web", "LoadBalancer"));
-    assert_eq!(cluster.get(Kind::Service, "first")["status"], nodes);
+    let points = ["192.0.2.1", "192.0.2.2"].map(|ip| json!({"ip": ip, "ipMode": "VIP"}));
+    assert_eq!(
+        cluster.get(Kind::Service, "first")["status"],
+        json!({"loadBalancer": {"ingress": points}})
+    );
     assert_eq!(cluster.get(Kind::Service, "second")["status"], pending);
     assert!(cluster.events("second").contains("cannot publish 8000/TCP"));
 

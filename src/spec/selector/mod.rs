@@ -7,4 +7,7 @@ mod tests;
 
 pub(crate) use labels::{LABEL_CHARACTERS, is_label_text};
 pub use labels::{LabelSelector, Operator, Requirement};
-pub use service::{SelectorPort, SelectorServiceSpec};
+pub use service::{
+    DNS_NAMESPACE, DNS_SERVICE, ManualEndpoint, SelectorPort, SelectorServiceSpec,
+    service_of_dns_name,
+};

@@ -10,10 +10,23 @@ use serde::{Deserialize, Serialize};
 
 use super::LabelSelector;
 use crate::extension::PortRef;
+use crate::kubernetes::CLUSTER_DOMAIN;
+use crate::namespace::qualify;
 use crate::nullable::{is_default, nullable};
 use crate::parse::{self, OptionList, ParseError};
 use crate::routing::HttpRoute;
 use crate::service::{Labels, Protocol};
+
+/// The Kubernetes Service whose address leads to the cluster's DNS, and its namespace.
+pub const DNS_SERVICE: &str = "kube-dns";
+pub const DNS_NAMESPACE: &str = "kube-system";
+
+/// Returns the namespace and the name of the Service in `NAME.NAMESPACE.svc.cluster.local`.
+pub fn service_of_dns_name(name: &str) -> Option<(&str, &str)> {
+    let relative = name.trim_end_matches('.').strip_suffix(CLUSTER_DOMAIN)?;
+    let (name, namespace) = relative.strip_suffix(".svc.")?.rsplit_once('.')?;
+    Some((namespace, name))
+}
 
 /// A stable name and address for the tasks of its namespace that have given labels.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -59,12 +72,61 @@ pub struct SelectorServiceSpec {
     /// Its ports lead to the managers' Kubernetes API. Requires `Kubernetes`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub api_server: bool,
+    /// Backends that are listed by address, in addition to the members. Requires `Kubernetes`.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub endpoints: Vec<ManualEndpoint>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
+/// A ready address from the Endpoints or an EndpointSlice that a client wrote.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct ManualEndpoint {
+    pub address: Ipv4Addr,
+    /// The first label of its own DNS name. By default, the address with dashes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hostname: String,
+    /// Its port for each of the selector service's ports, if it has one.
+    #[serde(default)]
+    pub targets: Vec<Option<u16>>,
+}
+
+impl ManualEndpoint {
+    /// Maximum number per selector service. Kubernetes truncates an Endpoints object at the same size.
+    pub const MAX: usize = 1_000;
+
+    pub const fn new(address: Ipv4Addr, hostname: String, targets: Vec<Option<u16>>) -> Self {
+        Self {
+            address,
+            hostname,
+            targets,
+        }
+    }
+
+    /// Returns whether an address can be that of another host. The excluded ranges lead to the node
+    /// itself, to its cloud's metadata service, or into the tunnels between nodes.
+    pub const fn is_routable(address: Ipv4Addr) -> bool {
+        !address.is_link_local() && !matches!(address.octets()[0], 0 | 127 | 224..)
+    }
+
+    /// Returns its port for the selector service's port at `position`.
+    pub fn target(&self, position: usize) -> Option<u16> {
+        self.targets.get(position).copied().flatten()
+    }
+}
+
 impl SelectorServiceSpec {
+    /// Returns whether it leads to each node's DNS resolver. A `kube-dns` with backends of its own does not.
+    pub fn is_cluster_dns(&self) -> bool {
+        self.kubernetes
+            && self.name == qualify(DNS_NAMESPACE, DNS_SERVICE)
+            && self.selector.is_empty()
+            && self.endpoints.is_empty()
+    }
+
     pub const fn wants_vip(&self) -> bool {
         !self.headless && self.external_name.is_empty()
     }

@@ -49,7 +49,7 @@ pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, findings: &mut F
     if !spec.kubernetes {
         refuse_kubernetes_secrets(&routes, findings);
     }
-    let maps_ports = spec.kubernetes || !spec.ports.is_empty();
+    let maps_ports = (spec.kubernetes && spec.external_name.is_empty()) || !spec.ports.is_empty();
     for (at, route) in &routes {
         if maps_ports && spec.routed_port(route).is_none() {
             findings.add(

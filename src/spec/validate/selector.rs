@@ -11,7 +11,7 @@ use crate::extension::{NamedPort, PortRef};
 use crate::network::is_nodes_own;
 use crate::remote::is_host;
 use crate::selector::{
-    LABEL_CHARACTERS, LabelSelector, Operator, SelectorServiceSpec, is_label_text,
+    LABEL_CHARACTERS, LabelSelector, ManualEndpoint, Operator, SelectorServiceSpec, is_label_text,
 };
 use crate::service::Protocol;
 
@@ -81,7 +81,13 @@ pub fn validate_selector_service(spec: &SelectorServiceSpec) -> Vec<Problem> {
 /// Checks the settings that decide what the name and the address lead to.
 fn check_destination(spec: &SelectorServiceSpec, findings: &mut Findings) {
     let is_alias = !spec.external_name.is_empty();
-    for (field, is_set) in [("ExternalName", is_alias), ("ApiServer", spec.api_server)] {
+    findings.at_most("Endpoints", spec.endpoints.len(), ManualEndpoint::MAX);
+    let settings = [
+        ("ExternalName", is_alias),
+        ("ApiServer", spec.api_server),
+        ("Endpoints", !spec.endpoints.is_empty()),
+    ];
+    for (field, is_set) in settings {
         if is_set && !spec.kubernetes {
             let allowed = "only a Kubernetes Service can have this setting";
             findings.add(field, "a selector service".to_owned(), allowed, "remove it");

@@ -129,6 +129,21 @@ impl State {
         all.iter().flat_map(RoutedService::assigned).collect()
     }
 
+    /// Returns whether a route has a task, a manual endpoint or an external name to lead to, or
+    /// starts a task on demand.
+    pub fn has_destination(&self, assigned: &AssignedRoute) -> bool {
+        let leads_outside = self
+            .routed_selector(assigned.service)
+            .is_some_and(|selector| {
+                let spec = &selector.spec;
+                let position = spec.routed_port(&assigned.route);
+                let mut endpoints = spec.endpoints.iter();
+                !spec.external_name.is_empty()
+                    || position.is_some_and(|at| endpoints.any(|it| it.target(at).is_some()))
+            });
+        !assigned.backends.is_empty() || assigned.wakes || leads_outside
+    }
+
     /// Returns the routing settings if the node has to run a proxy.
     pub(super) fn routing_settings(&self, node: &Node) -> Option<Routing> {
         let serves = self.has_routes() && node.description.level() >= ClusterVersion::THIRD;

@@ -103,6 +103,7 @@ impl SelectorDelta {
                 external_name: new.external_name.clone(),
                 ports: new.ports.clone(),
                 members: Vec::new(),
+                endpoints: new.endpoints.clone(),
                 ..*new
             },
         }

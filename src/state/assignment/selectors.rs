@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmr_spec::namespace::short_name;
 use swarmr_spec::nullable::is_default;
+use swarmr_spec::selector::ManualEndpoint;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, ServiceSpec, TaskId};
 
@@ -36,6 +37,9 @@ pub struct AssignedSelector {
     /// Whether its ports lead to `Assignment::kubernetes_api`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub api_server: bool,
+    /// Whether its DNS port leads to the node's own resolver.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cluster_dns: bool,
     /// The target of its CNAME record, if it is only an alias.
     #[serde(default, skip_serializing_if = "is_default")]
     pub external_name: String,
@@ -43,6 +47,9 @@ pub struct AssignedSelector {
     pub ports: Vec<AssignedSelectorPort>,
     /// The unfinished tasks on the network that match, ordered by address.
     pub members: Vec<SelectorMember>,
+    /// As a client wrote them. Each node leaves out those that the namespace must not reach.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub endpoints: Vec<ManualEndpoint>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +139,8 @@ impl State {
             publish_not_ready: it.spec.publish_not_ready,
             kubernetes: it.spec.kubernetes,
             api_server: it.spec.api_server,
+            cluster_dns: it.spec.is_cluster_dns(),
+            endpoints: it.spec.endpoints.clone(),
             external_name: it.spec.external_name.clone(),
             ports,
             members,

@@ -164,6 +164,12 @@ impl HostNetwork {
         })
     }
 
+    /// Returns the subnets of the engine's own bridges, on which containers have node-local addresses.
+    pub fn engine_subnets(&self) -> impl Iterator<Item = Prefix> {
+        let routes = self.routes.iter().filter(|it| is_engine_bridge(&it.device));
+        routes.map(|it| it.destination)
+    }
+
     /// Returns whether `address` is known not to be assigned to any of the host's interfaces, as
     /// with the public address of a host behind a 1:1 NAT.
     pub fn lacks(&self, address: Ipv4Addr) -> bool {

@@ -9,6 +9,8 @@ use swarmr_state::assignment::{AssignedNetwork, AssignedSelector, Assignment, Se
 
 use super::{api_server, net_protocol};
 use crate::network::gossip_health::Exclusions;
+use crate::network::manual_endpoints::EndpointFilter;
+use crate::network::resolver::DNS_PORT;
 
 pub(crate) fn on_network(
     assignment: &Assignment,
@@ -84,12 +86,19 @@ fn add_port(
     let members = serving_members(selector, Some(position), exclusions);
     let targets = members.iter();
     let targets = targets.filter_map(|it| Some((it.address, target(it, position)?)));
+    let manual = EndpointFilter::new(assignment, selector, exclusions).backends(position);
     let targets: Vec<(Ipv4Addr, u16)> = if selector.api_server {
         api_server::backends(assignment, exclusions)
+    } else if selector.cluster_dns && port.port == DNS_PORT {
+        vec![(network.gateway, swarmr_net::dns::LISTEN_PORT)]
     } else {
-        targets.collect()
+        targets.chain(manual.iter().copied()).collect()
     };
-    let to_nodes = selector.api_server || selector.members.iter().any(|it| it.on_host);
+    let to_nodes = selector.api_server
+        || selector.members.iter().any(|it| it.on_host)
+        || manual
+            .iter()
+            .any(|(address, _)| !network.subnet.contains(*address));
     if let Some(published) = port.published {
         // The engine's firewall would drop packets that the kernel forwards between two hosts.
         if to_nodes && port.protocol == Protocol::Tcp {
@@ -109,7 +118,9 @@ fn add_port(
             proxy: None,
             // Without a VIP, no connections are relayed.
             service: selector.address.unwrap_or(Ipv4Addr::UNSPECIFIED),
-            backends: members.iter().map(|it| it.address).collect(),
+            backends: (members.iter().map(|it| it.address))
+                .chain(manual.iter().map(|(address, _)| *address))
+                .collect(),
             backends6: members
                 .iter()
                 .filter(takes_ipv6)
@@ -134,6 +145,6 @@ fn add_port(
 
 /// Returns a member's port for the selector's port at `position`, or `None` if its spec does not
 /// have the port's name.
-fn target(member: &SelectorMember, position: usize) -> Option<u16> {
+pub(crate) fn target(member: &SelectorMember, position: usize) -> Option<u16> {
     member.targets.get(position).copied().flatten()
 }

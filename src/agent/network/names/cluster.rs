@@ -7,20 +7,26 @@ use std::net::{IpAddr, Ipv4Addr};
 use swarmr_net::dns::{Served, Zone};
 use swarmr_spec::kubernetes::CLUSTER_DOMAIN;
 use swarmr_spec::namespace::{DEFAULT, short_name};
-use swarmr_state::assignment::{
-    AssignedNetwork, AssignedSelector, Assignment, NetworkService, SelectorMember,
-};
+use swarmr_state::assignment::{AssignedNetwork, AssignedSelector, Assignment, NetworkService};
 
 use super::records::{Records, dashed};
 use crate::network::desired::selectors::{on_network, serving_members};
 use crate::network::desired::serving_addresses;
 use crate::network::gossip_health::Exclusions;
+use crate::network::manual_endpoints::EndpointFilter;
 
 struct Builder<'a> {
     /// Names are relative to the domain, and the targets of records are complete.
     records: Records,
     aliases: BTreeMap<String, String>,
     exclusions: &'a Exclusions,
+}
+
+/// A task or a manual endpoint of a Service.
+struct Member<'a> {
+    host: String,
+    address: Ipv4Addr,
+    targets: &'a [Option<u16>],
 }
 
 /// Returns whether Kubernetes has a Service on the network.
@@ -44,7 +50,7 @@ pub(super) fn zone(
         exclusions,
     };
     for selector in on_network(assignment, network.id) {
-        builder.add_selector(selector);
+        builder.add_selector(assignment, selector);
     }
     for service in &network.services {
         builder.add_service(service);
@@ -64,7 +70,7 @@ pub(super) fn zone(
 }
 
 impl Builder<'_> {
-    fn add_selector(&mut self, selector: &AssignedSelector) {
+    fn add_selector(&mut self, assignment: &Assignment, selector: &AssignedSelector) {
         let Some(name) = service_name(&selector.name, &selector.namespace) else {
             return;
         };
@@ -72,14 +78,13 @@ impl Builder<'_> {
             self.aliases.insert(name, selector.external_name.clone());
             return;
         }
-        let members = serving_members(selector, None, self.exclusions);
-        let host = |member: &SelectorMember| match member.hostname.as_str() {
-            "" => format!("{}.{name}", dashed(member.address)),
+        let host = |hostname: &str, address: Ipv4Addr| match hostname {
+            "" => format!("{}.{name}", dashed(address)),
             hostname => format!("{hostname}.{name}"),
         };
-        for member in &members {
-            let host = host(member);
-            self.records.add(&host, &[member.address]);
+        let mut members = Vec::new();
+        for member in serving_members(selector, None, self.exclusions) {
+            let host = host(&member.hostname, member.address);
             // A host name identifies the pod better than its address does.
             let is_known = self.records.pointers.contains_key(&member.address.into());
             if !member.on_host && (!is_known || !member.hostname.is_empty()) {
@@ -87,6 +92,21 @@ impl Builder<'_> {
                     .pointers
                     .insert(member.address.into(), fully_qualified(&host));
             }
+            members.push(Member {
+                host,
+                address: member.address,
+                targets: &member.targets,
+            });
+        }
+        // These get no pointer records, because all namespaces would see them for any address.
+        let filter = EndpointFilter::new(assignment, selector, self.exclusions);
+        members.extend(filter.endpoints().map(|it| Member {
+            host: host(&it.hostname, it.address),
+            address: it.address,
+            targets: &it.targets,
+        }));
+        for member in &members {
+            self.records.add(&member.host, &[member.address]);
         }
         let addresses: Vec<Ipv4Addr> = members.iter().map(|it| it.address).collect();
         self.add_addresses(&name, selector.address, &addresses);
@@ -94,7 +114,7 @@ impl Builder<'_> {
         for (position, port) in selector.ports.iter().enumerate() {
             let of_members = members
                 .iter()
-                .filter_map(|it| Some((host(it), (*it.targets.get(position)?)?)));
+                .filter_map(|it| Some((it.host.clone(), (*it.targets.get(position)?)?)));
             let targets: BTreeSet<(String, u16)> = match selector.address {
                 Some(_) => [(name.clone(), port.port)].into(),
                 None => of_members.collect(),
@@ -108,7 +128,7 @@ impl Builder<'_> {
         }
         // Clustered applications list their peers by an SRV query for the name itself.
         if selector.ports.is_empty() && selector.address.is_none() {
-            all.extend(members.iter().map(|it| (host(it), 0)));
+            all.extend(members.iter().map(|it| (it.host.clone(), 0)));
         }
         self.records.served.insert(name, served(&all));
     }

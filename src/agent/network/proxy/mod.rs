@@ -5,6 +5,7 @@
 mod config;
 mod draining;
 mod driver;
+mod external_names;
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::config::proxy_config;
 use self::draining::Draining;
+use self::external_names::ExternalNames;
 use super::gossip_health::Exclusions;
 use super::progress::Progress;
 
@@ -43,6 +45,8 @@ struct Submitted {
 pub(crate) struct Submitter {
     driver: Option<Arc<dyn ProxyDriver>>,
     submitted: watch::Sender<Submitted>,
+    /// The assignment must be submitted again when these change.
+    pub(super) external_names: ExternalNames,
 }
 
 /// Follows the proxy's progress, and confirms assignments.
@@ -81,13 +85,18 @@ pub(crate) fn connect(
         status: watch::Sender::default(),
         waiting: watch::Sender::default(),
     };
-    (Submitter { driver, submitted }, tracker)
+    let submitter = Submitter {
+        driver,
+        submitted,
+        external_names: ExternalNames::default(),
+    };
+    (submitter, tracker)
 }
 
 impl Submitter {
     /// `in_force` lists the networks that this agent has seen to be installed.
     pub(crate) fn submit(
-        &self,
+        &mut self,
         assignment: &Assignment,
         exclusions: &Exclusions,
         in_force: &BTreeSet<NetworkId>,
@@ -98,7 +107,15 @@ impl Submitter {
             ..Submitted::default()
         };
         if let Some(driver) = &self.driver {
-            let config = proxy_config(assignment, exclusions, &installed(assignment, in_force));
+            self.external_names
+                .follow(config::names_to_resolve(assignment));
+            let installed = installed(assignment, in_force);
+            let config = proxy_config(
+                assignment,
+                exclusions,
+                &installed,
+                self.external_names.addresses(),
+            );
             next.index = config.is_some().then_some(assignment.trust.as_of);
             next.version = driver.configure(config.map(Arc::new));
         }

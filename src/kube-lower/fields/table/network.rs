@@ -7,18 +7,16 @@ use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use crate::fields::rule::When::{Entry, Is, IsNot, Set, Test};
 use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 use crate::network::annotations::{self, Treatment};
-use crate::network::service;
 
 const NO_SOURCE_RANGES: &str = "a load balancer's ports are open to every address that reaches a node; \
     use an Ingress with the annotation nginx.ingress.kubernetes.io/allowlist-source-range, or a firewall";
 const ANY_NODE: &str = "connections are balanced across the pods of all nodes";
+const ONLY_ADDRESS: &str = "connections go to the address, whichever object this names";
 const ONLY_IPV4: &str = "the pods' network has only IPv4; remove the field";
-const ONLY_SELECTORS: &str = "a Service's backends are only the pods that it selects; for a server outside the cluster, use the type ExternalName";
 
 #[rustfmt::skip]
 pub(super) const TYPES: &[Type] = &[
-    fields("Service", "metadata", &[
-        warn("spec", Test("without a selector", lacks_selector), ONLY_SELECTORS),
+    fields("Service", "metadata spec", &[
         refuse("metadata.annotations", Entry("source ranges and internal load balancers, for the type `LoadBalancer`", restricts_load_balancer), NO_SOURCE_RANGES),
     ]),
     fields("ServiceSpec", "allocateLoadBalancerNodePorts clusterIP clusterIPs externalName ports publishNotReadyAddresses \
@@ -28,7 +26,7 @@ pub(super) const TYPES: &[Type] = &[
         warn("internalTrafficPolicy", Is(&["Local"]), ANY_NODE),
         warn("trafficDistribution", Set, ANY_NODE),
         warn("healthCheckNodePort", Set, "every node accepts connections, so none answers health checks"),
-        warn("loadBalancerClass", Set, "there are no other load balancers, so only the node ports are published"),
+        warn("loadBalancerClass", Set, "only the node ports are published, and the rest is left to the controller of that class"),
         warn("loadBalancerIP", Set, "a load balancer has the addresses of the nodes"),
         refuse("externalIPs", Set, "ports cannot be bound to chosen addresses; use the type LoadBalancer"),
         refuse("ipFamilies", Is(&["IPv6"]), ONLY_IPV4),
@@ -43,12 +41,23 @@ pub(super) const TYPES: &[Type] = &[
     fields("ClientIPConfig", "", &[
         warn("timeoutSeconds", IsNot(&["10800"]), "a client stays with its pod as long as the set of pods is unchanged"),
     ]),
-    fields("Endpoints", "metadata", &[warn("subsets", Set, ONLY_SELECTORS)]),
-    fields("EndpointSlice", "addressType metadata", &[warn("endpoints ports", Set, ONLY_SELECTORS)]),
+    fields("Endpoints", "metadata", &[
+        note("subsets", "for a Service without a selector, they are mirrored to EndpointSlices. [Some addresses](selector-services.md#servers-outside-the-cluster) get no connections"),
+    ]),
+    fields("EndpointSubset", "addresses notReadyAddresses ports", &[]),
+    fields("EndpointAddress", "hostname ip nodeName", &[note("targetRef", ONLY_ADDRESS)]),
+    fields("EndpointPort", "appProtocol name port protocol", &[]),
+    fields("EndpointSlice", "endpoints metadata ports", &[
+        warn("addressType", IsNot(&["IPv4"]), "only IPv4 addresses are backends; for a name, use a Service of the type ExternalName"),
+    ]),
+    fields("Endpoint", "addresses conditions deprecatedTopology hostname nodeName zone", &[note("targetRef", ONLY_ADDRESS), warn("hints", Set, ANY_NODE)]),
+    fields("EndpointConditions", "ready", &[note("serving terminating", "an endpoint gets connections only while it is ready")]),
     fields("Ingress", "metadata spec", &[
         note("metadata.annotations", "these work with the prefix `nginx.ingress.kubernetes.io/` or `ingress.kubernetes.io/`: \
             `allowlist-source-range`, `whitelist-source-range`, `ssl-redirect`, `force-ssl-redirect`, `proxy-body-size`, \
             `proxy-read-timeout`, `affinity: cookie`, and `backend-protocol` with `HTTP` or `GRPC`"),
+        note("metadata.annotations", "with `cert-manager.io/cluster-issuer`, `cert-manager.io/issuer` or `kubernetes.io/tls-acme`, swarmr \
+            [obtains the certificates](routes.md#certificates-of-ingresses) until cert-manager is installed or the Secret exists"),
         warn("metadata.annotations", Entry("other settings of ingress controllers", |key, it| has_treatment(key, it, Treatment::Ignored)),
             "the built-in proxy does not have this setting"),
         refuse("metadata.annotations", Entry("authentication, other address limits, firewalls, snippets, middlewares and TLS settings",
@@ -100,13 +109,6 @@ fn forces_missing_tls(key: &str, site: &FieldContext<'_>) -> bool {
     key.ends_with("/force-ssl-redirect")
         && site.value == "true"
         && k8s::Ingress::new(site.parent).spec().tls().is_empty()
-}
-
-fn lacks_selector(site: &FieldContext<'_>) -> bool {
-    let spec = k8s::ServiceSpec::new(site.value);
-    spec.selector().is_empty()
-        && spec.type_() != "ExternalName"
-        && !service::is_api_service(site.parent)
 }
 
 fn limits_sources(site: &FieldContext<'_>) -> bool {

@@ -1,6 +1,7 @@
 //! Tests of the cluster's DNS zone and of the Services that Kubernetes owns.
 
 use swarmr_net::dns::{Answer, ClientConfig, Index, Kind};
+use swarmr_spec::selector::ManualEndpoint;
 use swarmr_state::assignment::{
     AssignedPolicy, AssignedRule, AssignedSelector, ManagerAddr, PortRange,
 };
@@ -8,7 +9,7 @@ use swarmr_state::assignment::{
 use super::*;
 
 /// Returns a Service of the namespace `team` with the members of [`selectors::selector`].
-fn kubernetes_service(name: &str, last: Option<u8>) -> AssignedSelector {
+pub(crate) fn kubernetes_service(name: &str, last: Option<u8>) -> AssignedSelector {
     let mut selector = AssignedSelector {
         name: format!("team_{name}"),
         namespace: "team".to_owned(),
@@ -23,7 +24,7 @@ fn kubernetes_service(name: &str, last: Option<u8>) -> AssignedSelector {
 }
 
 /// Turns `web` into a workload of `team`, and adds the Swarm service `cache` and these Services.
-fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
+pub(crate) fn with_pods(services: Vec<AssignedSelector>) -> Assignment {
     let mut assignment = assignment();
     let network = &mut assignment.networks[0];
     let pods = &mut network.services[0];
@@ -222,4 +223,100 @@ fn egress_to_the_port_of_the_api_service_allows_the_managers() {
     };
     assert_eq!(implied_ports(true, 443), [6443, 6443]);
     assert!(implied_ports(true, 80).is_empty() && implied_ports(false, 443).is_empty());
+}
+
+#[test]
+fn kube_dns_leads_to_the_resolver_of_this_node() {
+    let mut service = with_endpoints(&[]);
+    service.cluster_dns = true;
+    service.ports[0].port = 53;
+    let assignment = with_pods(vec![service]);
+    let resolver = (assignment.networks[0].gateway, swarmr_net::dns::LISTEN_PORT);
+    assert_eq!(
+        desired_state_of(&assignment).balance.vip_ports[0].backends,
+        [resolver]
+    );
+}
+
+/// Returns the Service `nas` with these endpoints and no members.
+fn with_endpoints(endpoints: &[&str]) -> AssignedSelector {
+    let endpoints = endpoints.iter().map(|it| {
+        let socket: std::net::SocketAddrV4 = it.parse().unwrap();
+        ManualEndpoint::new(*socket.ip(), String::new(), vec![Some(socket.port())])
+    });
+    AssignedSelector {
+        members: Vec::new(),
+        endpoints: endpoints.collect(),
+        ..kubernetes_service("nas", Some(110))
+    }
+}
+
+fn manual_backends(endpoints: &[&str], host_access: bool) -> Vec<String> {
+    let mut assignment = with_pods(vec![with_endpoints(endpoints)]);
+    assignment.host_access = host_access;
+    assignment.node_addresses = vec![Ipv4Addr::new(192, 0, 2, 1)];
+    assignment.routing.settings = Some(swarmr_spec::routing::Routing::default());
+    assignment.networks[0].services[1].endpoints = vec![endpoint(9, 1, LOCAL_NODE, true)];
+    let exclusions = Exclusions {
+        engine_subnets: vec!["172.17.0.0/16".parse::<Subnet>().unwrap().into()],
+        ..Exclusions::default()
+    };
+    let balance = desired_state(&assignment, &exclusions, &Underlay::default()).balance;
+    let backends = balance.vip_ports[0].backends.iter();
+    backends
+        .map(|(address, port)| format!("{address}:{port}"))
+        .collect()
+}
+
+#[test]
+fn manual_endpoints_lead_to_own_pods_nodes_and_other_hosts() {
+    let allowed = ["10.0.1.23:5432", "192.0.2.1:5000", "198.51.100.7:80"];
+    assert_eq!(manual_backends(&allowed, true), allowed);
+}
+
+#[test]
+fn manual_endpoints_lead_to_no_node_without_host_access() {
+    assert_eq!(manual_backends(&["192.0.2.1:5000"], false), [""; 0]);
+}
+
+#[test]
+fn manual_endpoints_lead_to_no_other_namespace_and_not_into_the_node() {
+    let another_namespace = [
+        "10.0.1.29:80",
+        "10.0.1.120:80",
+        "10.0.2.24:80",
+        "172.17.0.2:80",
+    ];
+    let balanced = ["192.0.2.1:80", "192.0.2.1:8080"];
+    let node = [
+        "10.0.1.1:22",
+        "127.0.0.1:22",
+        "0.0.0.0:22",
+        "169.254.0.9:80",
+        "240.83.0.1:22",
+    ];
+    assert_eq!(
+        manual_backends(&[&another_namespace[..], &balanced, &node].concat(), true),
+        [""; 0]
+    );
+}
+
+#[test]
+fn a_node_port_of_an_outside_server_is_relayed() {
+    let mut service = with_endpoints(&["198.51.100.7:80"]);
+    service.ports[0].published = Some(30_000);
+    let balance = desired_state_of(&with_pods(vec![service])).balance;
+    assert!(balance.relayed_ports.contains(&30_000) && balance.vip_ports[0].to_nodes);
+}
+
+#[test]
+fn a_headless_service_resolves_to_its_manual_endpoints() {
+    let mut service = with_endpoints(&["198.51.100.7:80", "127.0.0.1:80"]);
+    service.address = None;
+    service.endpoints[0].hostname = "one".to_owned();
+    let desired = desired_state_of(&with_pods(vec![service]));
+    let names = &desired.dns.networks[0].zone.as_ref().unwrap().records.names;
+    for name in ["nas.team.svc", "one.nas.team.svc"] {
+        assert_eq!(names[name], [IpAddr::from([198, 51, 100, 7])]);
+    }
 }

@@ -1,7 +1,7 @@
 //! Tests of the overlays that are computed from synthetic assignments.
 
 mod balance;
-mod kubernetes;
+pub(crate) mod kubernetes;
 mod names;
 mod namespaces;
 mod policies;

@@ -29,6 +29,8 @@ pub(super) fn selector() -> AssignedSelector {
         publish_not_ready: false,
         kubernetes: false,
         api_server: false,
+        cluster_dns: false,
+        endpoints: Vec::new(),
         external_name: String::new(),
         ports: vec![AssignedSelectorPort {
             name: "http".to_owned(),

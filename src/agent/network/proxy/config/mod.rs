@@ -1,8 +1,14 @@
 //! Computes the proxy's configuration from an assignment. Pure.
 
+mod outside;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
+use self::outside::OutsideBackends;
+pub(super) use self::outside::names_to_resolve;
+use super::external_names::Addresses;
 use swarmr_proxy::{Backend, Certificate, Config, Route, Target};
 use swarmr_spec::routing::{BackendProtocol, HttpRoute};
 use swarmr_spec::secret::SecretPayload;
@@ -18,6 +24,7 @@ pub(super) fn proxy_config(
     assignment: &Assignment,
     exclusions: &Exclusions,
     installed: &BTreeSet<NetworkId>,
+    resolved: &Addresses,
 ) -> Option<Config> {
     let routing = &assignment.routing;
     let settings = routing.settings.as_ref()?;
@@ -26,6 +33,7 @@ pub(super) fn proxy_config(
         passwords: BTreeMap::from_iter(routing.passwords.iter().map(|(name, it)| (&**name, it))),
         certified: routing.certificates.iter().map(|it| &*it.host).collect(),
     };
+    let outside = OutsideBackends::new(assignment, exclusions, resolved);
     let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
     for assigned in &routing.routes {
         let service = services.get(&(assigned.network, assigned.service));
@@ -38,7 +46,15 @@ pub(super) fn proxy_config(
             Vec::new()
         };
         let options = options(&assigned.route, &secrets);
-        let target = target(assigned, &backends);
+        let mut target = target(assigned, &backends);
+        if installed.contains(&assigned.network) {
+            let backends = outside.of(assigned).into_iter().map(SocketAddr::from);
+            target.backends.extend(backends.map(|address| Backend {
+                task: address.to_string(),
+                address,
+                weight: 1,
+            }));
+        }
         let is_weighted = assigned.route.weight.is_some();
         match groups.entry((options.host.clone(), assigned.route.pattern())) {
             Entry::Vacant(entry) => {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use swarmr_spec::routing::Routing;
 use swarmr_spec::{ServiceId, TaskId};
-use swarmr_state::assignment::AssignedCertificate;
+use swarmr_state::assignment::{AssignedCertificate, AssignedSelector};
+use swarmr_state::objects::selector::route_id;
 
 use super::*;
 use crate::network::desired::tests::assignment;
+use crate::network::desired::tests::kubernetes::{kubernetes_service, with_pods};
 
 /// Builds an assignment in which services 1, 2 and so on have one route each. Their backends are
 /// task 1 on this node and task 2 on another.
@@ -37,7 +39,7 @@ pub(crate) fn routed(routes: &[&str]) -> Assignment {
 
 fn config_excluding(assignment: &Assignment, exclusions: &Exclusions) -> Config {
     let installed = assignment.networks.iter().map(|it| it.id).collect();
-    proxy_config(assignment, exclusions, &installed).unwrap()
+    proxy_config(assignment, exclusions, &installed, &Addresses::new()).unwrap()
 }
 
 fn routes(assignment: &Assignment) -> Vec<Route> {
@@ -51,7 +53,12 @@ fn addresses(config: &Config) -> Vec<String> {
 
 #[test]
 fn without_routes_there_is_no_configuration() {
-    let none = proxy_config(&assignment(), &Exclusions::default(), &BTreeSet::new());
+    let none = proxy_config(
+        &assignment(),
+        &Exclusions::default(),
+        &BTreeSet::new(),
+        &Addresses::new(),
+    );
     assert_eq!(none, None);
 }
 
@@ -153,7 +160,12 @@ fn local_backends_are_preferred_on_request_unless_they_have_no_weight() {
 #[test]
 fn a_network_that_is_not_installed_has_no_backends() {
     let assignment = routed(&["shop.test=80"]);
-    let config = proxy_config(&assignment, &Exclusions::default(), &BTreeSet::new());
+    let config = proxy_config(
+        &assignment,
+        &Exclusions::default(),
+        &BTreeSet::new(),
+        &Addresses::new(),
+    );
     assert_eq!(addresses(&config.unwrap()), [""; 0]);
 }
 
@@ -165,4 +177,62 @@ fn a_local_task_that_is_not_ready_gets_no_requests() {
     };
     let config = config_excluding(&routed(&["shop.test=80"]), &exclusions);
     assert_eq!(addresses(&config), ["10.0.1.22:80"]);
+}
+
+/// Returns the backends of a route to port 80 of the ExternalName Service `team_far`, given that
+/// `nas.example` resolves to `resolved`.
+fn behind_external_name(name: &str, resolved: &[&str]) -> Vec<String> {
+    let far = AssignedSelector {
+        external_name: name.to_owned(),
+        ports: Vec::new(),
+        members: Vec::new(),
+        ..kubernetes_service("far", None)
+    };
+    let foreign = AssignedSelector {
+        name: "other_web".to_owned(),
+        namespace: "other".to_owned(),
+        ..kubernetes_service("web", Some(111))
+    };
+    let mut assignment = with_pods(vec![far, foreign, kubernetes_service("web", Some(110))]);
+    assignment.routing = routed(&["shop.test=80"]).routing;
+    let route = &mut assignment.routing.routes[0];
+    route.service_name = "team_far".to_owned();
+    route.service = route_id("team_far");
+    route.backends.clear();
+    assert_eq!(
+        names_to_resolve(&assignment).contains(name),
+        name == "nas.example"
+    );
+    let resolved = resolved.iter().map(|it| it.parse().unwrap()).collect();
+    let resolved = [("nas.example".to_owned(), resolved)].into();
+    let installed = assignment.networks.iter().map(|it| it.id).collect();
+    addresses(&proxy_config(&assignment, &Exclusions::default(), &installed, &resolved).unwrap())
+}
+
+#[test]
+fn an_external_name_leads_only_to_its_allowed_addresses() {
+    let resolved = [
+        "198.51.100.7",
+        "127.0.0.1",
+        "169.254.0.9",
+        "0.0.0.0",
+        "10.0.1.111",
+        "10.0.2.24",
+    ];
+    assert_eq!(
+        behind_external_name("nas.example", &resolved),
+        ["198.51.100.7:80"]
+    );
+}
+
+#[test]
+fn an_external_name_leads_to_a_service_only_in_its_own_namespace() {
+    assert_eq!(
+        behind_external_name("web.team.svc.cluster.local.", &[]),
+        ["10.0.1.21:8081", "10.0.1.22:8082"]
+    );
+    assert_eq!(
+        behind_external_name("web.other.svc.cluster.local", &[]),
+        [""; 0]
+    );
 }
