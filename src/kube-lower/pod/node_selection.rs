@@ -173,7 +173,7 @@ impl Requirement {
     }
 }
 
-pub(super) fn tolerations(pod: k8s::PodSpec<'_>) -> Vec<Toleration> {
+pub(crate) fn tolerations(pod: k8s::PodSpec<'_>) -> Vec<Toleration> {
     let convert = |it: k8s::Toleration<'_>| Toleration {
         key: it.key().to_owned(),
         value: (it.operator() != "Exists").then(|| it.value().to_owned()),
