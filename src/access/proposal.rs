@@ -105,7 +105,8 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
                 | ServiceAction::Stop
                 | ServiceAction::Start
                 | ServiceAction::Suspend { .. }
-                | ServiceAction::EndSuspension => Ok(()),
+                | ServiceAction::EndSuspension
+                | ServiceAction::RemoveRun { .. } => Ok(()),
             }
         }
         Op::RemoveService { .. } | Op::RunJob { .. } | Op::Rebalance { .. } => affected_services(),
@@ -164,7 +165,8 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             respect_budget: true,
             force: false,
         } if policy.may_drain(*task) => Ok(()),
-        Op::DeleteTask { task, .. } | Op::SetTaskMetadata { task, .. } => policy.task(*task),
+        Op::DeleteTask { task, .. } => policy.task(*task),
+        Op::SetTaskMetadata { task, metadata } => policy.task_metadata(*task, metadata),
         Op::InitCluster(_)
         | Op::WriteNamespace { .. }
         | Op::RemoveNamespace { .. }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::job_policy::JobPolicy;
 use crate::namespace::qualify;
 use crate::nullable::{is_default, nullable};
 use crate::service::Labels;
@@ -140,6 +141,8 @@ pub struct Workload {
     pub update_on_delete: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobLimits>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job_policy: Option<Box<JobPolicy>>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
@@ -188,6 +191,12 @@ impl ServiceSpec {
     /// belong in [`Self::semantics`].
     pub fn is_workload(&self) -> bool {
         self.workload().is_some()
+    }
+
+    /// Returns the policy of a Kubernetes job, which is empty for other services.
+    pub fn job_policy(&self) -> &JobPolicy {
+        let policy = self.workload().and_then(|it| it.job_policy.as_deref());
+        policy.unwrap_or(JobPolicy::NONE)
     }
 
     /// Returns whether the tasks are Kubernetes pods that use their node's network.

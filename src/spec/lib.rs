@@ -27,6 +27,7 @@ pub mod file;
 pub mod generic;
 pub mod id;
 pub mod image;
+pub mod job_policy;
 pub mod json_size;
 pub mod kubernetes;
 pub mod local_network;

@@ -4,11 +4,13 @@
 
 mod conditions;
 mod isolation;
+mod jobs;
 mod kubernetes;
 mod later;
 mod messages;
 mod networking;
 mod operations;
+mod pod_settings;
 mod retries;
 mod routing;
 mod samples;

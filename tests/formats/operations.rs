@@ -30,6 +30,8 @@ fn operation_format_is_compatible_with_releases() {
         super::isolation::operations(),
         super::kubernetes::operations(),
         volumes::suspensions(),
+        super::jobs::operations(),
+        super::pod_settings::operations(),
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -5,6 +5,8 @@ use swarmr_state::command::NewTask;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Slot};
 
+use swarmr_state::objects::job::Removal;
+
 use super::*;
 
 fn operations(cluster: &Cluster) -> Vec<Op> {
@@ -27,6 +29,10 @@ fn operations(cluster: &Cluster) -> Vec<Op> {
         steer(ServiceAction::Restart { seen: 0 }),
         steer(ServiceAction::Stop),
         steer(ServiceAction::Start),
+        steer(ServiceAction::RemoveRun {
+            run: 1,
+            removal: Removal::Background,
+        }),
     ]
 }
 

@@ -1,25 +1,52 @@
 //! LimitRanges: default resources of containers, and bounds on containers, pods and claims.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use swarmr_kube_model::k8s::{self, Bound};
 use swarmr_kube_model::quantity::Quantity;
-use swarmr_kube_model::{Kind, Status};
+use swarmr_kube_model::quota::format_bytes;
+use swarmr_kube_model::{FieldError, Kind, Resource, Status};
 
 use crate::lowering::Lowering;
 use crate::workload;
 
-/// The bounds that an object breaks.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", .0.join("; "))]
-pub(crate) struct Violations(Vec<String>);
+/// Errors show a ratio with six decimals.
+const MICROS: i128 = 1_000_000;
+
+/// The reasons for which LimitRanges refuse an object.
+#[derive(Debug, Default)]
+pub(crate) struct Violations {
+    /// The requests that exceed a default limit. Their paths are relative to the pod's spec.
+    invalid: Vec<FieldError>,
+    /// The broken bounds.
+    broken: Vec<String>,
+}
 
 impl Violations {
-    fn check(broken: Vec<String>) -> Result<(), Self> {
-        if broken.is_empty() {
+    fn check(self) -> Result<(), Self> {
+        if self.invalid.is_empty() && self.broken.is_empty() {
             Ok(())
         } else {
-            Err(Self(broken))
+            Err(self)
         }
+    }
+
+    /// Returns Kubernetes' error. It validates a pod with its defaults before it checks the bounds.
+    pub(crate) fn into_status(mut self, resource: &Resource, name: &str, pod_path: &str) -> Status {
+        if !self.invalid.is_empty() {
+            for error in &mut self.invalid {
+                error.path = format!("{pod_path}.{}", error.path);
+            }
+            return Status::invalid(resource, name, self.invalid);
+        }
+        let mut seen = BTreeSet::new();
+        self.broken.retain(|it| seen.insert(it.clone()));
+        let why = match self.broken.as_slice() {
+            [only] => only.clone(),
+            all => format!("[{}]", all.join(", ")),
+        };
+        Status::forbidden(resource, name, why)
     }
 }
 
@@ -63,21 +90,39 @@ pub(crate) fn apply_to_pod(
     }
     let pod = k8s::PodSpec::new(pod);
     let mut broken = Vec::new();
-    for container in pod.all_containers() {
+    for container in pod.containers().chain(pod.init_containers()) {
         let amount = |bound, name: &str| container.resources().list(bound).get(name).milli();
         broken.extend(limits(&ranges, "Container").flat_map(|it| violations(it, &amount)));
-        for (name, request) in container.resources().requests().iter() {
-            if amount(Bound::Limit, name).is_some_and(|limit| request.milli() > Some(limit)) {
-                let container = container.name();
-                broken.push(format!(
-                    "the {name} request of container {container} exceeds its default limit"
-                ));
-            }
-        }
     }
     let total = |bound, name: &str| pod_total(pod, bound, name);
     broken.extend(limits(&ranges, "Pod").flat_map(|it| violations(it, &total)));
-    Violations::check(broken)
+    let mut invalid = requests_above_limits("containers", pod.containers());
+    invalid.extend(requests_above_limits(
+        "initContainers",
+        pod.init_containers(),
+    ));
+    Violations { invalid, broken }.check()
+}
+
+fn requests_above_limits(
+    list: &str,
+    containers: k8s::List<'_, k8s::Container<'_>>,
+) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (index, container) in containers.enumerate() {
+        for (name, request) in container.resources().requests().iter() {
+            let limit = container.resources().limits().get(name);
+            if limit.is_set() && request.milli() > limit.milli() {
+                let path = format!("{list}[{index}].resources.requests");
+                let why = format!(
+                    "must be less than or equal to {name} limit of {}",
+                    limit.as_str()
+                );
+                errors.push(FieldError::invalid(path, request.json(), why));
+            }
+        }
+    }
+    errors
 }
 
 pub(super) fn check_claim(
@@ -89,7 +134,11 @@ pub(super) fn check_claim(
     let amount = |_, name: &str| claim.spec().resources().requests().get(name).milli();
     let ranges = lowering.objects(Kind::LimitRange, &namespace);
     let broken = limits(&ranges, "PersistentVolumeClaim").flat_map(|it| violations(it, &amount));
-    Violations::check(broken.collect()).map_err(|it| lowering.forbidden(it.to_string()))
+    let violations = Violations {
+        broken: broken.collect(),
+        ..Violations::default()
+    };
+    (violations.check()).map_err(|it| it.into_status(lowering.resource, &lowering.name, "spec"))
 }
 
 fn fill(container: &mut Value, bound: Bound, defaults: k8s::ResourceList<'_>) {
@@ -144,12 +193,14 @@ fn violations(
             bound
         };
         let found = match amount(bound, name) {
-            None => format!("no {what} is specified"),
-            Some(milli) if name == "cpu" => format!("{what} is {}", Quantity::from_milli(milli)),
-            Some(milli) => format!("{what} is {}", Quantity::from_bytes(milli / 1000)),
+            None => format!(".  No {what} is specified"),
+            Some(milli) if name == "cpu" => {
+                format!(", but {what} is {}", Quantity::from_milli(milli))
+            }
+            Some(milli) => format!(", but {what} is {}", format_bytes(milli / 1000)),
         };
         format!(
-            "{extreme} {name} usage per {kind} is {}, but {found}",
+            "{extreme} {name} usage per {kind} is {}{found}",
             allowed.as_str()
         )
     };
@@ -165,16 +216,26 @@ fn violations(
         }
     }
     for (name, ratio) in limit.max_limit_request_ratio().iter() {
-        let amounts = amount(Bound::Limit, name).zip(amount(Bound::Request, name));
-        let allowed = i128::from(ratio.milli().unwrap_or(0));
-        if amounts
-            .is_none_or(|(limit, request)| i128::from(limit) * 1000 > i128::from(request) * allowed)
-        {
-            broken.push(format!(
-                "{name} max limit to request ratio per {kind} is {}, which needs a limit and a large enough request",
-                ratio.as_str()
-            ));
-        }
+        let [request, limit] =
+            [Bound::Request, Bound::Limit].map(|it| i128::from(amount(it, name).unwrap_or(0)));
+        let found = if request == 0 {
+            "no request is specified or request is 0".to_owned()
+        } else if limit == 0 {
+            "no limit is specified or limit is 0".to_owned()
+        } else if limit * 1000 > request * i128::from(ratio.milli().unwrap_or(0)) {
+            let micros = (limit * MICROS + request / 2) / request;
+            format!(
+                "provided ratio is {}.{:06}",
+                micros / MICROS,
+                micros % MICROS
+            )
+        } else {
+            continue;
+        };
+        broken.push(format!(
+            "{name} max limit to request ratio per {kind} is {}, but {found}",
+            ratio.as_str()
+        ));
     }
     broken
 }

@@ -2,18 +2,18 @@
 //! objects are checked when one is written.
 
 use serde_json::Value;
-use swarmr_kube_model::k8s;
-use swarmr_kube_model::quantity::Quantity;
+use swarmr_kube_model::k8s::{self, Bound};
+pub(crate) use swarmr_kube_model::quota::Tracked;
+use swarmr_kube_model::quota::{self, Demand, Excess};
 use swarmr_kube_model::{Kind, Status};
-use swarmr_spec::namespace::{Quota, QuotaResource};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::namespace::{NamespaceSpec, Quota, QuotaResource};
+use swarmr_state::{NamespaceUsage, State};
 
 use super::namespace;
 use crate::json::name_of;
 use crate::lowering::Lowering;
-use crate::pod::resources::nano_cpus;
 
-const CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
-const CLAIMS: &str = "persistentvolumeclaims";
 const OF_PODS: [QuotaResource; 5] = [
     QuotaResource::Cpu,
     QuotaResource::Memory,
@@ -22,157 +22,120 @@ const OF_PODS: [QuotaResource; 5] = [
     QuotaResource::Tasks,
 ];
 
-/// How a key of `spec.hard` is enforced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tracked<'a> {
-    Native(QuotaResource),
-    /// A sum over the documents of a resource, or only over the claims of one class.
-    Documents {
-        resource: &'a str,
-        class: Option<&'a str>,
-        measure: Measure,
-    },
-    /// Nothing that uses it can be created.
-    Unused,
-    Ignored,
-    Unsupported,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Measure {
-    Count,
-    Storage,
-    LoadBalancers,
-    NodePorts,
-}
-
-impl<'a> Tracked<'a> {
-    pub(crate) fn of(key: &'a str) -> Self {
-        let (class, key) = match key.split_once(CLASS_INFIX) {
-            Some((class, rest)) => (Some(class), rest),
-            None => (None, key),
-        };
-        let documents = |resource, measure| Self::Documents {
-            resource,
-            class,
-            measure,
-        };
-        match key {
-            "requests.storage" => documents(CLAIMS, Measure::Storage),
-            CLAIMS => documents(CLAIMS, Measure::Count),
-            _ if class.is_some() => Self::Unsupported,
-            "cpu" | "requests.cpu" => Self::Native(QuotaResource::Cpu),
-            "memory" | "requests.memory" => Self::Native(QuotaResource::Memory),
-            "limits.cpu" => Self::Native(QuotaResource::LimitCpu),
-            "limits.memory" => Self::Native(QuotaResource::LimitMemory),
-            "pods" | "count/pods" => Self::Native(QuotaResource::Tasks),
-            "configmaps" | "resourcequotas" | "secrets" | "services" => {
-                documents(key, Measure::Count)
-            }
-            "services.loadbalancers" => documents("services", Measure::LoadBalancers),
-            "services.nodeports" => documents("services", Measure::NodePorts),
-            "replicationcontrollers" => Self::Unused,
-            "count/replicasets.apps" | "count/controllerrevisions.apps" => Self::Ignored,
-            _ if key.ends_with("ephemeral-storage") => Self::Ignored,
-            _ if key.contains("hugepages-") => Self::Unused,
-            _ => match key.strip_prefix("count/") {
-                Some(resource) => documents(resource, Measure::Count),
-                None => Self::Unsupported,
-            },
-        }
-    }
-}
-
-impl Measure {
-    fn of(self, object: &Value) -> i64 {
-        let service = k8s::Service::new(object).spec();
-        match self {
-            Self::Count => 1,
-            Self::Storage => {
-                let requests = k8s::PersistentVolumeClaim::new(object)
-                    .spec()
-                    .resources()
-                    .requests();
-                requests.get("storage").whole().unwrap_or(0)
-            }
-            Self::LoadBalancers => (service.type_() == "LoadBalancer").into(),
-            Self::NodePorts => service
-                .ports()
-                .map(|it| i64::from(it.node_port().is_some()))
-                .sum(),
-        }
-    }
-
-    fn format(self, amount: i64) -> String {
-        match self {
-            Self::Storage => Quantity::from_bytes(amount).to_string(),
-            _ => amount.to_string(),
-        }
-    }
-}
-
 /// Refuses a write that takes a sum above a quota. One that does not raise it is always accepted.
 pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
-    let stored = lowering.stored();
+    let exists = lowering.stored().is_some()
+        || quota::built_in_name(lowering.resource.key()) == Some(&lowering.name);
     let can_grow = matches!(
         lowering.resource.kind,
         Kind::Service | Kind::PersistentVolumeClaim
     );
-    if namespace.is_empty() || (stored.is_some() && !can_grow) {
+    if namespace.is_empty() || (exists && !can_grow) {
         return Ok(());
     }
-    for quota in lowering.stored_documents(Kind::ResourceQuota.key(), &namespace) {
-        let quota = quota.json();
-        for (key, limit) in k8s::ResourceQuota::new(&quota).spec().hard().iter() {
-            let Tracked::Documents {
-                resource,
-                class,
-                measure,
-            } = Tracked::of(key)
-            else {
-                continue;
-            };
-            if resource != lowering.resource.key() {
-                continue;
-            }
-            let amount = |it: &Value| match class {
-                Some(class)
-                    if k8s::PersistentVolumeClaim::new(it)
-                        .spec()
-                        .storage_class_name()
-                        != Some(class) =>
-                {
-                    0
-                }
-                _ => measure.of(it),
-            };
-            let more = amount(object) - stored.map_or(0, |it| amount(&it.json()));
-            if more <= 0 {
-                continue;
-            }
-            let documents = lowering.stored_documents(resource, &namespace).into_iter();
-            let is_plain_count = measure == Measure::Count && class.is_none();
-            let amounts = documents.map(|it| {
-                if is_plain_count {
-                    1
-                } else {
-                    amount(&it.json())
-                }
-            });
-            let used = amounts.fold(0, i64::saturating_add);
-            if Some(used.saturating_add(more)) > limit.whole() {
-                return Err(lowering.forbidden(format!(
-                    "exceeded quota: {}, requested: {key}={}, used: {key}={}, limited: {key}={}",
-                    name_of(&quota),
-                    measure.format(more),
-                    measure.format(used),
-                    limit.as_str()
-                )));
-            }
+    for document in lowering.stored_documents(Kind::ResourceQuota.key(), &namespace) {
+        let json = document.json();
+        let hard = k8s::ResourceQuota::new(&json).spec().hard().iter();
+        let excesses = hard.filter_map(|(key, limit)| excess(lowering, object, key, limit));
+        let excesses = Vec::from_iter(excesses);
+        if !excesses.is_empty() {
+            return Err(lowering.forbidden(quota::exceeded(name_of(&json), &excesses)));
         }
     }
     Ok(())
+}
+
+/// Returns how the write of `object` exceeds one entry of a quota, if it does.
+fn excess(
+    lowering: &mut Lowering<'_>,
+    object: &Value,
+    key: &str,
+    limit: k8s::Quantity<'_>,
+) -> Option<Excess> {
+    let Tracked::Documents {
+        resource,
+        class,
+        measure,
+    } = Tracked::of(key)
+    else {
+        return None;
+    };
+    if resource != lowering.resource.key() {
+        return None;
+    }
+    let before = lowering
+        .stored()
+        .map_or(0, |it| measure.of(&it.json(), class));
+    let more = Some(measure.of(object, class) - before).filter(|it| *it > 0)?;
+    let namespace = lowering.namespace.clone();
+    let documents = lowering.stored_documents(resource, &namespace).into_iter();
+    let built_in = quota::built_in_name(resource);
+    let others = documents.filter(|it| built_in != Some(&it.key.name));
+    let used = measure.sum(others, |it| it.json(), class) + i64::from(built_in.is_some());
+    (Some(used.saturating_add(more)) > limit.whole()).then(|| Excess {
+        key: key.to_owned(),
+        requested: measure.format(more),
+        used: measure.format(used),
+        limit: limit.as_str().to_owned(),
+    })
+}
+
+/// Describes the quota that one more pod of `spec` would exceed.
+pub(crate) fn exceeded_by_pod(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let wait = state.quota_wait(spec)?;
+    let used = state.namespace_usage(&wait.namespace);
+    let requested = NamespaceUsage::of_task(spec);
+    let demand = |resource| {
+        Some(Demand {
+            resource,
+            requested: requested.amount(resource)?,
+            used: used.amount(resource)?,
+        })
+    };
+    let mut quotas = state.documents(Kind::ResourceQuota.key(), Some(&wait.namespace));
+    quotas
+        .find_map(|it| quota::exceeded_by_pod(k8s::ResourceQuota::new(&it.json()), demand))
+        .or_else(|| Some(demand(wait.resource)?.exceeded(&wait.namespace, wait.limit)))
+}
+
+/// Describes the requests and limits that a pod's containers lack for a quota to count them.
+pub(crate) fn missing_resources(
+    state: &State,
+    namespace: &NamespaceSpec,
+    pod: k8s::PodSpec<'_>,
+) -> String {
+    let entry = |key: &str| {
+        let (bound, name) = match Tracked::of(key) {
+            Tracked::Native(QuotaResource::Cpu) => (Bound::Request, "cpu"),
+            Tracked::Native(QuotaResource::Memory) => (Bound::Request, "memory"),
+            Tracked::Native(QuotaResource::LimitCpu) => (Bound::Limit, "cpu"),
+            Tracked::Native(QuotaResource::LimitMemory) => (Bound::Limit, "memory"),
+            _ => return None,
+        };
+        let is_missing = |it: &k8s::Container<'_>| {
+            matches!(it.resources().list(bound).get(name).as_str(), "" | "0")
+        };
+        let mut names = Vec::from_iter(pod.all_containers().filter(is_missing).map(|it| it.name()));
+        names.sort_unstable();
+        (!names.is_empty()).then(|| format!("{key} for: {}", names.join(",")))
+    };
+    let mut quotas = state.documents(Kind::ResourceQuota.key(), Some(&namespace.name));
+    let found = quotas.find_map(|document| {
+        let json = document.json();
+        let hard = k8s::ResourceQuota::new(&json).spec().hard().iter();
+        let entries = Vec::from_iter(hard.filter_map(|(key, _)| entry(key)));
+        (!entries.is_empty()).then_some((&document.key.name, entries))
+    });
+    let (name, mut entries) = found.unwrap_or_else(|| {
+        let limited = OF_PODS
+            .into_iter()
+            .filter(|it| namespace.quota.limit(*it).is_some());
+        let entries = limited.filter_map(|it| entry(&quota::native_key(it)));
+        (&namespace.name, entries.collect())
+    });
+    entries.sort_unstable();
+    format!("failed quota: {name}: must specify {}", entries.join("; "))
 }
 
 /// Returns the lowest limit that any of the quotas puts on a resource, in its native unit.
@@ -180,10 +143,9 @@ fn lowest(quotas: &[Value], resource: QuotaResource) -> Option<i64> {
     let limits = quotas
         .iter()
         .flat_map(|it| k8s::ResourceQuota::new(it).spec().hard().iter());
-    let limits = limits.filter(|(key, _)| Tracked::of(key) == Tracked::Native(resource));
-    let is_cpu = matches!(resource, QuotaResource::Cpu | QuotaResource::LimitCpu);
     limits
-        .filter_map(|(_, it)| if is_cpu { nano_cpus(it) } else { it.whole() })
+        .filter(|(key, _)| Tracked::of(key) == Tracked::Native(resource))
+        .filter_map(|(_, it)| quota::native_limit(resource, it))
         .min()
 }
 

@@ -119,3 +119,27 @@ fn a_cron_job_is_a_scheduled_job() {
         (Concurrency::Allow, Some(4), true)
     );
 }
+
+#[test]
+fn a_cron_job_with_limits_per_index_has_no_default_backoff_limit() {
+    let mut cluster = Cluster::new();
+    let job = job(json!({
+        "completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 1, "ttlSecondsAfterFinished": 5,
+    }));
+    let spec = json!({"schedule": "@daily", "jobTemplate": {"spec": job}});
+    cluster.create(Kind::CronJob, object("nightly", json!({"spec": spec})));
+    let spec = cluster.spec("nightly");
+    assert_eq!(
+        spec.workload().unwrap().job.unwrap().backoff_limit,
+        u64::MAX
+    );
+    assert_eq!(spec.job_policy().time_to_live, Some(Nanos::from_secs(5)));
+}
+
+#[test]
+fn parallelism_without_completions_is_a_work_queue() {
+    let mut cluster = Cluster::new();
+    let spec = job(json!({"parallelism": 3}));
+    let lowered = cluster.create(Kind::Job, object("work", json!({"spec": spec})));
+    assert!(lowered.warnings.is_empty() && cluster.spec("work").job_policy().work_queue);
+}

@@ -8,12 +8,14 @@ use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::kubernetes::JobLimits;
 
 use super::{Subject, references, replicated};
-use crate::cluster::limit_range;
+use crate::cluster::{limit_range, quota};
 use crate::json::{changes, seconds};
 use crate::lowering::Lowering;
 use crate::pod::account::Account;
+use crate::pod::node_selection;
 
-const DEADLINE: &str = "activeDeadlineSeconds";
+/// The fields that can change without replacing the pod.
+const MUTABLE: [&str; 2] = ["activeDeadlineSeconds", "tolerations"];
 
 /// Fills in what Kubernetes' admission adds to a new pod, or refuses a change of an existing one.
 pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), Status> {
@@ -24,7 +26,7 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), 
     let mut pod = k8s::Pod::edit(pod);
     let mut spec = pod.spec();
     limit_range::apply_to_pod(lowering, &namespace, spec.json())
-        .map_err(|why| lowering.forbidden(why.to_string()))?;
+        .map_err(|it| it.into_status(lowering.resource, &lowering.name, "spec"))?;
     let written = k8s::PodSpec::new(spec.json());
     let account = Account::name_in(written).to_owned();
     let class = references::priority_class(lowering, written).unwrap_or_default();
@@ -50,7 +52,10 @@ fn check_unchanged(lowering: &Lowering<'_>, mut stored: Value, pod: &Value) -> R
         k8s::Object::new(&stored).spec(),
         k8s::Object::new(pod).spec(),
     );
-    match changed.into_iter().find(|(name, _)| *name != DEADLINE) {
+    match changed
+        .into_iter()
+        .find(|(name, _)| !MUTABLE.contains(name))
+    {
         Some((name, _)) => Err(lowering.refused(
             format!("spec.{name}"),
             "a pod cannot change after it is created; use kubectl replace --force, or a Deployment",
@@ -69,6 +74,7 @@ pub(super) fn apply(
     spec.labels = metadata.labels().to_labels();
     let extension = spec.swarmr.get_or_insert_default();
     extension.replace_after = Some(ReplaceAfter::Never);
+    extension.tolerations = node_selection::tolerations(subject.template().spec());
     if let Some(workload) = &mut extension.kubernetes {
         workload.annotations = metadata.annotations().to_labels();
         workload.job =
@@ -80,12 +86,8 @@ pub(super) fn apply(
                 }
             });
     }
-    match lowering
-        .state
-        .quota_wait(spec)
-        .filter(|_| subject.service.is_none())
-    {
-        Some(wait) => Err(subject.forbidden(format!("exceeded quota: {wait}"))),
+    match quota::exceeded_by_pod(lowering.state, spec).filter(|_| subject.service.is_none()) {
+        Some(why) => Err(subject.forbidden(why)),
         None => Ok(()),
     }
 }

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use swarmr_kube_model::k8s::{self, Bound};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
-use swarmr_spec::namespace::{NamespaceSpec, QuotaResource};
+use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_state::{Service, State};
 
 use super::{Subject, claims, references, service_name};
-use crate::cluster::limit_range;
+use crate::cluster::{limit_range, quota};
 use crate::lowering::Lowering;
 use crate::pod::Pod;
 use crate::pod::account::Account;
@@ -137,7 +137,7 @@ fn lower_again(
         namespace,
         k8s::PodTemplateSpec::edit(parsed).spec().json(),
     )
-    .map_err(|why| subject.forbidden(why.to_string()))?;
+    .map_err(|it| it.into_status(subject.resource(), subject.name(), subject.pod_path()))?;
     let parsed = k8s::PodTemplateSpec::new(parsed);
     let pod = Pod {
         namespace,
@@ -179,7 +179,10 @@ fn lower_again(
     if let Some(namespace) = state.namespace(namespace) {
         namespace.spec.apply_defaults(&mut spec);
         check_standards(lowering, subject, &namespace.spec, &pod)?;
-        check_counted_resources(subject, &namespace.spec, &spec, pod.spec)?;
+        if !namespace.spec.missing_resources(&spec).is_empty() {
+            let why = quota::missing_resources(state, &namespace.spec, pod.spec);
+            return Err(subject.forbidden(why));
+        }
     }
     Ok(spec)
 }
@@ -211,37 +214,6 @@ fn check_standards(
         lowering.notice(format!("would violate {violation}"));
     }
     Ok(())
-}
-
-/// Refuses containers that would not count against the namespace's quota.
-fn check_counted_resources(
-    subject: &Subject<'_>,
-    namespace: &NamespaceSpec,
-    spec: &ServiceSpec,
-    pod: k8s::PodSpec<'_>,
-) -> Result<(), Status> {
-    if namespace.missing_resources(spec).is_empty() {
-        return Ok(());
-    }
-    let mut missing = Vec::new();
-    for (counted, bound, resource) in [
-        (QuotaResource::LimitCpu, Bound::Limit, "cpu"),
-        (QuotaResource::LimitMemory, Bound::Limit, "memory"),
-        (QuotaResource::Cpu, Bound::Request, "cpu"),
-        (QuotaResource::Memory, Bound::Request, "memory"),
-    ] {
-        let is_missing = |it: &k8s::Container<'_>| {
-            matches!(it.resources().list(bound).get(resource).as_str(), "" | "0")
-        };
-        let names = Vec::from_iter(pod.all_containers().filter(is_missing).map(|it| it.name()));
-        if namespace.quota.limit(counted).is_some() && !names.is_empty() {
-            missing.push(format!("{bound}s.{resource} for: {}", names.join(",")));
-        }
-    }
-    Err(subject.forbidden(format!(
-        "failed quota: must specify {}; set them, or give the namespace a LimitRange with defaults",
-        missing.join("; ")
-    )))
 }
 
 /// Hashes a template with FNV-1a. The keys of its JSON are sorted, so equal templates have one text.

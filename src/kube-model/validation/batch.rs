@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use super::job_policy::{self, MAX_INDEXES};
 use super::{pod, workload};
 use crate::json::{entries, same_except, text};
 
 const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
-const MAX_INDEXES: i64 = 100_000;
 
 pub(super) fn job(job: Cursor<'_, '_>, old: Option<&Value>) {
     let spec = job.get("spec");
@@ -66,6 +66,7 @@ fn job_spec(spec: Cursor<'_, '_>) {
                 "must be less than or equal to {MAX_INDEXES} when completion mode is Indexed"
             ));
         }
+        job_policy::index_policies(spec);
     } else {
         for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
             if spec.has(name) {
@@ -73,6 +74,7 @@ fn job_spec(spec: Cursor<'_, '_>) {
             }
         }
     }
+    job_policy::failure_policy(spec);
     pod::template(spec.get("template"), &[]);
     let restart = spec.get("template.spec.restartPolicy");
     match restart.text() {

@@ -1,56 +1,69 @@
-//! The usage of ResourceQuotas.
+//! The usage of ResourceQuotas, and the errors of pods that wait for one.
 
 use serde_json::{Value, json};
-use swarmr_kube_model::Kind;
-use swarmr_kube_model::k8s;
-use swarmr_state::{Document, NamespaceUsage, State};
+use swarmr_kube_model::quota::{self, Demand, Tracked};
+use swarmr_kube_model::{Kind, Status, k8s};
+use swarmr_state::objects::task::Waiting;
+use swarmr_state::{Document, NamespaceUsage, State, Task};
 
 use crate::delta::{Delta, Key, key_of};
 use crate::json::{self};
 
 /// Returns the resource whose documents count against a quota's entry, if any do.
 fn counted_resource(entry: &str) -> Option<&str> {
-    match entry.strip_prefix("count/").unwrap_or(entry) {
-        "pods" => None,
-        "requests.storage" => Some(Kind::PersistentVolumeClaim.key()),
-        "services.loadbalancers" | "services.nodeports" => Some(Kind::Service.key()),
-        resource => Some(resource),
+    match Tracked::of(entry) {
+        Tracked::Documents { resource, .. } => Some(resource),
+        _ => None,
     }
 }
 
-fn used(state: &State, namespace: &str, usage: &NamespaceUsage, entry: &str) -> Value {
-    let documents = counted_resource(entry).into_iter();
-    let documents = documents.flat_map(|it| state.documents(it, Some(namespace)));
-    let count = match entry {
-        "cpu" | "requests.cpu" => return json::cpu(usage.nano_cpus),
-        "limits.cpu" => return json::cpu(usage.limit_nano_cpus),
-        "memory" | "requests.memory" => return json::bytes(usage.memory_bytes),
-        "limits.memory" => return json::bytes(usage.limit_memory_bytes),
-        "pods" | "count/pods" => return usage.tasks.to_string().into(),
-        "requests.storage" => {
-            let sizes = documents.filter_map(|it| {
-                let claim = it.json();
-                k8s::PersistentVolumeClaim::new(&claim)
-                    .spec()
-                    .resources()
-                    .requests()
-                    .get("storage")
-                    .whole()
-            });
-            return json::bytes(sizes.fold(0, i64::saturating_add));
+fn used(state: &State, namespace: &str, usage: &NamespaceUsage, entry: &str) -> String {
+    match Tracked::of(entry) {
+        Tracked::Native(resource) => {
+            quota::format_native(resource, usage.amount(resource).unwrap_or(0))
         }
-        "services.loadbalancers" => documents
-            .filter(|it| k8s::Service::new(&it.json()).spec().type_() == "LoadBalancer")
-            .count(),
-        "services.nodeports" => documents.map(|it| node_ports(&it.json())).sum(),
-        _ => documents.count(),
-    };
-    count.to_string().into()
+        Tracked::Documents {
+            resource,
+            class,
+            measure,
+        } => {
+            let built_in = quota::built_in_name(resource);
+            let documents = state.documents(resource, Some(namespace));
+            let others = documents.filter(|it| built_in != Some(&it.key.name));
+            measure
+                .format(measure.sum(others, |it| it.json(), class) + i64::from(built_in.is_some()))
+        }
+        _ => "0".to_owned(),
+    }
 }
 
-fn node_ports(service: &Value) -> usize {
-    let ports = k8s::Service::new(service).spec().ports();
-    ports.filter(|it| it.node_port().is_some()).count()
+/// Returns the error with which Kubernetes would refuse the pod of a task that waits for quota.
+pub(crate) fn refusal(state: &State, task: &Task) -> Option<String> {
+    let Waiting::Quota(wait) = task.waiting.as_deref()? else {
+        return None;
+    };
+    let recorded = Demand {
+        resource: wait.resource,
+        requested: wait.needed,
+        used: wait.used,
+    };
+    let used = state.namespace_usage(&wait.namespace);
+    let requested = NamespaceUsage::of_task(state.spec_of(task)?);
+    let demand = |resource| {
+        if resource == recorded.resource {
+            return Some(recorded);
+        }
+        Some(Demand {
+            resource,
+            requested: requested.amount(resource)?,
+            used: used.amount(resource)?,
+        })
+    };
+    let mut quotas = state.documents(Kind::ResourceQuota.key(), Some(&wait.namespace));
+    let why = quotas
+        .find_map(|it| quota::exceeded_by_pod(k8s::ResourceQuota::new(&it.json()), demand))
+        .unwrap_or_else(|| recorded.exceeded(&wait.namespace, wait.limit));
+    Some(Status::forbidden(Kind::Pod.resource(), &state.pod_name(task), why).message)
 }
 
 /// Returns the last log index at which any of the documents changed that a quota counts.

@@ -1,15 +1,17 @@
 //! The status of Jobs and CronJobs, and the Jobs that represent a CronJob's runs.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::Timestamp;
+use swarmr_spec::job_policy::IndexRange;
 use swarmr_spec::kubernetes::WorkloadKind;
-use swarmr_state::objects::job::{Cause, End, Outcome, Run};
-use swarmr_state::objects::task::TaskState;
-use swarmr_state::{Service, State, run_job_name, run_job_uid};
+use swarmr_state::objects::job::{Cause, End, Outcome, Removal, Run};
+use swarmr_state::objects::job_tally::Tally;
+use swarmr_state::{Service, State, Task, run_job_name, run_job_uid};
 
 use super::replicas::{is_active, is_ready};
 use super::service_of;
@@ -18,6 +20,16 @@ use crate::pod::template::pod_template;
 
 pub(super) fn newest_run(service: &Service) -> Option<(&Service, &Run)> {
     Some((service, service.job.as_ref()?.runs().next_back()?))
+}
+
+fn tasks_of<'a>(
+    state: &'a State,
+    service: &Service,
+    run: &Run,
+) -> impl Iterator<Item = &'a Task> + use<'a> {
+    let number = run.number;
+    let tasks = state.tasks_of(service.id).map(Arc::as_ref);
+    tasks.filter(move |it| it.slot.run() == Some(number))
 }
 
 /// Returns the runs that appear as Jobs, and so keep their finished pods.
@@ -34,6 +46,10 @@ pub(crate) fn shown_runs<'a>(state: &State, service: &'a Service) -> Vec<&'a Run
     let mut successes_left = json::number(spec.successful_jobs_history_limit());
     let mut failures_left = json::number(spec.failed_jobs_history_limit());
     let newest_first = job.runs().rev().filter(|run| {
+        if let Some(removal) = run.removal {
+            let mut tasks = tasks_of(state, service, run);
+            return removal == Removal::Foreground && tasks.any(|it| !it.has_ended());
+        }
         let left = match run.end.as_ref().map(|it| it.outcome) {
             None => return true,
             Some(Outcome::Replaced) => return false,
@@ -90,7 +106,17 @@ pub(super) fn of_cron_job(state: &State, key: (&str, &str)) -> Option<Value> {
             .annotations()
             .insert("batch.kubernetes.io/cronjob-scheduled-timestamp", stamp(at));
     }
+    if let Some(end) = run.removal.and(run.end.as_ref()) {
+        metadata.deletion_timestamp().set(stamp(end.at));
+        metadata.deletion_grace_period_seconds().set(0);
+        metadata.finalizers().set(json!(["foregroundDeletion"]));
+    }
     complete(Kind::Job.resource(), &mut object, None);
+    if !k8s::metadata(&object).labels().is_set() {
+        let labels = k8s::Job::new(&object).spec().template().metadata().labels();
+        let labels = labels.json().clone();
+        k8s::Job::edit(&mut object).metadata().labels().set(labels);
+    }
     let status = status(state, k8s::Job::new(&object), Some((service, run)));
     k8s::Job::edit(&mut object).status().set(status);
     json::set_version(
@@ -101,57 +127,71 @@ pub(super) fn of_cron_job(state: &State, key: (&str, &str)) -> Option<Value> {
 }
 
 pub(super) fn status(state: &State, job: k8s::Job<'_>, run: Option<(&Service, &Run)>) -> Value {
-    let [mut active, mut ready, mut terminating, mut failed] = [0_u64; 4];
-    let mut completed = BTreeSet::new();
-    let tasks = run.into_iter().flat_map(|(service, run)| {
-        let tasks = state.tasks_of(service.id);
-        tasks.filter(|it| it.slot.run() == Some(run.number))
-    });
-    for task in tasks {
+    let [mut active, mut ready, mut terminating] = [0_u64; 3];
+    let mut is_stopping = false;
+    for task in run
+        .into_iter()
+        .flat_map(|(service, run)| tasks_of(state, service, run))
+    {
+        let is_terminating = !task.is_wanted() && !task.has_ended();
         active += u64::from(is_active(task));
         ready += u64::from(is_ready(state, task));
-        terminating += u64::from(!task.is_wanted() && !task.has_ended());
-        failed += u64::from(task.has_failed());
-        if task.status.state == TaskState::Complete {
-            completed.insert(task.slot);
-        }
+        terminating += u64::from(is_terminating);
+        is_stopping |= is_terminating && state.is_on_live_node(task);
     }
+    let tally = run.map_or_else(Tally::default, |(service, run)| {
+        let spec = service.spec_at(run.spec_version).unwrap_or(&service.spec);
+        Tally::of(state, spec, run, tasks_of(state, service, run))
+    });
     let end = run.and_then(|it| it.1.end.as_ref());
     let end = end.filter(|it| it.outcome != Outcome::Replaced);
     let is_suspended = job.spec().suspend() == Some(true) && end.is_none();
-    let conditions = match end {
-        Some(end) => final_conditions(end),
-        None if is_suspended => {
-            let since = run.map_or_else(
-                || job.metadata().creation_timestamp().unwrap_or_default(),
-                |it| it.0.meta.updated_at,
-            );
-            vec![job_condition(
-                "Suspended",
-                since,
-                ("JobSuspended", "Job suspended"),
-            )]
-        }
-        None => Vec::new(),
-    };
+    let resumed_at =
+        run.and_then(|(service, run)| service.started_at.filter(|at| *at > run.started_at));
+    let mut conditions = Vec::new();
+    if is_suspended {
+        let since = run.map_or_else(
+            || job.metadata().creation_timestamp().unwrap_or_default(),
+            |it| it.0.meta.updated_at,
+        );
+        let why = ("JobSuspended", "Job suspended");
+        conditions.push(job_condition("Suspended", since, why));
+    } else if let Some(at) = resumed_at.filter(|at| end.is_none_or(|end| *at <= end.at)) {
+        let mut resumed = job_condition("Suspended", at, ("JobResumed", "Job resumed"));
+        k8s::JobCondition::edit(&mut resumed).status().set("False");
+        conditions.push(resumed);
+    }
+    if let Some(end) = end {
+        let [interim, terminal] = final_conditions(end);
+        conditions.push(interim);
+        // A client that sees the terminal condition may rely on the pods having stopped.
+        conditions.extend(Some(terminal).filter(|_| !is_stopping));
+    }
     let started_at = run
         .filter(|_| !is_suspended)
-        .map(|(service, run)| run.started_at.max(service.started_at.unwrap_or_default()));
+        .map(|it| resumed_at.unwrap_or(it.1.started_at));
+    let success = end.filter(|it| it.outcome == Outcome::Completed && !is_stopping);
     let is_indexed = job.spec().completion_mode() == Some("Indexed");
-    let indexes = completed.iter().filter_map(|it| it.number());
     let status = json!({
         "conditions": conditions,
         "startTime": started_at.map(stamp),
-        "completionTime": end.filter(|it| it.outcome == Outcome::Completed).map(|it| stamp(it.at)),
+        "completionTime": success.map(|it| stamp(it.at)),
         "active": active,
         "ready": ready,
         "terminating": terminating,
-        "succeeded": end.map_or(0, |it| it.completed).max(completed.len() as u64),
-        "failed": end.map_or(0, |it| it.failed).max(failed),
-        "completedIndexes": is_indexed.then(|| ranges(indexes)),
+        "succeeded": end.map_or(0, |it| it.completed).max(tally.completed.len() as u64),
+        "failed": end.map_or(0, |it| it.failed).max(tally.failed),
+        "completedIndexes": is_indexed.then(|| indexes(end.map(|it| &*it.completed_indexes), &tally.completed)),
         "uncountedTerminatedPods": {},
     });
-    compact(status, &["ready", "terminating", "uncountedTerminatedPods"])
+    let mut status = compact(status, &["ready", "terminating", "uncountedTerminatedPods"]);
+    if job.spec().backoff_limit_per_index().is_some() {
+        let failed = indexes(end.map(|it| &*it.failed_indexes), &tally.failed_indexes);
+        k8s::JobStatus::edit(&mut status)
+            .failed_indexes()
+            .set(failed);
+    }
+    status
 }
 
 fn job_condition(kind: &str, since: Timestamp, why: (&str, &str)) -> Value {
@@ -162,43 +202,48 @@ fn job_condition(kind: &str, since: Timestamp, why: (&str, &str)) -> Value {
     condition
 }
 
-fn final_conditions(end: &End) -> Vec<Value> {
-    let (kinds, why) = if end.outcome == Outcome::Completed {
-        let why = (
+/// Returns the condition that announces the end of a Job, and the one that follows it.
+fn final_conditions(end: &End) -> [Value; 2] {
+    let is_success = end.outcome == Outcome::Completed;
+    let why = match end.err.split_once(": ") {
+        Some(
+            why @ (
+                "PodFailurePolicy" | "MaxFailedIndexesExceeded" | "FailedIndexes" | "SuccessPolicy",
+                _,
+            ),
+        ) => why,
+        Some((reason @ "DeadlineExceeded", _)) => {
+            (reason, "Job was active longer than specified deadline")
+        }
+        _ if is_success => (
             "CompletionsReached",
             "Reached expected number of succeeded pods",
-        );
-        (["SuccessCriteriaMet", "Complete"], why)
-    } else if end.err.starts_with("DeadlineExceeded") {
-        let why = (
-            "DeadlineExceeded",
-            "Job was active longer than specified deadline",
-        );
-        (["FailureTarget", "Failed"], why)
-    } else {
-        let why = (
+        ),
+        _ => (
             "BackoffLimitExceeded",
             "Job has reached the specified backoff limit",
-        );
-        (["FailureTarget", "Failed"], why)
+        ),
     };
-    kinds.map(|kind| job_condition(kind, end.at, why)).into()
+    let kinds = if is_success {
+        ["SuccessCriteriaMet", "Complete"]
+    } else {
+        ["FailureTarget", "Failed"]
+    };
+    kinds.map(|kind| job_condition(kind, end.at, why))
 }
 
-/// Formats ascending numbers as in `1,3-5,7,8`: three or more in a row become a range.
-fn ranges(numbers: impl Iterator<Item = u64>) -> String {
-    let mut ranges: Vec<(u64, u64)> = Vec::new();
-    for number in numbers {
-        match ranges.last_mut() {
-            Some((_, last)) if *last + 1 == number => *last = number,
-            _ => ranges.push((number, number)),
-        }
-    }
-    let texts = ranges.into_iter().map(|(first, last)| match last - first {
-        0 => first.to_string(),
-        1 => format!("{first},{last}"),
-        _ => format!("{first}-{last}"),
-    });
+/// Formats the indexes that the end of a run has recorded, or else those that its tasks show, as in
+/// `1,3-5,7,8`: three or more in a row become a range.
+fn indexes(recorded: Option<&[IndexRange]>, counted: &BTreeSet<u64>) -> String {
+    let counted = IndexRange::covering(counted.iter().copied());
+    let ranges = recorded.filter(|it| !it.is_empty()).unwrap_or(&counted);
+    let texts = ranges
+        .iter()
+        .map(|IndexRange { first, last }| match last - first {
+            0 => first.to_string(),
+            1 => format!("{first},{last}"),
+            _ => format!("{first}-{last}"),
+        });
     Vec::from_iter(texts).join(",")
 }
 
@@ -232,11 +277,11 @@ pub(super) fn cron_job_status(service: Option<&Service>, namespace: &str) -> Val
 
 #[cfg(test)]
 mod tests {
-    use super::ranges;
+    use super::indexes;
 
     #[test]
     fn completed_indexes_are_compressed() {
-        assert_eq!(ranges([1, 3, 4, 5, 7, 8].into_iter()), "1,3-5,7,8");
-        assert_eq!(ranges([].into_iter()), "");
+        assert_eq!(indexes(None, &[1, 3, 4, 5, 7, 8].into()), "1,3-5,7,8");
+        assert_eq!(indexes(None, &[].into()), "");
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
 fn is_counted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let is_live = |run| reconciler.job.as_ref().is_some_and(|job| job.is_live(run));
     reconciler.semantics().limits_attempts_per_run
-        && task.ended_by_itself()
+        && (task.ended_by_itself() || task.deletion.is_some())
         && task.slot.run().is_some_and(is_live)
 }
 

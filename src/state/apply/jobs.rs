@@ -9,7 +9,7 @@ use swarmr_spec::{RequestId, Schedule, ServiceId, ServiceSpec, Timestamp};
 use super::Applied;
 use crate::State;
 use crate::command::Reply;
-use crate::objects::job::{Cause, Job, completed_by_run, records_kept};
+use crate::objects::job::{Cause, End, Job, Removal, completed_by_run, records_kept};
 use crate::objects::rejected::Rejected;
 use crate::objects::service::Service;
 
@@ -63,6 +63,34 @@ impl State {
         service.meta.write(index, at);
         self.put_service(index, service);
         Ok(Reply::Written { version: index })
+    }
+
+    /// Removes a run of a scheduled job from `service`. Returns whether that changed anything.
+    pub(super) fn remove_run(
+        &self,
+        service: &mut Service,
+        number: u64,
+        removal: Removal,
+        at: Timestamp,
+    ) -> Result<bool, Rejected> {
+        let name = service.name().to_owned();
+        let is_scheduled = service.spec.schedule().is_some();
+        let Some(job) = service.job.as_mut().filter(|_| is_scheduled) else {
+            let problem = "it has no schedule, so its runs cannot be removed".to_owned();
+            return Err(Rejected::NotNow { name, problem });
+        };
+        let run = job.run(number);
+        if run.is_none_or(|it| it.removal == Some(Removal::Background)) {
+            return Ok(false);
+        }
+        let completed = completed_by_run(self.tasks_of(service.id));
+        let stopped = End {
+            err: "its Job was deleted".to_owned(),
+            ..End::replaced(at, completed.get(&number).copied().unwrap_or(0))
+        };
+        job.remove_run(number, removal, stopped);
+        write(job, &service.spec);
+        Ok(true)
     }
 
     /// Applies the planner's decision about a job's runs. Returns `false` and changes nothing if

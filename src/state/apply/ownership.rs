@@ -49,6 +49,7 @@ impl State {
                     (spec_of(*id).filter(|it| !rolls(it)), "replace --force")
                 }
                 ServiceAction::RollBackTo { .. } => (spec_of(*id), "rollout undo"),
+                ServiceAction::RemoveRun { .. } => (spec_of(*id), "delete"),
                 ServiceAction::Pause => (spec_of(*id), "rollout pause"),
                 ServiceAction::Resume | ServiceAction::Promote { .. } => {
                     (spec_of(*id), "rollout resume")
@@ -111,13 +112,7 @@ impl State {
             Kind::SelectorService => ("services", short.strip_suffix(".lb").unwrap_or(short)),
             Kind::NetworkPolicy => ("networkpolicies.networking.k8s.io", short),
             _ => match short.strip_prefix("pvc-") {
-                Some(claim)
-                    if self
-                        .document(&DocumentKey::new(CLAIMS, namespace, claim))
-                        .is_some() =>
-                {
-                    (CLAIMS, claim)
-                }
+                Some(claim) if self.local_claim(name).is_some() => (CLAIMS, claim),
                 _ => return Ok(()),
             },
         };

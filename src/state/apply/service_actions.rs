@@ -40,6 +40,9 @@ impl State {
             ServiceAction::EndSuspension => {
                 service.suspended_by.is_some() && start(&mut service, at)
             }
+            ServiceAction::RemoveRun { run, removal } => {
+                self.remove_run(&mut service, run, removal, at)?
+            }
             ServiceAction::RollBackTo { .. } => false,
         };
         if changed {

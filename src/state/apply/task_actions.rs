@@ -9,9 +9,10 @@ use swarmr_spec::{TaskId, Timestamp};
 use super::{Applied, not_found};
 use crate::State;
 use crate::command::Reply;
+use crate::objects::level::ClusterVersion;
 use crate::objects::pod::TaskMetadata;
 use crate::objects::rejected::{Kind, Rejected};
-use crate::objects::task::{DesiredState, Task, TaskState};
+use crate::objects::task::{Deletion, DesiredState, Task, TaskState};
 
 impl State {
     pub(super) fn remove_task(
@@ -40,7 +41,17 @@ impl State {
         } else {
             DesiredState::Remove
         };
+        let is_attempt = self.level() >= ClusterVersion::FOURTH
+            && task.slot.run().is_some()
+            && !task.has_ended();
+        let deletion = match task.desired {
+            DesiredState::Running if !respect_budget => Some(Deletion::Deleted),
+            // The planner may have begun to move it already.
+            DesiredState::Running | DesiredState::Shutdown => Some(Deletion::Evicted),
+            DesiredState::Ready | DesiredState::Remove => None,
+        };
         self.change_task(index, at, id, |task| {
+            task.deletion = task.deletion.or(deletion.filter(|_| is_attempt));
             task.desired = task.desired.max(desired);
             task.displaced = None;
             if is_abandoned {

@@ -155,6 +155,7 @@ impl Task {
             waiting: None,
             displaced: None,
             preempted_by: None,
+            deletion: None,
         }
     }
 

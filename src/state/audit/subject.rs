@@ -107,6 +107,7 @@ impl State {
             Op::SteerService { id, steer } => {
                 let action = match steer {
                     ServiceAction::Promote { .. } => "service promote",
+                    ServiceAction::RemoveRun { .. } => "jobs delete",
                     ServiceAction::Pause => "service pause",
                     ServiceAction::Resume => "service resume",
                     ServiceAction::RollBackTo { .. } => "service rollback",

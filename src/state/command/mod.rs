@@ -27,6 +27,7 @@ use self::origin::{Origin, Refusal};
 use crate::objects::alert::{Alert, AlertKey};
 use crate::objects::cluster::{Authority, JoinTokens};
 use crate::objects::document::TaskMetadata;
+use crate::objects::job::Removal;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::{NodeDescription, NodeState};
 use crate::objects::registry::Credential;
@@ -440,6 +441,11 @@ pub enum ServiceAction {
     },
     /// Starts a service that is suspended. A service that a user has stopped meanwhile stays stopped.
     EndSuspension,
+    /// Stops a run of a scheduled job if it is active, and removes its tasks.
+    RemoveRun {
+        run: u64,
+        removal: Removal,
+    },
 }
 
 /// An update of a service's autoscaling state. Skipped if that state has changed since `seen`.

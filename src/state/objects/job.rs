@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::job_policy::IndexRange;
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, RequestId, Schedule, ServiceSpec, Timestamp};
 
 use super::task::{Slot, Task, TaskState};
@@ -50,6 +52,19 @@ pub struct Run {
     pub standing: bool,
     /// `None` while the run is active.
     pub end: Option<End>,
+    /// Set if its Kubernetes Job was deleted. Its tasks go, but the record stays, because it shows
+    /// that the scheduled time was handled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal: Option<Removal>,
+}
+
+/// When the Kubernetes Job of a removed run disappears.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Removal {
+    /// At once.
+    Background,
+    /// When its tasks have stopped.
+    Foreground,
 }
 
 /// Why a run was started.
@@ -69,11 +84,19 @@ pub struct End {
     pub outcome: Outcome,
     /// Tasks that completed.
     pub completed: u64,
-    /// Slots that failed and that the restart policy does not retry.
+    /// Slots that failed and that the restart policy does not retry. For a Kubernetes job, the
+    /// tasks that count as failed.
     pub failed: u64,
-    /// The error of one failed slot. Empty if none failed.
+    /// The error of one failed slot. Empty if none failed. For a Kubernetes job, the reason and the
+    /// message of its condition, unless it simply reached its completions.
     pub err: String,
     pub exit_code: Option<i64>,
+    /// The results of an indexed Kubernetes job, which outlast its tasks. Recorded from format
+    /// level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub completed_indexes: Vec<IndexRange>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_indexes: Vec<IndexRange>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,7 +104,7 @@ pub struct End {
 pub enum Outcome {
     Completed,
     Failed,
-    /// Stopped because a newer run replaced it.
+    /// Stopped because a newer run replaced it, or because it was removed.
     Replaced,
 }
 
@@ -122,6 +145,7 @@ impl Job {
                 spec_version,
                 standing: true,
                 end: None,
+                removal: None,
             }));
         }
         Some(job)
@@ -169,6 +193,7 @@ impl Job {
             spec_version,
             standing,
             end: None,
+            removal: None,
         }));
         self.iteration
     }
@@ -180,6 +205,19 @@ impl Job {
                 && run.number == number
             {
                 run.end = end;
+                return;
+            }
+        }
+    }
+
+    /// Marks a run as removed, and gives it the end `stopped` if it is still active.
+    pub fn remove_run(&mut self, number: u64, removal: Removal, stopped: End) {
+        for record in &mut self.records {
+            if let Record::Run(run) = record
+                && run.number == number
+            {
+                run.end.get_or_insert(stopped);
+                run.removal = Some(removal);
                 return;
             }
         }
@@ -274,6 +312,8 @@ impl End {
             failed: 0,
             err: String::new(),
             exit_code: None,
+            completed_indexes: Vec::new(),
+            failed_indexes: Vec::new(),
         }
     }
 }

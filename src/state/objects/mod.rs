@@ -16,6 +16,7 @@ pub mod fence;
 pub mod files;
 pub mod host_network;
 pub mod job;
+pub mod job_tally;
 pub mod level;
 pub mod local_network;
 pub mod members;

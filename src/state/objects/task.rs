@@ -70,6 +70,16 @@ pub struct Task {
     /// The service of higher priority for which it was stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preempted_by: Option<Box<ServiceId>>,
+    /// Set if a client deleted a job's task before it had ended. Recorded from format level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion: Option<Deletion>,
+}
+
+/// The way in which a client deleted a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deletion {
+    Deleted,
+    Evicted,
 }
 
 /// Whether the replacement of a task whose node was declared down can still be undone.

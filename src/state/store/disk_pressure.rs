@@ -104,6 +104,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
                     | ServiceAction::Start
                     | ServiceAction::Suspend { .. }
                     | ServiceAction::EndSuspension
+                    | ServiceAction::RemoveRun { .. }
             ),
             Self::InitCluster(_)
             | Self::UpdateCluster { .. }

@@ -6,12 +6,12 @@ use swarmr_kube_model::k8s;
 
 use crate::fields::rule::When::{Entry, IsNot, Present, Set, Test};
 use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
+use crate::workload::job::is_disruption;
 
 pub(super) const RESERVED_LABELS: &str =
     "keys that start with `swarmr.` (but not `swarmr.io/`), `io.swarmr.` or `com.docker.`";
 pub(super) const RESERVED_LABEL: &str =
     "swarmr and Docker give this label a meaning on services and containers; use another key";
-const NO_INDEX_LIMITS: &str = "failures are counted for the whole Job; use backoffLimit";
 
 #[rustfmt::skip]
 pub(super) const TYPES: &[Type] = &[
@@ -49,25 +49,28 @@ pub(super) const TYPES: &[Type] = &[
     fields("DaemonSetUpdateStrategy", "rollingUpdate type", &[]),
     fields("RollingUpdateDaemonSet", "maxSurge maxUnavailable", &[]),
     fields("Job", "metadata spec", &[]),
-    fields("JobSpec", "activeDeadlineSeconds backoffLimit completionMode completions manualSelector selector suspend \
-        template ttlSecondsAfterFinished", &[
-        warn("parallelism", Test("above 1, without `completions`", is_work_queue),
-            "the Job completes only when this many pods have succeeded, not when the first one has"),
-        warn("podFailurePolicy", Set, "every failure counts towards backoffLimit"),
+    fields("JobSpec", "activeDeadlineSeconds backoffLimit backoffLimitPerIndex completionMode completions manualSelector \
+        maxFailedIndexes parallelism podFailurePolicy selector successPolicy suspend template ttlSecondsAfterFinished", &[
         note("podReplacementPolicy", "both values mean `Failed`"),
-        refuse("backoffLimitPerIndex maxFailedIndexes", Present, NO_INDEX_LIMITS),
-        refuse("successPolicy", Set, "a Job succeeds only when all completions have; remove the field"),
         refuse("managedBy", IsNot(&["kubernetes.io/job-controller"]), "swarmr runs every Job itself; remove the field"),
     ]),
+    fields("PodFailurePolicy", "rules", &[]),
+    fields("PodFailurePolicyRule", "action onExitCodes", &[
+        warn("onPodConditions", Test("other than `DisruptionTarget` with the status `True`", has_other_conditions),
+            "rules match no other condition of a pod; use onExitCodes"),
+    ]),
+    fields("PodFailurePolicyOnExitCodesRequirement", "containerName operator values", &[]),
+    fields("PodFailurePolicyOnPodConditionsPattern", "status type", &[]),
+    fields("SuccessPolicy", "rules", &[]),
+    fields("SuccessPolicyRule", "succeededCount succeededIndexes", &[]),
     fields("CronJob", "metadata spec", &[]),
     fields("CronJobSpec", "jobTemplate suspend timeZone", &[
         note("schedule", "the form `@every` is refused"),
-        note("concurrencyPolicy", "with `Allow`, at most 10 Jobs run at once"),
+        note("concurrencyPolicy", "with `Allow`, at most 10 Jobs run at once; a time that `Forbid` skips is not made up"),
         note("startingDeadlineSeconds", "without it, a missed Job starts up to one day late"),
         note("successfulJobsHistoryLimit failedJobsHistoryLimit", "their sum is the number of finished Jobs that are kept, from 1 to 100"),
     ]),
     fields("JobTemplateSpec", "metadata spec", &[
-        warn("spec.ttlSecondsAfterFinished", Present, "only the CronJob's history limits remove its Jobs"),
         refuse("spec.suspend", Set, "the Jobs of a CronJob cannot be resumed; suspend the CronJob instead"),
     ]),
     fields("HorizontalPodAutoscaler", "metadata spec", &[]),
@@ -114,8 +117,8 @@ fn has_claim(site: &FieldContext<'_>) -> bool {
         .any(|it| it.persistent_volume_claim().is_set())
 }
 
-fn is_work_queue(site: &FieldContext<'_>) -> bool {
-    site.value.as_u64() > Some(1) && k8s::JobSpec::new(site.parent).completions().is_none()
+fn has_other_conditions(site: &FieldContext<'_>) -> bool {
+    !site.items().all(is_disruption)
 }
 
 fn has_own_policies(site: &FieldContext<'_>) -> bool {

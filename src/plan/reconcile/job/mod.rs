@@ -6,10 +6,13 @@ mod history;
 mod limits;
 mod run;
 
+use std::collections::BTreeSet;
+
 use swarmr_state::Task;
 use swarmr_state::objects::job::Run;
 use swarmr_state::objects::task::DesiredState;
 
+use self::limits::Verdict;
 use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
 use crate::nodes::capacity::CapacityTracker;
@@ -22,6 +25,7 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, capacity: &mut Capaci
     if due::start(reconciler) {
         settle_runs(reconciler, capacity);
     }
+    history::remove_expired(reconciler);
 }
 
 fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTracker<'_>) {
@@ -37,15 +41,16 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
             .cloned(),
     );
     for run in runs {
-        if let Some(end) = limits::exceeded(reconciler, &run) {
-            if let Some(job) = &mut reconciler.job {
-                job.set_end(run.number, Some(end));
-            }
-            stop_ended_runs(reconciler);
+        let Some(failed_indexes) = apply_limits(reconciler, &run) else {
+            continue;
+        };
+        let may_begin = may_begin(reconciler, &run);
+        let decided = reconciler.changes().len();
+        let end = run::settle(reconciler, capacity, &run, &failed_indexes, may_begin);
+        // A task that was just given up with its node may end the run before its successor starts.
+        if reconciler.changes().len() > decided && apply_limits(reconciler, &run).is_none() {
             continue;
         }
-        let may_begin = may_begin(reconciler, &run);
-        let end = run::settle(reconciler, capacity, &run, may_begin);
         let has_changed = match (&run.end, &end) {
             (Some(before), Some(now)) => !run::is_same_outcome(before, now),
             (before, now) => before.is_some() != now.is_some(),
@@ -56,7 +61,20 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
     }
 }
 
-/// Stops the remaining tasks of runs that a newer run has replaced.
+/// Ends a run that its limits or policies end. Returns its failed indexes if it may still start tasks.
+fn apply_limits(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> Option<BTreeSet<u64>> {
+    match limits::evaluate(reconciler, run) {
+        Verdict::Continue { failed_indexes } => Some(failed_indexes),
+        Verdict::Wait => None,
+        Verdict::End(end) => {
+            reconciler.job.as_mut()?.set_end(run.number, Some(end));
+            stop_ended_runs(reconciler);
+            None
+        }
+    }
+}
+
+/// Stops the remaining tasks of runs that have ended.
 fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
     let Some(job) = &reconciler.job else { return };
     let is_final = !reconciler.semantics().reopens_finished_jobs;
@@ -71,7 +89,8 @@ fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
             let run = task.slot.run()?;
             let has_run_ended = !job.is_live(run) && Some(run) != standing_run;
             // Scheduled runs stay in the history, so keep their tasks and logs.
-            let kept = job.run(run).is_some_and(|run| is_final || !run.standing);
+            let recorded = job.run(run).filter(|run| run.removal.is_none());
+            let kept = recorded.is_some_and(|run| is_final || !run.standing);
             let desired = if kept {
                 DesiredState::Shutdown
             } else {

@@ -42,28 +42,32 @@ struct Counts {
     live: u64,
 }
 
-/// Restarts failed tasks and, if `may_begin` is set, creates missing ones. Returns the run's
-/// outcome if nothing is left to do.
+/// Restarts failed tasks and, if `may_begin` is set, creates missing ones, except in the slots of
+/// `failed_indexes`. Returns the run's outcome if nothing is left to do.
 pub(super) fn settle(
     reconciler: &mut ServiceReconciler<'_>,
     capacity: &mut CapacityTracker<'_>,
     run: &Run,
+    failed_indexes: &BTreeSet<u64>,
     may_begin: bool,
 ) -> Option<End> {
     let (slots, remaining) = match &reconciler.service.spec.mode {
         Mode::ReplicatedJob(job) => {
             let max_concurrent = job.max_concurrent();
             let total = job.total_completions();
-            let slots = slots_below(reconciler, run, total);
+            let mut slots = slots_below(reconciler, run, total);
+            slots.retain(|slot| slot.number().is_none_or(|it| !failed_indexes.contains(&it)));
             let counts = repair_slots(reconciler, &slots);
             drain::step_job(reconciler, capacity, &slots);
             let missing = total
                 .saturating_sub(counts.done)
                 .saturating_sub(counts.given_up)
+                .saturating_sub(failed_indexes.len() as u64)
                 .saturating_sub(counts.live);
             let free_slots = max_concurrent.saturating_sub(counts.live).min(missing);
             if may_begin {
-                fill_lowest(reconciler, run, total, free_slots.min(TASKS_AT_ONCE));
+                let numbers = (0..total).filter(|it| !failed_indexes.contains(it));
+                fill_lowest(reconciler, run, numbers, free_slots.min(TASKS_AT_ONCE));
             }
             (slots, counts.live + missing)
         }
@@ -234,12 +238,17 @@ fn classify(reconciler: &ServiceReconciler<'_>, slot: Slot) -> SlotState {
     }
 }
 
-/// Creates tasks for the `count` vacant slots with the lowest numbers.
-fn fill_lowest(reconciler: &mut ServiceReconciler<'_>, run: &Run, total: u64, count: u64) {
+/// Creates tasks for the first `count` vacant slots among `numbers`.
+fn fill_lowest(
+    reconciler: &mut ServiceReconciler<'_>,
+    run: &Run,
+    numbers: impl Iterator<Item = u64>,
+    count: u64,
+) {
     if count == 0 {
         return;
     }
-    let vacant: Vec<Slot> = (0..total)
+    let vacant: Vec<Slot> = numbers
         .map(|number| Slot::Completion {
             run: run.number,
             number,
@@ -260,7 +269,7 @@ fn fill(reconciler: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
     let after = reconciler
         .in_slot(slot)
         .next_back()
-        .filter(|newest| newest.desired != DesiredState::Remove)
+        .filter(|newest| newest.desired != DesiredState::Remove || newest.deletion.is_some())
         .and_then(|newest| reconciler.still_stopping(newest));
     let gate = Gate {
         not_before: None,
@@ -304,5 +313,7 @@ fn end(reconciler: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
             .filter(|task| task.has_failed())
             .and_then(|task| task.status.container.as_ref())
             .map(|container| container.exit_code),
+        completed_indexes: Vec::new(),
+        failed_indexes: Vec::new(),
     }
 }

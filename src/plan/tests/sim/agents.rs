@@ -42,6 +42,8 @@ pub(crate) struct Agents {
     containers: BTreeMap<TaskId, Container>,
     /// The results of readiness probes. Other tasks have no probe.
     readiness: BTreeMap<TaskId, bool>,
+    /// The exit codes that a script has chosen.
+    exit_codes: BTreeMap<TaskId, i64>,
     /// For steps that take a random time; `None` when each takes a second.
     jitter: Option<Ids>,
 }
@@ -65,6 +67,7 @@ impl Agents {
             images: BTreeMap::new(),
             containers: BTreeMap::new(),
             readiness: BTreeMap::new(),
+            exit_codes: BTreeMap::new(),
             jitter: None,
         }
     }
@@ -92,6 +95,10 @@ impl Agents {
 
     pub(crate) fn set_ready(&mut self, task: TaskId, ready: bool) {
         self.readiness.insert(task, ready);
+    }
+
+    pub(crate) fn set_exit_code(&mut self, task: TaskId, code: i64) {
+        self.exit_codes.insert(task, code);
     }
 
     pub(crate) fn set_all_ready(&mut self) {
@@ -149,7 +156,10 @@ impl Agents {
                         PREPARED.clone_into(&mut report.message);
                     }
                     reports.push(TaskReport {
-                        container: (image != Image::Stalls).then(|| process(container)),
+                        container: (image != Image::Stalls).then(|| ContainerStatus {
+                            exit_code: self.exit_codes.get(&task.id).copied().unwrap_or(0),
+                            ..process(container)
+                        }),
                         ..report
                     });
                 } else if let Some(ready) = self.readiness.get(&task.id)

@@ -47,6 +47,7 @@ use std::fmt::Write as _;
 use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::{Availability, Nanos, NetworkId, NetworkSpec, NodeId, Role};
 use swarmr_state::command::{ServiceAction, ServiceChange};
+use swarmr_state::objects::job::Removal;
 use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
@@ -107,6 +108,7 @@ impl Script {
             ["node", "level", name, level] => {
                 let level = match *level {
                     "2" => ClusterVersion::SECOND,
+                    "3" => ClusterVersion::THIRD,
                     _ => ClusterVersion::NEWEST,
                 };
                 let node = self.node(name);
@@ -228,6 +230,16 @@ impl Script {
                 return String::new();
             }
             ["fail", name] => return self.end(name, TaskState::Failed),
+            ["fail", name, code] => {
+                let task = self.world.task_named(name).expect("the task");
+                let code = code.parse().expect("an exit code");
+                self.world.agents.set_exit_code(task, code);
+                return self.end(name, TaskState::Failed);
+            }
+            ["job", "delete", name, run] => self.steer(name, |_| ServiceAction::RemoveRun {
+                run: number(run),
+                removal: Removal::Background,
+            }),
             ["complete", name] => return self.end(name, TaskState::Complete),
             ["late", name] => {
                 let task = self.world.stopping_task(name).expect("a task given up");
