@@ -7,7 +7,7 @@ use serde_json::Value;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, ServiceSpec, TaskId};
 use swarmr_state::objects::document::token_key_document;
-use swarmr_state::{DocumentChange, DocumentKey};
+use swarmr_state::{DocumentChange, DocumentKey, TaskMetadata};
 
 use crate::allow_list::Verdict;
 use crate::rbac::{self, Attributes, Rbac, Subject};
@@ -87,6 +87,10 @@ impl Policy<'_> {
                 why: format!("{key} is outside the namespaces in which you have that role"),
             });
         }
+        // A PersistentVolume gives pods access to the nodes, so no binding grants it either.
+        if key.resource == "persistentvolumes" {
+            return Err(Denied::admin_required(format!("only admins write {key}")));
+        }
         // An account's bindings, not a role, determine which resources it writes.
         if *key != token_key_document() && (self.account.is_some() || is_allowed(&self.subject())) {
             Ok(())
@@ -125,6 +129,18 @@ impl Policy<'_> {
         let task = self.state.task(id);
         let service = task.and_then(|it| self.state.service_or_departed(it.service));
         service.map_or(Ok(()), |service| self.existing_service(service))
+    }
+
+    /// Authorizes a change of one pod. With new ephemeral containers, the caller must be allowed to
+    /// create a service that has all of the pod's containers, because they share namespaces.
+    pub(crate) fn task_metadata(&self, id: TaskId, metadata: &TaskMetadata) -> Result<(), Denied> {
+        self.task(id)?;
+        let ephemeral = &metadata.ephemeral_containers;
+        if ephemeral == self.state.ephemeral_containers(id) {
+            return Ok(());
+        }
+        let spec = self.state.task(id).and_then(|it| self.state.spec_of(it));
+        spec.map_or(Ok(()), |it| self.service(&it.with_ephemeral(ephemeral)))
     }
 
     /// Returns whether the caller could have moved a task anyway, by draining its cordoned node.

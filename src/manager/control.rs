@@ -235,6 +235,9 @@ async fn shut_down(store: &Store, from: NodeId) -> ControlResponse {
     }
     // No new tasks are scheduled on the node from here on.
     let state = store.state();
-    let remaining = state.tasks_on(from).filter(|task| !task.has_ended());
+    let remaining = state.tasks_on(from).filter(|task| {
+        let stays = task.is_wanted() && state.spec_of(task).is_some_and(|it| it.survives_reboot());
+        !task.has_ended() && !stays
+    });
     ControlResponse::TasksLeft(remaining.count() as u64)
 }

@@ -82,6 +82,9 @@ const CODE_BYTES_MAX: usize = 32;
 /// Maximum number of containers in a task's detail, or in its usage. A valid spec has fewer.
 pub(crate) const CONTAINERS_MAX: usize = 64;
 
+/// The kubelet's limit on the termination messages of a pod, which its containers share evenly.
+const POD_MESSAGE_BYTES_MAX: usize = 12 << 10;
+
 /// Cuts a report down to the size that the leader records.
 pub fn shortened(mut report: TaskReport) -> TaskReport {
     for text in [&mut report.message, &mut report.err] {
@@ -95,11 +98,18 @@ pub fn shortened(mut report: TaskReport) -> TaskReport {
         let mut texts = vec![&mut detail.reason];
         let mut codes = Vec::new();
         detail.containers.truncate(CONTAINERS_MAX);
-        for member in &mut detail.containers {
+        let ephemeral = &mut detail.ephemeral_containers;
+        ephemeral.truncate(CONTAINERS_MAX - detail.containers.len());
+        let count = detail.containers.len() + ephemeral.len();
+        let message_bytes = REPORT_TEXT_BYTES_MAX.min(POD_MESSAGE_BYTES_MAX / count.max(1));
+        let cut_message = |it: &mut String| it.truncate(it.floor_char_boundary(message_bytes));
+        for member in detail.containers.iter_mut().chain(ephemeral) {
+            cut_message(&mut member.message);
             ids.push(&mut member.id);
             texts.extend([&mut member.name, &mut member.reason, &mut member.image_id]);
             codes.push(&mut member.code);
             if let Some(previous) = &mut member.previous {
+                cut_message(&mut previous.message);
                 ids.push(&mut previous.id);
                 texts.push(&mut previous.reason);
                 codes.push(&mut previous.code);
@@ -126,8 +136,16 @@ pub fn shortened(mut report: TaskReport) -> TaskReport {
 /// Returns the greatest size of a [`shortened`] report, as a multiple of that of one without a
 /// detail.
 pub fn report_weight(report: &TaskReport) -> usize {
-    let detail = report.container.as_ref().and_then(|it| it.detail.as_ref());
-    1 + detail.map_or(0, |it| 1 + it.containers.len().min(CONTAINERS_MAX) / 3)
+    let Some(detail) = report.container.as_ref().and_then(|it| it.detail.as_ref()) else {
+        return 1;
+    };
+    let message_bytes = detail.all_containers().map(|container| {
+        let previous = container.previous.as_ref();
+        container.message.len() + previous.map_or(0, |it| it.message.len())
+    });
+    let message_bytes = message_bytes.sum::<usize>().min(2 * POD_MESSAGE_BYTES_MAX);
+    let containers = detail.all_containers().count().min(CONTAINERS_MAX);
+    2 + containers / 3 + message_bytes.div_ceil(2 * REPORT_TEXT_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -160,10 +178,12 @@ mod tests {
                 reason: long.clone(),
                 finished_at: Timestamp(0),
                 code: long.clone(),
+                message: long.clone(),
                 ..PreviousContainer::default()
             }),
             code: long.clone(),
             image_id: long.clone(),
+            message: long.clone(),
             ..ContainerReport::default()
         };
         let report = shortened(TaskReport {
@@ -179,7 +199,8 @@ mod tests {
                     sequence: 7,
                     ready: false,
                     reason: long.clone(),
-                    containers: vec![member; 100],
+                    containers: vec![member.clone(); 60],
+                    ephemeral_containers: vec![member; 40],
                 })),
                 ..ContainerStatus::default()
             }),
@@ -187,5 +208,32 @@ mod tests {
         let bytes = codec::encode(&report).unwrap().len();
         assert!(bytes <= report_weight(&report) * 2 * REPORT_TEXT_BYTES_MAX);
         assert_eq!(report.container.unwrap().detail.unwrap().sequence, 7);
+    }
+
+    #[test]
+    fn the_containers_of_a_pod_share_the_limit_on_termination_messages() {
+        for (count, kept) in [(1, 4096), (3, 4096), (12, 1024)] {
+            let member = ContainerReport {
+                message: "x".repeat(10_000),
+                ..ContainerReport::default()
+            };
+            let report = shortened(TaskReport {
+                node: NodeId::from_bits(1),
+                task: TaskId::from_bits(1),
+                state: TaskState::Running,
+                at: Timestamp(0),
+                message: String::new(),
+                err: String::new(),
+                container: Some(ContainerStatus {
+                    detail: Some(Box::new(TaskDetail {
+                        containers: vec![member; count],
+                        ..TaskDetail::default()
+                    })),
+                    ..ContainerStatus::default()
+                }),
+            });
+            let detail = report.container.unwrap().detail.unwrap();
+            assert_eq!(detail.containers[0].message.len(), kept);
+        }
     }
 }

@@ -194,7 +194,19 @@ impl Runtime for Docker {
     }
 
     async fn read_log(&self, container: &str) -> Result<LogStream, RuntimeError> {
-        Ok(logs::read(&*self.client().await?, container))
+        Ok(logs::read(&*self.client().await?, container, "all"))
+    }
+
+    async fn read_log_tail(
+        &self,
+        container: &str,
+        lines: usize,
+    ) -> Result<LogStream, RuntimeError> {
+        Ok(logs::read(
+            &*self.client().await?,
+            container,
+            &lines.to_string(),
+        ))
     }
 
     async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {

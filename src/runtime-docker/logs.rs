@@ -27,10 +27,12 @@ pub(crate) fn add_rotation(config: &mut HostConfigLogConfig) {
     }
 }
 
-pub(crate) fn read(client: &Client, container: &str) -> LogStream {
+/// `tail` is a number of entries, or `all`.
+pub(crate) fn read(client: &Client, container: &str, tail: &str) -> LogStream {
     let options = LogsOptionsBuilder::default()
         .stdout(true)
         .stderr(true)
+        .tail(tail)
         .timestamps(true);
     let outputs = client.bollard.logs(container, Some(options.build()));
     let entries = outputs.map_ok(|output| LogEntry {

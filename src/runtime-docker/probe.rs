@@ -8,7 +8,7 @@ use bollard::models::ExecConfig;
 use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process_group};
 use swarmr_io::pipe::Pipe;
-use swarmr_io::probe::{grpc, http};
+use swarmr_io::probe::{USER_AGENT, grpc, http};
 use swarmr_net::inside::Inside;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::counters::kernel::Kernel;
@@ -51,16 +51,30 @@ pub(crate) async fn request(
     let boxed = |stream: TcpStream| Box::new(stream) as Pipe;
     let host = probe.address.unwrap_or([127, 0, 0, 1].into());
     let address = SocketAddr::new(host, probe.port);
+    let user_agent = probe.user_agent.as_deref().unwrap_or(USER_AGENT);
     match &probe.protocol {
         ProbeProtocol::Tcp => connect(probe.port).await.map(drop),
         ProbeProtocol::Grpc { service } => {
-            grpc::check(boxed(connect(probe.port).await?), address, service).await
+            grpc::check(
+                boxed(connect(probe.port).await?),
+                address,
+                service,
+                user_agent,
+            )
+            .await
         }
         ProbeProtocol::Http { path, tls, headers } => {
+            let mut headers = headers.clone();
+            if !headers
+                .keys()
+                .any(|it| it.eq_ignore_ascii_case("User-Agent"))
+            {
+                headers.insert("User-Agent".to_owned(), user_agent.to_owned());
+            }
             let tls = *tls;
             let path = path.clone();
             let connect = |port| async move { connect(port).await.map(boxed) };
-            http::check(http::Location { address, tls, path }, headers, connect).await
+            http::check(http::Location { address, tls, path }, &headers, connect).await
         }
     }
 }

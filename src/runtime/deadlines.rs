@@ -106,6 +106,15 @@ impl Runtime for Bounded {
         .await
     }
 
+    async fn read_log_tail(
+        &self,
+        container: &str,
+        lines: usize,
+    ) -> Result<LogStream, RuntimeError> {
+        let call = self.inner.read_log_tail(container, lines);
+        within("read log", self.deadlines.look, call).await
+    }
+
     async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
         let call = self.inner.writable_layer_bytes(container);
         within("measure container", self.deadlines.list, call).await

@@ -123,6 +123,15 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(Box::pin(futures::stream::empty()))
     }
 
+    /// Like [`read_log`](Self::read_log), but may skip all except the last `lines` entries.
+    async fn read_log_tail(
+        &self,
+        container: &str,
+        _lines: usize,
+    ) -> Result<LogStream, RuntimeError> {
+        self.read_log(container).await
+    }
+
     /// Returns the size of the files that a container has written outside its mounts.
     async fn writable_layer_bytes(&self, _container: &str) -> Result<u64, RuntimeError> {
         Ok(0)

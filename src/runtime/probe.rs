@@ -40,6 +40,8 @@ pub struct NetworkProbe {
     pub address: Option<IpAddr>,
     pub port: u16,
     pub protocol: ProbeProtocol,
+    /// Replaces swarmr's own user agent. A header of the probe takes precedence.
+    pub user_agent: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The rules in which Swarm services and Kubernetes workloads differ.
 
 use crate::ServiceSpec;
+use crate::kubernetes::WorkloadKind;
 
 /// The rules that a service follows. They are derived from its spec, and never stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,5 +93,11 @@ impl ServiceSpec {
         } else {
             &Semantics::SWARM
         }
+    }
+
+    /// Returns whether a task outlasts a restart of its engine or its host, because its agent gives
+    /// it a new sandbox. Nothing would replace a bare pod.
+    pub fn survives_reboot(&self) -> bool {
+        self.is_workload_of(WorkloadKind::Pod) && self.restarts_in_place()
     }
 }

@@ -113,6 +113,7 @@ impl Pod {
                     ready,
                     reason: if ready { "" } else { NOT_READY }.to_owned(),
                     containers: vec![sidecar, main],
+                    ..TaskDetail::default()
                 })),
                 ..ContainerStatus::default()
             }),

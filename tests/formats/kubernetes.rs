@@ -1,9 +1,10 @@
-//! Samples of what format level 3 added for the Kubernetes API.
+//! Samples of what format levels 3 and 4 added for the Kubernetes API.
 
 use std::collections::BTreeSet;
 
 use golden::{Form, Group};
 use serde_json::json;
+use swarmr_spec::extension::EphemeralContainer;
 use swarmr_spec::file::FileKind;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{ServiceSpec, Timestamp};
@@ -12,7 +13,7 @@ use swarmr_state::command::NewTask;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::task::{
-    ContainerReport, DesiredState, PreviousContainer, Slot, Waiting,
+    ContainerReport, DesiredState, PreviousContainer, Slot, TaskDetail, Waiting,
 };
 use swarmr_state::{
     Change, DocumentChange, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op,
@@ -104,6 +105,7 @@ pub(super) fn operations() -> Vec<Op> {
     let metadata = Box::new(TaskMetadata {
         labels: [("app".to_owned(), None)].into(),
         annotations: [("a".to_owned(), Some("2".to_owned()))].into(),
+        ..TaskMetadata::default()
     });
     vec![
         Op::WriteDocuments(Box::new(write)),
@@ -181,5 +183,28 @@ fn document_and_pod_formats_are_compatible_with_releases() {
         },
     ];
     check_sample(&mut group, "rejected", &rejected);
+    let exited = ContainerReport {
+        message: "42 rows".to_owned(),
+        previous: Some(PreviousContainer {
+            message: "no such table".to_owned(),
+            ..PreviousContainer::default()
+        }),
+        ..ContainerReport::default()
+    };
+    let detail = TaskDetail {
+        ephemeral_containers: vec![exited],
+        ..TaskDetail::default()
+    };
+    check_sample(&mut group, "ephemeral-report", &detail);
+    let container = json!({"Name": "debug", "Role": "peer", "ContainerSpec": {"Image": "tools:1"}});
+    let metadata = TaskMetadata {
+        ephemeral_containers: vec![EphemeralContainer {
+            definition: r#"{"name":"debug"}"#.into(),
+            container: serde_json::from_value(container).unwrap(),
+            target: "main".to_owned(),
+        }],
+        ..TaskMetadata::default()
+    };
+    check_sample(&mut group, "ephemeral-container", &metadata);
     group.finish();
 }

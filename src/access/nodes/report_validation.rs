@@ -36,6 +36,10 @@ pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Ve
         let detail = report.container.as_mut().and_then(|it| it.detail.as_mut());
         if let Some(detail) = detail {
             keep_own_containers(detail, spec.map(AsRef::as_ref));
+            let added = state.ephemeral_containers(report.task);
+            let reports = &mut detail.ephemeral_containers;
+            reports.retain(|report| added.iter().any(|it| it.container.name == report.name));
+            reports.truncate(added.len());
         }
         shortened(report)
     };
@@ -266,6 +270,7 @@ mod tests {
             ready: false,
             reason: long.clone(),
             containers: ["invented", "main", "main"].map(container).into(),
+            ..TaskDetail::default()
         }));
         let accepted = own_reports(&state(), node(2), vec![reported]);
         let detail = accepted[0].container.clone().unwrap().detail.unwrap();

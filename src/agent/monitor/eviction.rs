@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::disk::Disk;
 use crate::task::pod::record::PodRecord;
 use crate::task::status_table::TaskStatusTable;
+use crate::task::workload::termination::MESSAGE_VOLUME;
 use crate::worker::storage::TaskStorage;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -198,7 +199,10 @@ impl TaskUsage {
 fn scratch_volumes(spec: &ServiceSpec) -> impl Iterator<Item = (&str, Option<u64>)> {
     let volumes = spec.swarmr.iter().flat_map(|it| &it.task_volumes);
     let on_disk = volumes.filter(|it| it.is_scratch() && !it.memory);
-    on_disk.map(|it| (it.name.as_str(), it.size_bytes))
+    let messages = spec.is_workload().then_some((MESSAGE_VOLUME, None));
+    on_disk
+        .map(|it| (it.name.as_str(), it.size_bytes))
+        .chain(messages)
 }
 
 /// Returns the sum of the containers' limits on ephemeral storage, if any has one.

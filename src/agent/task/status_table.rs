@@ -305,6 +305,7 @@ mod tests {
                     ready,
                     reason: String::new(),
                     containers: Vec::new(),
+                    ..TaskDetail::default()
                 })),
                 ..ContainerStatus::default()
             }),

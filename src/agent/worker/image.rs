@@ -110,7 +110,7 @@ impl Worker {
 
 /// Returns the error of a task whose image could not be obtained. It names the image unless the
 /// cause already does.
-fn pull_error(reference: &str, cause: &RuntimeError) -> String {
+pub(super) fn pull_error(reference: &str, cause: &RuntimeError) -> String {
     let name = familiar(reference);
     let cause = cause.to_string();
     if cause.contains(&name) {

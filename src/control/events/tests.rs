@@ -94,6 +94,7 @@ fn report(task: TaskId, sequence: u64, (ready, restarts): (bool, u32)) -> Op {
         ready,
         reason: if ready { "" } else { "probe failed" }.to_owned(),
         containers: vec![main],
+        ..TaskDetail::default()
     };
     Op::Report(vec![TaskReport {
         node: NODE,

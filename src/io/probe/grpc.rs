@@ -24,8 +24,13 @@ const SERVICE_KEY: u8 = 1 << 3 | 2;
 const STATUS_KEY: u64 = 1 << 3;
 
 /// Passes if the server reports `service` as serving. The empty name stands for the whole server.
-pub async fn check(stream: Pipe, address: SocketAddr, service: &str) -> Result<(), String> {
-    let body = call(stream, address, service).await;
+pub async fn check(
+    stream: Pipe,
+    address: SocketAddr,
+    service: &str,
+    user_agent: &str,
+) -> Result<(), String> {
+    let body = call(stream, address, service, user_agent).await;
     match serving_status(&body.map_err(|error| error.to_string())?) {
         Some(SERVING) => Ok(()),
         Some(status) => match usize::try_from(status).ok().and_then(|it| STATUSES.get(it)) {
@@ -40,11 +45,12 @@ async fn call(
     stream: Pipe,
     address: SocketAddr,
     service: &str,
+    user_agent: &str,
 ) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
     let request = Request::post(format!("http://{address}/grpc.health.v1.Health/Check"))
         .header(CONTENT_TYPE, "application/grpc")
         .header(TE, "trailers")
-        .header(USER_AGENT, super::USER_AGENT)
+        .header(USER_AGENT, user_agent)
         .body(Full::new(Bytes::from(request_body(service)?)))?;
     let (mut sender, connection) =
         http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;

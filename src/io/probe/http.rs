@@ -24,7 +24,8 @@ pub struct Location {
 }
 
 /// Requests `location` over a connection that `connect` opens to the given port. Follows redirects
-/// to the same host. A redirect to another host passes the check.
+/// to the same host. A redirect to another host passes the check. An empty `Accept` or `User-Agent`
+/// among the `headers` removes that header.
 pub async fn check<Connecting: Future<Output = Result<Pipe, String>>>(
     mut location: Location,
     headers: &BTreeMap<String, String>,
@@ -95,6 +96,15 @@ async fn get(
     ] {
         let value = HeaderValue::from_str(value)?;
         request.headers_mut().entry(name).or_insert(value);
+    }
+    for name in [ACCEPT, USER_AGENT] {
+        if request
+            .headers()
+            .get(&name)
+            .is_some_and(HeaderValue::is_empty)
+        {
+            request.headers_mut().remove(name);
+        }
     }
     if location.tls {
         let host = location.address.ip().to_string();

@@ -4,7 +4,8 @@
 pub mod grpc;
 pub mod http;
 
-const USER_AGENT: &str = concat!("swarmr-probe/", env!("CARGO_PKG_VERSION"));
+/// The default user agent.
+pub const USER_AGENT: &str = concat!("swarmr-probe/", env!("CARGO_PKG_VERSION"));
 
 #[cfg(test)]
 mod tests;

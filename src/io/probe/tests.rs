@@ -32,6 +32,7 @@ async fn respond(request: Request<Incoming>) -> Result<Response<String>, hyper::
         "/away" => redirect("http://other.test/500"),
         "/loop" => redirect("loop"),
         "/named" if request.headers()["host"] == "app.test" => Response::builder(),
+        "/plain" if !request.headers().contains_key("accept") => Response::builder(),
         path => Response::builder().status(path[1..].parse().unwrap_or(404)),
     };
     response.body(String::new())
@@ -70,6 +71,15 @@ async fn get(location: Location, headers: &[(&str, &str)]) -> Result<(), String>
         Ok(Box::new(client) as Pipe)
     };
     http::check(location, &headers, connect).await
+}
+
+#[tokio::test]
+async fn an_empty_accept_header_is_not_sent() {
+    assert!(get(location("/plain", false), &[]).await.is_err());
+    assert_eq!(
+        get(location("/plain", false), &[("Accept", "")]).await,
+        Ok(())
+    );
 }
 
 #[tokio::test]
@@ -138,7 +148,13 @@ async fn health(service: &str) -> Result<(), String> {
     let (client, server) = tokio::io::duplex(1 << 16);
     let builder = http2::Builder::new(TokioExecutor::new());
     tokio::spawn(builder.serve_connection(TokioIo::new(server), service_fn(handler)));
-    grpc::check(Box::new(client), location("/", false).address, service).await
+    grpc::check(
+        Box::new(client),
+        location("/", false).address,
+        service,
+        super::USER_AGENT,
+    )
+    .await
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use swarmr_spec::extension::{ContainerOptions, FieldFile, PodField, TaskVolume, 
 
 pub(crate) const DEFAULT_ACCOUNT: &str = "default";
 /// No volume of a pod can have this name, because it contains a dot.
-const TOKEN_VOLUME: &str = "kube.api-access";
+pub(super) const TOKEN_VOLUME: &str = "kube.api-access";
 const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 #[derive(Debug)]

@@ -15,7 +15,9 @@ pub(crate) mod volumes;
 use crate::json::seconds;
 use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::container::DnsConfig;
-use swarmr_spec::extension::{ContainerRole, Extension, RestartExtension, TaskContainer};
+use swarmr_spec::extension::{
+    ContainerRole, EphemeralContainer, Extension, RestartExtension, TaskContainer,
+};
 use swarmr_spec::kubernetes::Workload;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{NetworkAttachmentConfig, Placement};
@@ -94,6 +96,27 @@ impl Pod<'_> {
         };
         ports::publish(self, &mut spec);
         spec
+    }
+
+    /// Lowers a container that is added to a running task with the spec `native`.
+    pub(crate) fn lower_ephemeral(
+        &self,
+        ephemeral: k8s::EphemeralContainer<'_>,
+        native: &ServiceSpec,
+    ) -> EphemeralContainer {
+        let fields = k8s::Container::new(ephemeral.json());
+        let mut container = container::lower(self, fields, ContainerRole::Peer);
+        for mount in &mut container.options.volume_mounts {
+            // Only the volume of the token has another name in the pod's view.
+            if native.task_volumes().iter().all(|it| it.name != mount.name) {
+                account::TOKEN_VOLUME.clone_into(&mut mount.name);
+            }
+        }
+        EphemeralContainer {
+            definition: ephemeral.json().to_string().into(),
+            container,
+            target: ephemeral.target_container_name().to_owned(),
+        }
     }
 
     fn is_on_host_network(&self) -> bool {

@@ -4,6 +4,7 @@ pub(crate) mod autoscaler;
 pub(crate) mod bare_pod;
 pub(crate) mod budget;
 pub(crate) mod claims;
+pub(crate) mod ephemeral;
 pub(crate) mod job;
 pub(crate) mod references;
 mod rollout;
@@ -222,7 +223,7 @@ fn reconcile(
 ) -> Result<ServiceId, Status> {
     let mut spec = template::lower(lowering, subject)?;
     match subject.kind {
-        WorkloadKind::Job | WorkloadKind::CronJob => job::apply(subject, &mut spec),
+        WorkloadKind::Job | WorkloadKind::CronJob => job::apply(lowering, subject, &mut spec),
         WorkloadKind::Pod => bare_pod::apply(lowering, subject, &mut spec)?,
         WorkloadKind::DaemonSet => {
             spec.mode = Mode::Global(GlobalMode {});

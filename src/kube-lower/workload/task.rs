@@ -14,7 +14,7 @@ use crate::lowering::Lowering;
 
 const REVISION_LABELS: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
-fn task<'a>(lowering: &Lowering<'a>, view: &Value) -> Option<&'a Task> {
+pub(super) fn task<'a>(lowering: &Lowering<'a>, view: &Value) -> Option<&'a Task> {
     let metadata = k8s::metadata(view);
     let id: TaskId = metadata.annotations().get(TASK_ANNOTATION).parse().ok()?;
     let task = lowering.state.task(id)?;

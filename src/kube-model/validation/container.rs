@@ -93,7 +93,7 @@ fn ports(container: Cursor<'_, '_>, has_host_network: bool, host_ports: &mut BTr
     }
 }
 
-fn variables(container: Cursor<'_, '_>) {
+pub(super) fn variables(container: Cursor<'_, '_>) {
     for variable in container.get("env").items() {
         variable.get("name").check_required(names::variable_name);
         let Some(source) = variable.optional("valueFrom") else {
@@ -189,7 +189,7 @@ pub(super) fn resource_reference(reference: Cursor<'_, '_>) {
     divisor.invalid_as(resource.text(), &why);
 }
 
-fn mounts(container: Cursor<'_, '_>, volumes: &BTreeSet<&str>) {
+pub(super) fn mounts(container: Cursor<'_, '_>, volumes: &BTreeSet<&str>) {
     let list = container.get("volumeMounts");
     let mut paths = BTreeSet::new();
     let is_privileged = container.value["securityContext"]["privileged"] == true;
@@ -268,7 +268,7 @@ fn handler(handler: Cursor<'_, '_>) {
     }
 }
 
-fn security_context(context: Cursor<'_, '_>) {
+pub(super) fn security_context(context: Cursor<'_, '_>) {
     identity_and_profiles(context);
     if context.value["allowPrivilegeEscalation"] != false {
         return;

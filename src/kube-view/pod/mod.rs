@@ -11,9 +11,10 @@ use std::rc::Rc;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::TASK_ANNOTATION;
+use swarmr_kube_model::response::list_item;
 use swarmr_kube_model::selector::Filter;
+use swarmr_kube_model::{Kind, k8s};
 use swarmr_spec::kubernetes::{self, WorkloadKind};
 use swarmr_spec::service::Labels;
 use swarmr_spec::template::ORDINAL;
@@ -83,6 +84,7 @@ pub(crate) fn remove_computed(pod: &mut Value, stored: &Value) {
     json::remove_annotation(pod, TASK_ANNOTATION);
     let stored = k8s::Pod::new(stored).spec();
     let mut pod = k8s::Pod::edit(pod);
+    pod.spec().ephemeral_containers().take();
     if stored.node_name().is_empty() {
         pod.spec().node_name().take();
     }
@@ -168,6 +170,8 @@ impl<'a> Renderer<'a> {
                 k8s::Pod::edit(&mut object).spec().take(),
                 native.map(AsRef::as_ref),
             );
+            let ephemeral = pod.task.map(|it| self.state.ephemeral_containers(it.id));
+            let template = template.with_ephemeral(ephemeral.unwrap_or_default());
             k8s::Pod::edit(&mut object).status().set(json!(self.status(
                 pod,
                 &template,
@@ -217,7 +221,7 @@ impl<'a> Renderer<'a> {
             let shared = self.shared(pod.namespace, task, native);
             let host = self.host(task);
             if let Some(spec) = &shared.open_spec {
-                out.extend_from_slice(br#"{"apiVersion":"v1","kind":"Pod","metadata":"#);
+                out.extend_from_slice(br#"{"metadata":"#);
                 json::write(out, &self.metadata(pod, task, &shared, labels));
                 out.extend_from_slice(br#","spec":"#);
                 out.extend_from_slice(spec);
@@ -232,15 +236,16 @@ impl<'a> Renderer<'a> {
             }
         }
         if let Some(object) = self.object(pod).filter(|it| filter.matches(it)) {
-            json::write(out, &object);
+            json::write(out, &list_item(Kind::Pod.resource(), object));
             out.push(b',');
         }
     }
 
     fn shared(&mut self, namespace: &str, task: &Task, native: &ServiceSpec) -> Rc<Shared> {
         let key = (task.service, task.spec_version, task.slot.run());
-        let shared = self.shared.entry(key).or_insert_with(|| {
-            let template = Template::of_tasks(native, namespace);
+        let ephemeral = self.state.ephemeral_containers(task.id);
+        let render = || {
+            let template = Template::of_tasks(native, namespace).with_ephemeral(ephemeral);
             let is_uniform =
                 !has_identity(native) && k8s::PodSpec::new(&template.spec).node_name().is_empty();
             let open_spec = is_uniform.then(|| {
@@ -254,8 +259,12 @@ impl<'a> Renderer<'a> {
                 owners: workload::owners_of_pod(task, native, namespace),
                 open_spec,
             })
-        });
-        shared.clone()
+        };
+        if ephemeral.is_empty() {
+            self.shared.entry(key).or_insert_with(render).clone()
+        } else {
+            render()
+        }
     }
 
     fn host(&mut self, task: &Task) -> Option<Rc<Host>> {
@@ -310,7 +319,11 @@ impl<'a> Renderer<'a> {
 
     fn status<'b>(&self, pod: &Pod<'b>, template: &'b Template, host: Option<&Host>) -> Status<'b> {
         match pod.task {
-            Some(task) => Status::of(task, template, host, self.address(task)),
+            Some(task) => {
+                let stored = pod.document.map(|it| it.json());
+                let generation = stored.and_then(|it| k8s::metadata(&it).generation());
+                Status::of(task, template, host, self.address(task)).at(generation.unwrap_or(1))
+            }
             None => Status::pending(template),
         }
     }
@@ -340,12 +353,14 @@ impl<'a> Renderer<'a> {
         for name in workload
             .claims
             .iter()
+            .rev()
             .filter_map(|it| it.strip_suffix(&suffix))
         {
             let claim = json!({"claimName": format!("{name}-{}-{ordinal}", workload.name)});
             spec.volumes().retain(|it| it.name() != name);
-            spec.volumes()
-                .push(json!({"name": name, "persistentVolumeClaim": claim}));
+            let mut volumes = vec![json!({"name": name, "persistentVolumeClaim": claim})];
+            volumes.extend_from_slice(swarmr_kube_model::json::items(&spec.volumes().take()));
+            spec.volumes().set(volumes);
         }
     }
 }

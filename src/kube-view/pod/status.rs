@@ -31,6 +31,8 @@ pub(super) struct Host {
 #[derive(Serialize, Default)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Status<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    observed_generation: Option<i64>,
     phase: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     conditions: Vec<Condition<'a>>,
@@ -52,6 +54,8 @@ pub(super) struct Status<'a> {
     init_container_statuses: Vec<ContainerStatus<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     container_statuses: Vec<ContainerStatus<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ephemeral_container_statuses: Vec<ContainerStatus<'a>>,
     qos_class: &'static str,
 }
 
@@ -75,6 +79,9 @@ struct Condition<'a> {
     #[serde(rename = "type")]
     kind: &'static str,
     status: &'static str,
+    observed_generation: i64,
+    /// Kubernetes always sends this as null.
+    last_probe_time: (),
     last_transition_time: Time,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'static str,
@@ -94,6 +101,8 @@ impl<'a> Condition<'a> {
         Self {
             kind,
             status,
+            observed_generation: 1,
+            last_probe_time: (),
             last_transition_time: Time(since),
             reason,
             message,
@@ -173,6 +182,16 @@ impl<'a> Terminated<'a> {
             container_id: id.and_then(container_id),
         }
     }
+
+    /// Shows the container's own message, or else what the agent knows beyond the exit code.
+    fn with_message(mut self, own: &'a str) -> Self {
+        let code = self.message.strip_prefix("task: non-zero exit (");
+        let is_only_code = code.is_some_and(|it| !it.contains(':'));
+        if !own.is_empty() || is_only_code {
+            self.message = own;
+        }
+        self
+    }
 }
 
 impl<'a> Status<'a> {
@@ -238,6 +257,16 @@ impl<'a> Status<'a> {
         status
     }
 
+    /// Sets the generation of the pod that the status describes.
+    pub(super) fn at(mut self, generation: i64) -> Self {
+        // Only a node reports it for the pod as a whole.
+        self.observed_generation = self.start_time.map(|_| generation);
+        for condition in &mut self.conditions {
+            condition.observed_generation = generation;
+        }
+        self
+    }
+
     fn add_containers(&mut self, task: &'a Task, template: &'a Template) {
         let waiting = if template.init_containers.is_empty() {
             "ContainerCreating"
@@ -252,6 +281,9 @@ impl<'a> Status<'a> {
             };
         self.init_container_statuses = template.init_containers.iter().map(status).collect();
         self.container_statuses = template.containers.iter().map(status).collect();
+        let ephemeral = template.ephemeral_containers.iter();
+        let ephemeral = ephemeral.map(|it| ContainerStatus::ephemeral(task, it, waiting));
+        self.ephemeral_container_statuses = ephemeral.collect();
     }
 
     fn add_conditions(&mut self, task: &'a Task, template: &Template, host: &Host) {
@@ -362,7 +394,8 @@ impl<'a> ContainerStatus<'a> {
             ContainerPhase::Exited => {
                 let code = report.exit_code.unwrap_or(KILLED);
                 let why = (&*report.code, &*report.reason);
-                ContainerState::Terminated(Terminated::new(code, why, times, id))
+                let terminated = Terminated::new(code, why, times, id);
+                ContainerState::Terminated(terminated.with_message(&report.message))
             }
         };
         let mut status = Self::new(container, state, id);
@@ -373,9 +406,27 @@ impl<'a> ContainerStatus<'a> {
         status.last_state.terminated = report.previous.as_ref().map(|it| {
             let why = (&*it.code, &*it.reason);
             let times = (it.started_at, it.finished_at);
-            Terminated::new(it.exit_code, why, times, Some(&it.id))
+            Terminated::new(it.exit_code, why, times, Some(&it.id)).with_message(&it.message)
         });
         status
+    }
+
+    fn ephemeral(task: &'a Task, container: &'a Container, waiting: &'a str) -> Self {
+        let reports = task.detail().map_or(&[][..], |it| &it.ephemeral_containers);
+        let report = reports.iter().find(|it| it.name == container.name);
+        // `kubectl debug` prints the message of a waiting container as a warning.
+        let report = report.filter(|it| it.phase != ContainerPhase::Waiting || it.code != waiting);
+        let Some(report) = report else {
+            let state = ContainerState::Waiting {
+                reason: waiting,
+                message: "".into(),
+            };
+            return Self::new(container, state, None);
+        };
+        Self {
+            ready: false,
+            ..Self::reported(task, container, report, waiting)
+        }
     }
 
     /// Returns the status of a container on which the agent has not reported separately.

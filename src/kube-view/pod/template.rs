@@ -5,7 +5,7 @@ use swarmr_kube_model::k8s::{self, Bound};
 use swarmr_kube_model::names::ROOT_CA;
 use swarmr_kube_model::{Kind, complete};
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::extension::ContainerRef;
+use swarmr_spec::extension::{ContainerRef, EphemeralContainer};
 
 use super::swarm;
 use crate::json::{self};
@@ -28,6 +28,8 @@ pub(super) struct Template {
     pub(super) init_containers: Vec<Container>,
     /// Ordered by name, as their statuses are.
     pub(super) containers: Vec<Container>,
+    /// Also ordered by name.
+    pub(super) ephemeral_containers: Vec<Container>,
     pub(super) qos_class: &'static str,
     pub(super) grace_seconds: i64,
     pub(super) uses_host_network: bool,
@@ -59,8 +61,19 @@ impl Template {
         let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}});
         k8s::Pod::edit(&mut pod).spec().set(spec);
         complete(Kind::Pod.resource(), &mut pod, None);
+        swarmr_kube_model::tolerations::add_defaults(&mut pod, None);
         let mut pod = k8s::Pod::edit(&mut pod);
         pod.spec().priority().set(native.priority());
+        let preempts = native.swarmr.as_ref().and_then(|it| it.preempt) != Some(false);
+        let policy = if preempts {
+            "PreemptLowerPriority"
+        } else {
+            "Never"
+        };
+        pod.spec().preemption_policy().set(policy);
+        if native.workload().is_some_and(|it| it.is_indexed()) {
+            k8s::containers_mut(pod.spec().json()).for_each(add_completion_index);
+        }
         Self::new(pod.spec().take(), Some(native))
     }
 
@@ -82,11 +95,43 @@ impl Template {
                 .map(|it| describe(it, !it.is_sidecar()))
                 .collect(),
             containers,
+            ephemeral_containers: Vec::new(),
             qos_class: qos_class(pod),
             grace_seconds: pod.termination_grace_period_seconds().unwrap_or(30),
             uses_host_network: pod.host_network(),
             spec,
         }
+    }
+
+    /// Adds the containers that only one pod has.
+    pub(super) fn with_ephemeral(mut self, added: &[EphemeralContainer]) -> Self {
+        for ephemeral in added {
+            let definition = serde_json::from_str(&ephemeral.definition).unwrap_or_default();
+            k8s::PodSpec::edit(&mut self.spec)
+                .ephemeral_containers()
+                .push(definition);
+            self.ephemeral_containers.push(Container {
+                name: ephemeral.container.name.clone(),
+                image: ephemeral.container.container_spec.image.clone(),
+                completes: false,
+            });
+        }
+        self.ephemeral_containers
+            .sort_by(|a, b| a.name.cmp(&b.name));
+        self
+    }
+}
+
+fn add_completion_index(container: &mut Value) {
+    const VARIABLE: &str = "JOB_COMPLETION_INDEX";
+    if k8s::Container::new(container)
+        .env()
+        .all(|it| it.name() != VARIABLE)
+    {
+        let path = "metadata.labels['batch.kubernetes.io/job-completion-index']";
+        let source = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": path}});
+        let variable = json!({"name": VARIABLE, "valueFrom": source});
+        k8s::Container::edit(container).env().push(variable);
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
 use swarmr_spec::semantics::Semantics;
+use swarmr_spec::{Availability, Timestamp};
 use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, Waiting};
 
@@ -93,9 +93,13 @@ pub(crate) fn settle_bare_pod(reconciler: &mut ServiceReconciler<'_>) {
     }
     let node = task.node.and_then(|node| reconciler.state.node(node));
     // On a node that is merely down, it may still run, and nothing would replace it.
-    let is_evicted = reconciler.is_leaving(&task)
+    let must_leave = reconciler.is_leaving(&task)
         || (restart::has_lost_node(reconciler, &task)
             && node.is_none_or(|it| it.is_drained() || it.status.has_left()));
+    let awaits_reboot = reconciler.service.spec.survives_reboot()
+        && node
+            .is_some_and(|it| it.spec.availability != Availability::Drain && !it.status.has_left());
+    let is_evicted = must_leave && !awaits_reboot;
     let deadline = reconciler.workload().and_then(|it| it.job?.deadline);
     match deadline.map(|it| task.meta.created_at + it) {
         _ if is_evicted => reconciler.set_desired(task.id, DesiredState::Shutdown),

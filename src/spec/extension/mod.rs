@@ -39,9 +39,10 @@ pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
 pub use ordered::{Ordered, SlotVolume};
 pub use pod::{
-    ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, FieldFile,
-    GrpcAction, Hook, HttpAction, NamedPort, PodField, PortRef, Probe, PullPolicy, ScratchMount,
-    TaskContainer, TaskVolume, TaskVolumeMount, ValueRef, Variable, VariableValue, VolumeFile,
+    ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, EphemeralContainer,
+    FieldFile, GrpcAction, Hook, HttpAction, NamedPort, PodField, PortRef, Probe, PullPolicy,
+    ScratchMount, TaskContainer, TaskVolume, TaskVolumeMount, ValueRef, Variable, VariableValue,
+    VolumeFile,
 };
 pub use port::{PortBinding, PortExtension, ProxyProtocol, overlap};
 pub use replace_after::ReplaceAfter;

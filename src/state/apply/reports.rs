@@ -18,6 +18,10 @@ impl State {
             if let Some(container) = report.container.as_mut().filter(|_| !keeps_detail) {
                 container.detail = None;
             }
+            let detail = report.container.as_mut().and_then(|it| it.detail.as_mut());
+            if let Some(detail) = detail.filter(|_| self.level() < ClusterVersion::FOURTH) {
+                detail.downgrade_to_third_level();
+            }
             let own = self.tasks.get(report.task);
             let Some(task) = own.filter(|task| task.node == Some(report.node)) else {
                 continue;

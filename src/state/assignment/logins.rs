@@ -1,6 +1,7 @@
 //! The registry credentials in an assignment: those for the images that the node's tasks are about
 //! to pull.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,7 @@ impl State {
     /// Returns the credentials for tasks that have no container yet or may create more, or that
     /// are moving to `node` with a volume: the service's own, or else the cluster's.
     pub(super) fn assigned_logins(&self, node: NodeId, specs: &SpecCounts) -> Vec<AssignedLogin> {
+        let debugged = self.specs_with_ephemeral(node);
         let mut logins = BTreeMap::new();
         let waiting = specs.waiting();
         let waiting = waiting.filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)));
@@ -39,7 +41,8 @@ impl State {
             let volumes = volume_move.volumes.keys();
             volumes.flat_map(move |volume| self.incoming_specs(volume_move, volume, node))
         });
-        for (service, spec) in waiting.chain(pods).chain(incoming) {
+        let debugged = debugged.iter().map(|(service, spec)| (*service, &**spec));
+        for (service, spec) in waiting.chain(pods).chain(incoming).chain(debugged) {
             let Some(service) = self.services.get(&service) else {
                 continue;
             };
@@ -50,6 +53,22 @@ impl State {
             }
         }
         logins.into_values().collect()
+    }
+
+    /// Returns the specs of a node's unfinished tasks that have ephemeral containers, including those.
+    fn specs_with_ephemeral(&self, node: NodeId) -> Vec<(ServiceId, Cow<'_, ServiceSpec>)> {
+        let changed = self.task_metadata.iter();
+        let debugged = changed.filter(|(_, it)| !it.ephemeral_containers.is_empty());
+        let specs = debugged.filter_map(|(id, metadata)| {
+            let task = self.task(*id);
+            let task = task.filter(|it| it.node == Some(node) && !it.has_ended())?;
+            let spec = self.spec_of(task)?;
+            Some((
+                task.service,
+                spec.with_ephemeral(&metadata.ephemeral_containers),
+            ))
+        });
+        specs.collect()
     }
 
     fn login_of(

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::extension::PodField;
+use swarmr_spec::extension::{EphemeralContainer, PodField};
 use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
@@ -13,6 +13,8 @@ use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, TaskId};
 
 use crate::objects::account_token::{ACCOUNTS, AccountToken, DEFAULT_ACCOUNT};
+use crate::objects::document::{CLAIMS, PERSISTENT_VOLUMES};
+use crate::objects::volume::ClaimSources;
 use crate::{State, Task};
 
 /// The name and port of the Service that leads to the API.
@@ -36,8 +38,16 @@ pub struct AssignedPod {
     /// Set while the task lives, if its spec uses it. `None` in the copy that an agent saves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<SecretPayload>,
+    /// The tokens for other servers, by audience. They are set and saved like `token`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub audience_tokens: BTreeMap<String, SecretPayload>,
     /// All trusted root certificates, if the spec uses them.
     pub cluster_ca: Arc<str>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub ephemeral_containers: Vec<EphemeralContainer>,
+    /// The claims that have no local volume.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volumes: ClaimSources,
 }
 
 /// The inputs of every [`AssignedPod`] that belong to neither its task nor its service.
@@ -49,6 +59,8 @@ pub(super) struct PodContext {
     token_key: Option<SecretPayload>,
     /// The log index of the last write of a service account, whose UID is in its tokens.
     accounts_written: u64,
+    /// The log index of the last write of a claim or a PersistentVolume.
+    storage_written: u64,
     cluster_ca: Arc<str>,
 }
 
@@ -69,6 +81,9 @@ impl State {
             listeners: self.kubernetes_listeners(),
             token_key: self.token_key().map(|key| SecretPayload::new(key.to_vec())),
             accounts_written: self.documents_written(ACCOUNTS),
+            storage_written: self
+                .documents_written(CLAIMS)
+                .max(self.documents_written(PERSISTENT_VOLUMES)),
             cluster_ca: self.cluster_ca().into(),
         }
     }
@@ -86,11 +101,8 @@ impl State {
         let account = &spec.workload()?.service_account;
         let namespace = self.namespace_of(&spec.name);
         let uses = |field: PodField| spec.pod_fields().any(|it| *it == field);
-        let key = context
-            .token_key
-            .as_ref()
-            .filter(|_| !task.has_ended() && uses(PodField::Token));
-        let token = key.map(|key| {
+        let sign = |audiences: Vec<String>| {
+            let key = context.token_key.as_ref().filter(|_| !task.has_ended())?;
             let account = if account.is_empty() {
                 DEFAULT_ACCOUNT
             } else {
@@ -102,10 +114,15 @@ impl State {
                 // A pod may start before its account exists, and may never read its token again.
                 account_uid: self.account_uid(namespace, account).unwrap_or_default(),
                 task: Some(task.id),
+                audiences,
                 ..AccountToken::default()
             };
-            SecretPayload::new(token.sign(key.expose()))
-        });
+            Some(SecretPayload::new(token.sign(key.expose())))
+        };
+        let token = uses(PodField::Token).then(Vec::new).and_then(sign);
+        let audiences = spec.token_audiences();
+        let audience_tokens =
+            audiences.filter_map(|it| Some((it.clone(), sign(vec![it.clone()])?)));
         let api = if spec.uses_nodes_network() {
             let own = context.listeners.iter().find(|it| Some(it.0) == task.node);
             own.or(context.listeners.first()).map(|it| it.1)
@@ -120,10 +137,13 @@ impl State {
             uid: self.pod_uid(task),
             hostname: self.pod_hostname(task),
             node_name: node_name.clone(),
+            volumes: self.claim_sources(task),
             labels: self.pod_labels(task),
             annotations: self.pod_annotations(task),
             api: api.map(|it| (it.ip().to_string(), it.port())),
             token,
+            ephemeral_containers: self.ephemeral_containers(task.id).to_vec(),
+            audience_tokens: audience_tokens.collect(),
             cluster_ca: if uses(PodField::ClusterCa) {
                 context.cluster_ca.clone()
             } else {

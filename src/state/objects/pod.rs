@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarmr_spec::TaskId;
+use swarmr_spec::extension::EphemeralContainer;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind, uid};
 use swarmr_spec::namespace::short_name;
 use swarmr_spec::service::Labels;
@@ -24,12 +25,15 @@ const NAME_LENGTH_MAX: usize = 63;
 /// Number of characters of an ID in a generated name.
 const ID_LENGTH: usize = 8;
 
-/// The labels and annotations that were set on one pod. `None` hides one of its template.
+/// What was set on one pod. `None` hides a label or an annotation of its template.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TaskMetadata {
     pub labels: BTreeMap<String, Option<String>>,
     pub annotations: BTreeMap<String, Option<String>>,
+    /// In the order in which they were added. Needs format level 4.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ephemeral_containers: Vec<EphemeralContainer>,
 }
 
 /// Applies one map of a [`TaskMetadata`].
@@ -178,6 +182,11 @@ impl State {
         self.task_metadata.get(&id)
     }
 
+    pub fn ephemeral_containers(&self, id: TaskId) -> &[EphemeralContainer] {
+        self.task_metadata(id)
+            .map_or(&[], |it| &it.ephemeral_containers)
+    }
+
     /// Returns a task of a removed StatefulSet that has the same pod name as `task`, and has not stopped.
     pub fn departed_namesake(&self, task: &Task) -> Option<&Arc<Task>> {
         let workload = self
@@ -193,15 +202,15 @@ impl State {
         tasks.find(|it| it.slot == task.slot && it.service != task.service && it.occupies_node())
     }
 
-    /// Returns the name of a PersistentVolumeClaim that a task needs, and that does not exist or is
-    /// being deleted.
+    /// Returns the name of a PersistentVolumeClaim that a task needs, and that does not exist, waits
+    /// for a PersistentVolume or is being deleted.
     pub fn missing_claim(&self, task: &Task) -> Option<String> {
         let claims = self.workload_of(task)?.claims.iter();
         let mut claims = claims.map(|it| it.replace(ORDINAL, &ordinal(task.slot).to_string()));
         let namespace = self.namespace_of_service(task.service);
         claims.find(|name| {
             let claim = self.document(&DocumentKey::new(CLAIMS, namespace, name));
-            claim.is_none_or(|it| it.content.deleting)
+            claim.is_none_or(|it| it.content.deleting || self.is_unbound(it))
         })
     }
 

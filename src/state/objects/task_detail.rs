@@ -22,6 +22,27 @@ pub struct TaskDetail {
     pub reason: String,
     /// In start order.
     pub containers: Vec<ContainerReport>,
+    /// Stored from format level 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ephemeral_containers: Vec<ContainerReport>,
+}
+
+impl TaskDetail {
+    /// Returns the containers of the spec, and then the ephemeral ones.
+    pub fn all_containers(&self) -> impl Iterator<Item = &ContainerReport> + Clone {
+        self.containers.iter().chain(&self.ephemeral_containers)
+    }
+
+    /// Removes the fields that managers below format level 4 drop.
+    pub(crate) fn downgrade_to_third_level(&mut self) {
+        self.ephemeral_containers.clear();
+        for container in &mut self.containers {
+            container.message.clear();
+            if let Some(previous) = &mut container.previous {
+                previous.message.clear();
+            }
+        }
+    }
 }
 
 /// The status of one container of a task.
@@ -55,6 +76,9 @@ pub struct ContainerReport {
     pub finished_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "is_default")]
     pub image_id: String,
+    /// The termination message of a Kubernetes container. Stored from format level 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub message: String,
 }
 
 /// The state of one container of a task.
@@ -80,4 +104,7 @@ pub struct PreviousContainer {
     /// As in [`ContainerReport::code`].
     #[serde(skip_serializing_if = "is_default")]
     pub code: String,
+    /// As in [`ContainerReport::message`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub message: String,
 }

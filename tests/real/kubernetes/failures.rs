@@ -1,4 +1,4 @@
-//! A pod through a restart of its node's daemon and the loss of a manager.
+//! A pod through restarts of its node's daemon and host, and the loss of a manager.
 
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, eventually};
@@ -32,9 +32,10 @@ fn a_pod_keeps_running_and_reaching_the_api() {
     hosts.explain(run(&hosts)).unwrap();
 }
 
-fn run(hosts: &Hosts) -> Result<()> {
+/// Returns a function that runs a script with kubectl.
+fn start_pod(hosts: &Hosts) -> Result<impl Fn(&str) -> Result<String>> {
     let variables = prepare(&[])?;
-    let sh = |script: &str| {
+    let sh = move |script: &str| {
         let script = format!("set -e\n{variables}\nPATH=$PATH:$KUBECTL_BIN\n{script}");
         hosts[2].sh(&script)?.ok()
     };
@@ -46,6 +47,11 @@ fn run(hosts: &Hosts) -> Result<()> {
         kubectl wait --for=condition=Ready --timeout=120s pod/app"
     ))?;
     eventually("the pod reaches the API", WAIT_LIMIT, || sh(CALL_API))?;
+    Ok(sh)
+}
+
+fn run(hosts: &Hosts) -> Result<()> {
+    let sh = start_pod(hosts)?;
     sh("kubectl exec app -- touch /tmp/same-container")?;
 
     hosts[1].kill_daemon()?;
@@ -64,4 +70,33 @@ fn run(hosts: &Hosts) -> Result<()> {
         sh(CALL_API)
     })?;
     sh("kubectl exec app -- test -e /tmp/same-container").map(drop)
+}
+
+#[test]
+fn extended_a_bare_pod_survives_the_loss_of_its_sandbox_and_a_reboot() {
+    let hosts = cluster(3).unwrap();
+    hosts.explain(restart_under_a_pod(&hosts)).unwrap();
+}
+
+fn restart_under_a_pod(hosts: &Hosts) -> Result<()> {
+    let sh = start_pod(hosts)?;
+    let serves_after = |restarts: &str| {
+        eventually("the pod runs again", WAIT_LIMIT, || {
+            let count = sh("kubectl get pod app -o jsonpath={..restartCount}")?;
+            ensure!(count == restarts, "{count} restarts");
+            sh("kubectl exec app -- grep red /settings/colour")?;
+            sh(CALL_API).map(drop)
+        })
+    };
+    // The engines of test hosts have live-restore, so theirs would not stop the sandbox.
+    hosts[1]
+        .sh("docker kill $(docker ps --quiet --filter name=sandbox)")?
+        .ok()?;
+    serves_after("1")?;
+
+    hosts[1].power_off()?;
+    hosts[1].power_on()?;
+    hosts[1].start_engine()?;
+    hosts[1].start_daemon(&[])?;
+    serves_after("2")
 }

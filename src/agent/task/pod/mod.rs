@@ -5,7 +5,9 @@ pub(crate) mod record;
 pub(crate) mod restart;
 
 use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX, Mount};
-use swarmr_spec::extension::{ContainerOptions, ContainerRole, HostConfig};
+use swarmr_spec::extension::{
+    ContainerOptions, ContainerRef, ContainerRole, EphemeralContainer, HostConfig,
+};
 use swarmr_spec::file::FileKind;
 use swarmr_spec::service::{Labels, ResourceRequirements};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
@@ -112,16 +114,18 @@ pub(crate) struct Member {
     /// Set for the main container and for the init containers that inherit its settings: its stage,
     /// as in [`TaskConfig::container_at`].
     pub(crate) stage: Option<u32>,
+    /// Set if it was added to the running pod.
+    pub(crate) ephemeral: Option<Box<EphemeralContainer>>,
 }
 
-/// Returns a task's containers in start order.
+/// Returns a task's containers in start order, followed by its ephemeral containers.
 pub(crate) fn members(config: &TaskConfig) -> Vec<Member> {
     let wait_for = |name: &str| {
         let mut others = config.spec.swarmr.iter().flat_map(|it| &it.containers);
         let found = others.find(|it| it.name == name);
         found.map(|it| it.wait_for.clone()).unwrap_or_default()
     };
-    let listed = config.spec.containers().map(|container| Member {
+    let member = |container: ContainerRef<'_>| Member {
         name: container.name.to_owned(),
         wait_for: wait_for(container.name),
         role: container.role,
@@ -130,8 +134,9 @@ pub(crate) fn members(config: &TaskConfig) -> Vec<Member> {
         host_config: container.host_config.cloned().unwrap_or_default(),
         options: container.options.clone(),
         stage: (container.role == ContainerRole::Main).then_some(u32::MAX),
-    });
-    let listed: Vec<Member> = listed.collect();
+        ephemeral: None,
+    };
+    let listed: Vec<Member> = config.spec.containers().map(member).collect();
     let main = listed.iter().find(|it| it.role == ContainerRole::Main);
     let inheriting = config.inits().iter().zip(0..).filter_map(|(init, stage)| {
         let main = main?;
@@ -150,7 +155,18 @@ pub(crate) fn members(config: &TaskConfig) -> Vec<Member> {
     });
     let mut members: Vec<Member> = inheriting.collect();
     members.extend(listed);
+    let pod = config.pod.iter();
+    let added = pod.flat_map(|it| &it.assigned.ephemeral_containers);
+    members.extend(added.map(|ephemeral| Member {
+        ephemeral: Some(Box::new(ephemeral.clone())),
+        ..member((&ephemeral.container).into())
+    }));
     members
+}
+
+/// Returns the number of containers that are not ephemeral.
+pub(crate) fn regular_count(members: &[Member]) -> usize {
+    members.partition_point(|it| it.ephemeral.is_none())
 }
 
 impl Member {

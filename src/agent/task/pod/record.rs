@@ -45,6 +45,9 @@ pub(crate) struct MemberRecord {
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) checks: Checks,
     pub(crate) exit: Option<Exit>,
+    /// It has last run in a sandbox that was replaced since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) predates_sandbox: bool,
 }
 
 /// The results of a container's `postStart` hooks and probes.
@@ -73,6 +76,9 @@ pub(crate) struct Exit {
     pub(crate) restart_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "ExitKind::is_plain")]
     pub(crate) kind: ExitKind,
+    /// The termination message of a Kubernetes container.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) message: String,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,8 +128,8 @@ impl PodRecord {
         self.instances().filter(|instance| instance.runs())
     }
 
-    /// Returns a running container in the task's network namespace. With a sandbox it is the same
-    /// one throughout the task's life.
+    /// Returns a running container in the task's network namespace. With a sandbox, it is that
+    /// one.
     pub(crate) fn network_owner(&self) -> Option<&Instance> {
         let sandbox = self.sandbox.iter().filter(|_| self.shares_namespaces);
         let members = self.members.iter().filter_map(|it| it.current.as_ref());
@@ -163,6 +169,11 @@ impl MemberRecord {
         self.restarts > 0 || self.exit.is_some() || self.runs()
     }
 
+    /// Like [`Self::has_run`], but only the current sandbox counts.
+    pub(crate) fn has_run_in_sandbox(&self) -> bool {
+        self.runs() || (self.has_run() && !self.predates_sandbox)
+    }
+
     /// Returns whether the engine's own health check has yet to pass.
     pub(crate) fn awaits_health(&self) -> bool {
         let current = self.current.as_ref();
@@ -189,6 +200,7 @@ impl MemberRecord {
             finished_at: exit.at,
             started_at: self.started_at,
             code: exit.word().to_owned(),
+            message: exit.message.clone(),
         })
     }
 
@@ -200,5 +212,6 @@ impl MemberRecord {
         self.started_at = None;
         self.checks = Checks::default();
         self.exit = None;
+        self.predates_sandbox = false;
     }
 }

@@ -18,7 +18,7 @@ const LEASE_EXPIRED: &str =
 /// The reason that a strict service's task waits for a lease.
 const AWAITING_LEASE: &str =
     "waiting for a lease from the leader, because the task must not run twice";
-const SANDBOX_DIED: &str = "the task's sandbox container stopped";
+pub(crate) const SANDBOX_DIED: &str = "the task's sandbox container stopped";
 
 /// All inputs of a step.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +31,11 @@ pub(crate) struct StepInput<'a> {
     pub(crate) networks: &'a NetworksReady,
     pub(crate) permit: Permit,
     pub(crate) sandbox: SandboxState,
+    /// Whether a dead sandbox is replaced. Otherwise the task fails.
+    pub(crate) replaces_sandbox: bool,
     pub(crate) members: &'a [MemberState<'a>],
+    /// The ephemeral containers, whose positions follow those of `members`.
+    pub(crate) ephemeral: &'a [MemberState<'a>],
     /// Whether the wait for the published ports has ended.
     pub(crate) listens: bool,
     /// Whether any container of the task is left on the engine.
@@ -114,6 +118,8 @@ pub(crate) enum Step {
     Pull(usize),
     CreateSandbox,
     StartSandbox,
+    /// Make way for a new sandbox, in which the containers start over.
+    ReplaceSandbox,
     Create(usize),
     Start(usize),
     /// Make way for a new container in the place of one that has exited.
@@ -195,6 +201,17 @@ impl<'a> StepInput<'a> {
         })
     }
 
+    /// Returns all containers with their positions, including the ephemeral ones.
+    fn all(&self) -> impl Iterator<Item = (usize, &'a MemberState<'a>)> + use<'a> {
+        self.members.iter().chain(self.ephemeral).enumerate()
+    }
+
+    /// Returns whether the task has yet to join its networks, as it must again with a new sandbox.
+    fn awaits_networks(&self) -> bool {
+        self.record.state < TaskState::Running
+            || matches!(self.sandbox, SandboxState::Absent | SandboxState::Created)
+    }
+
     fn should_run(&self) -> bool {
         match self.want {
             Some(DesiredPhase::Ready | DesiredPhase::Running) => true,
@@ -266,9 +283,7 @@ impl<'a> StepInput<'a> {
     /// Returns `step` if the engine has the task's networks.
     fn if_networks_exist(&self, step: Step) -> Step {
         match self.networks {
-            NetworksReady::Missing(reason) if self.record.state < TaskState::Running => {
-                Step::Wait(reason.clone())
-            }
+            NetworksReady::Missing(reason) if self.awaits_networks() => Step::Wait(reason.clone()),
             _ => step,
         }
     }
@@ -277,7 +292,7 @@ impl<'a> StepInput<'a> {
     fn if_networks_ready(&self, step: Step) -> Step {
         match self.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason)
-                if self.record.state < TaskState::Running =>
+                if self.awaits_networks() =>
             {
                 Step::Wait(reason.clone())
             }
@@ -346,10 +361,13 @@ pub(crate) fn next_step(input: &StepInput<'_>) -> Step {
         };
     }
     if input.sandbox == SandboxState::Dead {
-        return Step::Abort(SANDBOX_DIED.to_owned());
+        return if input.replaces_sandbox {
+            replace_sandbox(input)
+        } else {
+            Step::Abort(SANDBOX_DIED.to_owned())
+        };
     }
-    let mut members = input.members.iter();
-    if let Some(position) = members.position(|it| it.status == Status::MustStop) {
+    if let Some((position, _)) = input.all().find(|(_, it)| it.status == Status::MustStop) {
         return Step::Stop(position, StopKind::Alone);
     }
     // All images come first, so that they arrive while the task's predecessor is still serving.
@@ -359,8 +377,33 @@ pub(crate) fn next_step(input: &StepInput<'_>) -> Step {
     match input.sandbox {
         SandboxState::Absent => input.if_networks_exist(Step::CreateSandbox),
         SandboxState::Created => input.if_may_start(Step::StartSandbox),
-        _ => launch(input).unwrap_or_else(|| serve(input)),
+        _ => launch(input)
+            .or_else(|| launch_ephemeral(input))
+            .unwrap_or_else(|| serve(input)),
     }
+}
+
+/// Stops the containers that have lost their network with the sandbox, and then replaces that.
+fn replace_sandbox(input: &StepInput<'_>) -> Step {
+    let mut step = Step::ReplaceSandbox;
+    for (position, member) in input.all().filter(|(_, it)| it.status.runs()) {
+        if member.status != Status::Stopping {
+            return Step::Stop(position, StopKind::Alone);
+        }
+        step = Step::Wait(None);
+    }
+    step
+}
+
+/// Starts the next ephemeral container. They wait for no other container, not even an init container.
+fn launch_ephemeral(input: &StepInput<'_>) -> Option<Step> {
+    let mut ephemeral = input.all().skip(input.members.len());
+    ephemeral.find_map(|(position, member)| match member.status {
+        Status::NeedsImage => Some(Step::Pull(position)),
+        Status::Absent => Some(Step::Create(position)),
+        Status::Created => Some(input.if_may_start(Step::Start(position))),
+        _ => None,
+    })
 }
 
 /// Returns the report that the task's state lags behind, if any.
@@ -442,8 +485,7 @@ fn stop(input: &StepInput<'_>) -> Option<Step> {
     } else {
         StopKind::InOrder
     };
-    let members = input.members.iter().enumerate();
-    let running: Vec<_> = members.filter(|(_, it)| it.status.runs()).collect();
+    let running: Vec<_> = input.all().filter(|(_, it)| it.status.runs()).collect();
     let Some(last) = running.last() else {
         return (input.sandbox == SandboxState::Running).then_some(Step::StopSandbox);
     };

@@ -65,6 +65,8 @@ impl Task {
             has_containers: !matches!(self.statuses[0], NeedsImage | Absent),
             outlives_failures: false,
             is_plain: true,
+            ephemeral: &[],
+            replaces_sandbox: false,
         })
     }
 }

@@ -72,6 +72,8 @@ impl Pod {
             has_containers: self.sandbox != SandboxState::Absent,
             outlives_failures: false,
             is_plain: false,
+            ephemeral: &[],
+            replaces_sandbox: false,
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_spec::container::{LABEL_SECRET_ARGS, LABEL_SECRET_ENV};
-use swarmr_spec::extension::{PodField, ValueRef, Variable, VariableValue};
+use swarmr_spec::extension::{ValueRef, Variable, VariableValue};
 use swarmr_spec::file::FileKind;
 
 use crate::task::files::FileError;
@@ -85,7 +85,7 @@ impl Environment {
                 }
                 VariableValue::Field(field) => {
                     let text = String::from_utf8_lossy(&values.field(field)?).into_owned();
-                    environment.set(name.clone(), text, *field == PodField::Token)?;
+                    environment.set(name.clone(), text, field.is_token())?;
                 }
             }
         }

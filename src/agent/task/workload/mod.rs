@@ -1,7 +1,9 @@
 //! The kubelet's rules for the tasks of Kubernetes workloads. This module has the downward API and
-//! the names of a pod, `environment` its variables, and `user` the user of its containers.
+//! the names of a pod, `environment` its variables, `user` the user of its containers, and
+//! `termination` their termination messages.
 
 pub(crate) mod environment;
+pub(crate) mod termination;
 pub(crate) mod user;
 
 use std::net::Ipv4Addr;
@@ -71,8 +73,12 @@ impl PodIdentity {
             PodField::NodeMemory { divisor } => share(node_description.memory_bytes, *divisor),
             PodField::Text(text) => text.clone(),
             PodField::ClusterCa => pod.cluster_ca.to_string(),
-            PodField::Token => {
-                let token = pod.token.as_ref().ok_or_else(|| FileError::Awaited {
+            PodField::Token | PodField::TokenFor(_) => {
+                let token = match field {
+                    PodField::TokenFor(audience) => pod.audience_tokens.get(audience),
+                    _ => pod.token.as_ref(),
+                };
+                let token = token.ok_or_else(|| FileError::Awaited {
                     kind: "the token of service account",
                     name: workload.service_account.clone(),
                 })?;

@@ -92,6 +92,7 @@ async fn a_stopped_container_fails_its_probe(subject: &EngineUnderTest) {
         address: None,
         port: 80,
         protocol: ProbeProtocol::Tcp,
+        user_agent: None,
     };
     let probed = subject.runtime.probe(&container, &probe, LONG).await;
     assert!(probed.is_err());

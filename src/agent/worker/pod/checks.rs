@@ -30,6 +30,10 @@ const INITIAL_PROBE_DELAY: Duration = Duration::from_millis(250);
 /// every run.
 const REASON_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The kubelet's user agents, by which applications filter their access logs.
+const KUBELET_PROBE: &str = "kube-probe/1.34";
+const KUBELET_HOOK: &str = "kube-lifecycle/1.34";
+
 /// A running container, and everything that is needed to probe it.
 pub(super) struct Target {
     runtime: Arc<dyn Runtime>,
@@ -308,7 +312,10 @@ impl Target {
     pub(super) async fn run_hooks(&self, hooks: &[Hook], timeout: Duration) -> Result<(), Failure> {
         for hook in hooks {
             let result = match (&hook.http, hook.sleep) {
-                (Some(http), _) => self.request(&http.port, http_protocol(http), timeout).await,
+                (Some(http), _) => {
+                    self.request(&http.port, http_protocol(http), KUBELET_HOOK, timeout)
+                        .await
+                }
                 (None, Some(time)) => {
                     sleep(time.to_std()).await;
                     Ok(())
@@ -347,13 +354,14 @@ impl Target {
                 return self.exec(exec).await;
             }
         };
-        self.request(port, protocol, timeout).await
+        self.request(port, protocol, KUBELET_PROBE, timeout).await
     }
 
     async fn request(
         &self,
         port: &PortRef,
         protocol: ProbeProtocol,
+        kubelet_agent: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let unknown = || Failure::Container(format!("the task has no TCP port named {port}"));
@@ -362,6 +370,7 @@ impl Target {
             address: self.address,
             port: number.ok_or_else(unknown)?,
             protocol,
+            user_agent: self.spec.is_workload().then(|| kubelet_agent.to_owned()),
         };
         let probed = self.runtime.probe(&self.container, &probe, timeout).await;
         probed.map_err(Failure::Container)

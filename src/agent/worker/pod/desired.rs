@@ -47,7 +47,8 @@ pub(super) fn desired_member(
     desired.spec.groups.extend(group);
     let is_kubernetes = config.spec.is_workload();
     desired.stdin_once = member.options.stdin_once;
-    desired.completes = is_kubernetes && completes(&config.spec, member.role);
+    desired.completes =
+        is_kubernetes && member.ephemeral.is_none() && completes(&config.spec, member.role);
     if member.role == ContainerRole::Init || is_kubernetes {
         // Only its exit and its probes count, also if its image has a health check.
         let check = desired.spec.healthcheck.get_or_insert_default();

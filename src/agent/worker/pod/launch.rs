@@ -8,6 +8,7 @@ use swarmr_state::objects::node::NodeDescription;
 use super::blocked::Cause;
 use super::desired::{desired_member, desired_sandbox};
 use super::{MemberRuntime, PodWorker};
+use crate::images::ObtainedImage;
 use crate::task::files::{FileError, container_files};
 use crate::task::pod::record::{ExitKind, Instance};
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
@@ -61,18 +62,20 @@ impl PodWorker {
     pub(super) async fn pull(&mut self, position: usize) {
         let reference = self.members[position].spec.image.clone();
         let policy = self.members[position].options.pull_policy;
-        let image = match self
-            .base
-            .pull(&self.config, reference.clone(), policy)
-            .await
-        {
-            Ok(Some(image)) => image,
-            Ok(None) => return,
-            Err(error) => return self.fail_or_block_on_image(position, error.to_string()),
-        };
+        match self.base.pull(&self.config, reference, policy).await {
+            Ok(Some(image)) => self.pulled(position, &image),
+            Ok(None) => {}
+            Err(error) => self.fail_or_block_on_image(position, error.to_string()),
+        }
+    }
+
+    /// Gives the image of the container at `position` to all that would pull the same.
+    pub(super) fn pulled(&mut self, position: usize, image: &ObtainedImage) {
+        let reference = &self.members[position].spec.image;
+        let policy = self.members[position].options.pull_policy;
         let all = self.members.iter().zip(&mut self.pod.members);
         for ((member, record), live) in all.zip(&mut self.live) {
-            if member.spec.image == reference && member.options.pull_policy == policy {
+            if member.spec.image == *reference && member.options.pull_policy == policy {
                 record.image.clone_from(&image.name);
                 live.blocked.take_if(|it| it.is_about_image());
                 live.needs_image = false;
@@ -103,7 +106,7 @@ impl PodWorker {
             }
             // The image was pruned again right after its import.
             Creation::NoImage(error) => self.base.retry_later(&error).await,
-            Creation::Refused(error) => self.base.fail(error),
+            Creation::Refused(error) => self.sandbox_refused(error).await,
             Creation::Failed => {}
         }
     }
@@ -112,7 +115,7 @@ impl PodWorker {
         if let Some(sandbox) = self.pod.sandbox.clone()
             && let Err(error) = self.start_guarded(&sandbox.id).await
         {
-            self.base.fail(error.to_string());
+            self.sandbox_refused(error.to_string()).await;
         }
     }
 
@@ -182,6 +185,8 @@ impl PodWorker {
         let checked = volumes.check_mounts(&desired.spec.mounts).await;
         checked.map_err(|error| LaunchError::Volume(error.to_string()))?;
         let files = container_files(&config, &desired.spec, values.fields)?;
+        self.join_target(position, &mut desired)?;
+        self.mount_message_file(position, &mut desired).await?;
         // The engine mounts the subpaths of a plain task.
         if !self.is_plain {
             self.mount_volumes(position, &mut desired, environment)

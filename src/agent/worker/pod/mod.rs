@@ -5,14 +5,18 @@
 
 mod blocked;
 mod checks;
+mod claims;
 mod desired;
+mod ephemeral;
 mod launch;
 mod mount_points;
 mod observe;
 mod plain;
+mod sandbox;
 mod sources;
 mod status;
 mod stop;
+mod termination;
 mod volumes;
 
 use std::net::Ipv4Addr;
@@ -30,14 +34,15 @@ use tokio::time::Instant;
 
 use self::blocked::Blocked;
 use self::checks::Monitor;
+use self::ephemeral::Pull;
 use super::readiness::PortWait;
 use super::{Worker, sleep_until};
 use crate::task::config::stage_of;
 use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::fence::Permit;
 use crate::task::pod::record::PodRecord;
-use crate::task::pod::{Member, Sandbox, is_plain, members};
-use crate::task::step::{NetworksReady, Step, StepInput, next_step};
+use crate::task::pod::{Member, Sandbox, is_plain, members, regular_count};
+use crate::task::step::{NetworksReady, SandboxState, Step, StepInput, next_step};
 
 pub(super) struct PodWorker {
     base: Worker,
@@ -51,6 +56,7 @@ pub(super) struct PodWorker {
     is_plain: bool,
     members: Vec<Member>,
     sandbox: Option<Sandbox>,
+    sandbox_replaced_at: Option<Instant>,
     pod: PodRecord,
     /// In the order of `members`.
     live: Vec<MemberRuntime>,
@@ -76,6 +82,7 @@ pub(super) struct PodWorker {
 #[derive(Default)]
 struct MemberRuntime {
     needs_image: bool,
+    pull: Option<Pull>,
     has_pulled: bool,
     failed_pulls: u64,
     blocked: Option<Blocked>,
@@ -105,7 +112,11 @@ impl PodWorker {
             listed = vec![newest];
         }
         let saved = base.record.pod.clone();
-        let saved = saved.filter(|pod| pod.members.len() == members.len());
+        let regular = regular_count(&members);
+        let saved = saved.filter(|pod| {
+            pod.members.len() == regular
+                || (config.spec.is_workload() && pod.members.len() > regular)
+        });
         let pod = saved.map_or_else(
             || plain::pod_record(&base.record, &members, sandbox),
             |pod| *pod,
@@ -122,7 +133,7 @@ impl PodWorker {
         if base.record.stop_reason.is_some() {
             base.shared.statuses.set_dead(base.task, true);
         }
-        Self {
+        let mut worker = Self {
             base,
             assigned: config.clone(),
             config,
@@ -130,6 +141,7 @@ impl PodWorker {
             is_plain,
             members,
             sandbox,
+            sandbox_replaced_at: None,
             pod,
             live,
             unadopted: listed.into_iter().map(|it| it.id).collect(),
@@ -141,7 +153,9 @@ impl PodWorker {
             ending_since: None,
             reported_at: None,
             has_published_detail: false,
-        }
+        };
+        worker.follow_ephemeral();
+        worker
     }
 
     /// Runs until the task is no longer assigned and its containers are removed.
@@ -151,6 +165,7 @@ impl PodWorker {
             let want = self.follow_assignment();
             self.follow_eviction();
             self.collect_checks();
+            self.collect_pulls();
             let is_current = !self.base.needs_inspection || self.observe().await;
             let base = &mut self.base;
             let networks = base
@@ -184,10 +199,11 @@ impl PodWorker {
             return None;
         };
         if !Arc::ptr_eq(&config, &self.assigned) {
-            // A change of the list of containers replaces the task instead.
+            // A change of the spec's list of containers replaces the task instead.
             let members = members(&config);
-            if members.len() == self.members.len() {
+            if regular_count(&members) == regular_count(&self.members) {
                 self.members = members;
+                self.follow_ephemeral();
             }
             for blocked in self.live.iter().filter_map(|it| it.blocked.as_ref()) {
                 blocked.reassigned(config.logins != self.assigned.logins);
@@ -226,7 +242,8 @@ impl PodWorker {
         networks: &NetworksReady,
         permit: Permit,
     ) -> (Step, bool) {
-        let members = self.member_states();
+        let states = self.member_states();
+        let (members, ephemeral) = states.split_at(regular_count(&self.members));
         let has_previous = self.pod.members.iter().any(|it| it.previous.is_some());
         let input = StepInput {
             want,
@@ -235,7 +252,9 @@ impl PodWorker {
             networks,
             permit,
             sandbox: self.sandbox_state(),
-            members: &members,
+            replaces_sandbox: self.replaces_sandbox(),
+            members,
+            ephemeral,
             listens: self.pod.listens,
             has_containers: has_previous
                 || self.pod.instances().next().is_some()
@@ -259,9 +278,13 @@ impl PodWorker {
         match next {
             Step::Report(update) => self.base.report(update),
             Step::Delay => self.base.delay(&self.config).await,
+            Step::Pull(position) if self.members[position].ephemeral.is_some() => {
+                self.pull_in_background(position);
+            }
             Step::Pull(position) => self.pull(position).await,
             Step::CreateSandbox => self.create_sandbox().await,
             Step::StartSandbox => self.start_sandbox().await,
+            Step::ReplaceSandbox => self.replace_sandbox().await,
             Step::Create(position) => self.create(position).await,
             Step::Start(position) => self.start(position).await,
             Step::Restart(position) => self.restart(position).await,
@@ -314,7 +337,14 @@ impl PodWorker {
         let restarts = self.live.iter().filter_map(|live| live.restart_at);
         let due = restarts.chain(self.refresh_at).min().filter(|_| !is_ending);
         let mut evictions = self.base.shared.evictions.clone();
+        let mut networks = self.base.shared.progress.clone();
+        let awaits_networks = !is_ending
+            && matches!(
+                self.sandbox_state(),
+                SandboxState::Absent | SandboxState::Created
+            );
         let stopped = tokio::select! {
+            Ok(()) = networks.changed(), if awaits_networks => return,
             Ok(()) = evictions.changed() => return,
             () = self.base.changed(None) => return,
             () = self.checked.notified() => return,
@@ -323,7 +353,9 @@ impl PodWorker {
         };
         match stopped {
             Some(Ok((position, result))) => {
-                self.live[position].is_stopping = false;
+                if let Some(live) = self.live.get_mut(position) {
+                    live.is_stopping = false;
+                }
                 if matches!(result, Err(RuntimeError::Unavailable(_))) {
                     // The container may have had no signal, so the grace period has yet to begin.
                     self.ending_since = None;

@@ -32,6 +32,12 @@ impl PodWorker {
         self.base.needs_inspection = false;
         if self.is_plain {
             self.update_plain_record();
+        } else if self.pod.network_owner().is_some()
+            && self.base.record.stop_reason.is_none()
+            && !self.base.record.has_ended()
+        {
+            // The engine's monitor marks a pod as dead with its sandbox, which may have been replaced.
+            self.base.shared.statuses.set_dead(self.base.task, false);
         }
         if self.pod.running().next().is_some() {
             self.base.running_epoch = self.base.engine_epoch();
@@ -70,7 +76,11 @@ impl PodWorker {
     pub(super) fn adopt(&mut self, view: ContainerView) {
         if view.labels.contains_key(LABEL_SANDBOX) {
             if self.pod.sandbox.as_ref().is_none_or(|it| it.id != view.id) {
-                self.pod.sandbox = Some(Instance::created(view.id));
+                let replaced = self.pod.sandbox.replace(Instance::created(view.id));
+                if replaced.is_some() && self.replaces_sandbox() {
+                    // The record is from before the replacement.
+                    self.start_over();
+                }
             }
             return;
         }
@@ -108,6 +118,7 @@ impl PodWorker {
                         at: now,
                         restart_at: None,
                         kind: ExitKind::of(&view.phase),
+                        message: String::new(),
                     }),
                     ..MemberRecord::default()
                 };
@@ -184,7 +195,11 @@ impl PodWorker {
                 } else {
                     exit_error(stop_reason.as_deref(), phase)
                 };
+                let message = self.termination_message(position, id, *code).await;
                 self.exited(position, *code, error, ExitKind::of(phase));
+                if let Some(exit) = &mut self.pod.members[position].exit {
+                    exit.message = message;
+                }
             }
             _ => {}
         }
@@ -230,6 +245,11 @@ impl PodWorker {
         let age = (now - *member.started_at.get_or_insert(now)).to_std();
         live.running_since = Instant::now().checked_sub(age).or(Some(Instant::now()));
         let runs_hooks = std::mem::take(&mut live.post_start_pending);
+        if self.members[position].ephemeral.is_some() {
+            // It has no probes or hooks, and must not affect the pod's readiness.
+            member.checks.has_started = true;
+            return;
+        }
         if runs_hooks {
             member.checks.ready = Some(false);
             self.pod.listens = false;
@@ -263,7 +283,11 @@ impl PodWorker {
             length: Nanos(i64::try_from(length.unwrap_or(0)).unwrap_or(i64::MAX)),
             ended_at: at,
         };
-        let delay = member.attempts.restart(&self.config.spec, run);
+        let delay = match self.members[position].ephemeral {
+            Some(_) => None,
+            None => member.attempts.restart(&self.config.spec, run),
+        };
+        member.predates_sandbox = false;
         member.checks = Checks::default();
         // A short run may be over before it is seen.
         member.started_at.get_or_insert(at);
@@ -273,6 +297,7 @@ impl PodWorker {
             error,
             at,
             restart_at: delay.map(|delay| at + delay),
+            message: String::new(),
         });
         *live = MemberRuntime {
             restart_at: delay.map(|delay| Instant::now() + delay.to_std()),

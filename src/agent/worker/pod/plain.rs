@@ -38,6 +38,7 @@ pub(super) fn pod_record(
                     at: task.at,
                     restart_at: None,
                     kind: ExitKind::Exited,
+                    message: String::new(),
                 });
             }
             _ => {}

@@ -21,7 +21,11 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PodWorker {
     pub(super) fn sandbox_state(&self) -> SandboxState {
-        let has_run = self.pod.members.iter().any(MemberRecord::has_run);
+        let has_run = self
+            .pod
+            .members
+            .iter()
+            .any(MemberRecord::has_run_in_sandbox);
         match self.pod.sandbox.as_ref().map(|sandbox| &sandbox.phase) {
             _ if self.sandbox.is_none() => SandboxState::Unneeded,
             Some(Phase::Running(_)) => SandboxState::Running,
@@ -41,7 +45,7 @@ impl PodWorker {
                 role: member.role,
                 wait_for: &member.wait_for,
                 status,
-                has_run: record.has_run(),
+                has_run: record.has_run_in_sandbox(),
                 reason: reason(member.role, status, record, live),
             }
         });
@@ -72,16 +76,22 @@ impl PodWorker {
         } else {
             "ContainerCreating"
         };
-        let containers = all().zip(&self.live).map(|((state, record), live)| {
-            let mut report = report(state, record, is_ending);
-            report.code = code(report.phase, record, live, waiting).to_owned();
-            report
-        });
+        let states = input.members.iter().chain(input.ephemeral);
+        let mut reports =
+            states
+                .zip(&self.pod.members)
+                .zip(&self.live)
+                .map(|((state, record), live)| {
+                    let mut report = report(state, record, is_ending);
+                    report.code = code(report.phase, record, live, waiting).to_owned();
+                    report
+                });
         Some(TaskDetail {
             sequence: 0,
             ready: reason.is_empty(),
             reason,
-            containers: containers.collect(),
+            containers: reports.by_ref().take(input.members.len()).collect(),
+            ephemeral_containers: reports.collect(),
         })
     }
 
@@ -153,6 +163,7 @@ fn status(record: &MemberRecord, live: &MemberRuntime) -> Status {
                 Status::Starting
             }
         }
+        None if live.pull.is_some() => Status::Blocked,
         None if live.blocked.as_ref().is_some_and(|it| !it.is_due()) => Status::Blocked,
         None if record.current.is_some() => Status::Created,
         None if live.needs_image => Status::NeedsImage,
@@ -178,7 +189,7 @@ fn reason<'a>(
     }
     let checks = &record.checks;
     Cow::Borrowed(match status {
-        Status::NeedsImage => "waiting for its image",
+        Status::NeedsImage | Status::Blocked => "waiting for its image",
         Status::Absent | Status::Created => "waiting to be started",
         Status::MustStop | Status::Stopping => checks.stop_reason.as_deref().unwrap_or("stopping"),
         _ if role == ContainerRole::Init => "waiting for it to complete",
@@ -238,5 +249,9 @@ fn report(state: &MemberState<'_>, record: &MemberRecord, is_ending: bool) -> Co
         started: record.runs() && record.checks.has_started,
         finished_at: exit.map(|it| it.at),
         image_id: record.image_id.clone(),
+        message: exit
+            .filter(|_| !restarts)
+            .map(|it| it.message.clone())
+            .unwrap_or_default(),
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout};
 
 use super::PodWorker;
 use super::checks::Failure;
-use crate::task::step::StopKind;
+use crate::task::step::{SANDBOX_DIED, SandboxState, StopKind};
 use crate::worker::stop::ORPHAN_GRACE;
 
 /// The time between the stop signal and `SIGKILL` that a container gets even if hooks or other
@@ -20,6 +20,11 @@ impl PodWorker {
         let Some(container) = self.pod.members[position].current.clone() else {
             return;
         };
+        if kind == StopKind::Alone && self.sandbox_state() == SandboxState::Dead {
+            // It must not count as completed if it exits with 0.
+            let stop_reason = &mut self.pod.members[position].checks.stop_reason;
+            stop_reason.get_or_insert_with(|| SANDBOX_DIED.to_owned());
+        }
         if kind != StopKind::Alone && self.ending_since.is_none() {
             self.live.iter_mut().for_each(|live| live.monitor = None);
             if kind == StopKind::InOrder {

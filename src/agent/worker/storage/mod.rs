@@ -8,7 +8,7 @@ mod delete;
 pub(crate) mod directory;
 
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -96,8 +96,43 @@ impl TaskStorage {
     /// Measures a scratch volume on disk. Performs blocking I/O. If the content cannot be walked, the
     /// result covers the part that could.
     pub(crate) fn usage(&self, task: TaskId, volume: &str) -> TreeUsage {
-        let path = self.scratch.join(format!("{task}/volume-{volume}/data"));
-        swarmr_volume::allocated(&path)
+        swarmr_volume::allocated(&self.data_on_disk(task, volume))
+    }
+
+    /// Creates a file that any user of a container can write, in a scratch volume that no container
+    /// mounts as a whole.
+    pub(crate) fn create_file(
+        &self,
+        task: TaskId,
+        volume: Scratch<'_>,
+        name: &str,
+    ) -> io::Result<PathBuf> {
+        let path = self.scratch(task, volume)?.join(name);
+        let file = File::options().create(true).append(true).open(&path)?;
+        set_owner(&file, 0, 0, volume.confinement)?;
+        file.set_permissions(Permissions::from_mode(0o666))?;
+        Ok(path)
+    }
+
+    /// Returns the last `bytes` of a file from [`Self::create_file`].
+    pub(crate) fn read_tail(
+        &self,
+        task: TaskId,
+        volume: &str,
+        name: &str,
+        bytes: u64,
+    ) -> io::Result<Vec<u8>> {
+        let mut file = File::open(self.data_on_disk(task, volume).join(name))?;
+        file.seek(SeekFrom::Start(
+            file.metadata()?.len().saturating_sub(bytes),
+        ))?;
+        let mut tail = Vec::new();
+        file.take(bytes).read_to_end(&mut tail)?;
+        Ok(tail)
+    }
+
+    fn data_on_disk(&self, task: TaskId, volume: &str) -> PathBuf {
+        self.scratch.join(format!("{task}/volume-{volume}/data"))
     }
 
     /// Mounts the file or directory that `source` refers to, and returns the mount point. Replaces

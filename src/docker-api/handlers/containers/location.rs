@@ -72,7 +72,7 @@ pub(super) fn has_container(task: &Task, id: &str) -> bool {
 /// Returns the IDs of a task's containers, including those that were replaced by a restart in place.
 fn containers(task: &Task) -> impl Iterator<Item = &ContainerId> {
     task.status.container.iter().flat_map(|status| {
-        let reports = status.detail.iter().flat_map(|it| &it.containers);
+        let reports = status.detail.iter().flat_map(|it| it.all_containers());
         let current = reports.clone().map(|it| &it.id);
         let previous = reports.filter_map(|it| Some(&it.previous.as_ref()?.id));
         let others = current.chain(previous).filter(|id| **id != status.id);

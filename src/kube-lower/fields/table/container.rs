@@ -5,20 +5,27 @@ use crate::fields::rule::When::{Entry, Is, IsNot, Present, Set};
 use crate::fields::rule::{Type, fields, note, refuse, warn};
 
 const OWN_ADDRESS: &str = "probes and hooks always connect to the pod's address";
-const NO_TERMINATION_MESSAGE: &str =
-    "termination messages are not collected; see kubectl logs --previous";
+const NO_BLOCK_VOLUMES: &str = "there are no block volumes; use volumeMounts";
 
 #[rustfmt::skip]
 pub(super) const TYPES: &[Type] = &[
     fields("Container", "args command env envFrom imagePullPolicy lifecycle livenessProbe name ports readinessProbe \
-        resources securityContext startupProbe stdin stdinOnce tty volumeMounts workingDir", &[
+        resources securityContext startupProbe stdin stdinOnce terminationMessagePolicy tty volumeMounts workingDir", &[
         note("image", "a malformed reference is refused when it is written"),
         warn("resizePolicy", Set, "changing a container's resources always replaces its pod"),
-        warn("terminationMessagePath", IsNot(&["/dev/termination-log"]), NO_TERMINATION_MESSAGE),
-        warn("terminationMessagePolicy", IsNot(&["File"]), NO_TERMINATION_MESSAGE),
+        note("terminationMessagePath", "no file is mounted at the path of a volume, or inside a read-only claim or host path"),
         refuse("restartPolicy", IsNot(&["Always"]), OWN_RESTART_POLICY),
         refuse("restartPolicyRules", Set, OWN_RESTART_POLICY),
-        refuse("volumeDevices", Set, "there are no block volumes; use volumeMounts"),
+        refuse("volumeDevices", Set, NO_BLOCK_VOLUMES),
+    ]),
+    fields("EphemeralContainer", "args command image imagePullPolicy name securityContext stdin stdinOnce targetContainerName \
+        terminationMessagePath terminationMessagePolicy tty workingDir", &[
+        note("env envFrom", "only the ConfigMaps and Secrets that the pod already uses"),
+        note("volumeMounts", "only the volumes that another container of the pod mounts"),
+        refuse("lifecycle livenessProbe ports readinessProbe resizePolicy resources startupProbe", Set,
+            "Kubernetes does not allow it in an ephemeral container; remove the field"),
+        refuse("restartPolicy restartPolicyRules", Set, "an ephemeral container runs only once; remove the field"),
+        refuse("volumeDevices", Set, NO_BLOCK_VOLUMES),
     ]),
     fields("ContainerPort", "containerPort hostIP hostPort name protocol", &[]),
     fields("ResourceRequirements", "", &[

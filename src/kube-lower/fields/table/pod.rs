@@ -3,7 +3,7 @@
 use swarmr_kube_model::k8s;
 
 use super::workload::{RESERVED_LABEL, RESERVED_LABELS, is_reserved_label};
-use crate::fields::rule::When::{Entry, Is, IsNot, Present, Set, Test};
+use crate::fields::rule::When::{Entry, Is, IsNot, Set, Test};
 use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 use crate::pod::{affinity, node_selection, resources};
 
@@ -11,12 +11,12 @@ pub(super) const NO_WINDOWS: &str = "all nodes run Linux; remove the field";
 pub(super) const OWN_RESTART_POLICY: &str = "only sidecars have a restart policy of their own, which is Always; set the pod's restartPolicy";
 const SPREAD_IS_PREFERRED: &str =
     "the workload's own pods are spread as evenly as possible, but this is only a preference";
-const POD_TERMS: &str = "terms with other namespaces, `mismatchLabelKeys`, an empty selector, operators other than `In`, \
-    or the topology of the OS, architecture or role; for affinity, also `In` with several values";
-const REQUIRED_POD_TERM: &str = "pods are matched only by label values, and within their own namespace; \
-    use matchLabels, without namespaces";
+const POD_TERMS: &str = "terms with other namespaces, `mismatchLabelKeys`, an empty selector, \
+    or the topology of the OS, architecture or role";
+const REQUIRED_POD_TERM: &str = "pods are matched only by a selector, and within their own namespace; \
+    use labelSelector, without namespaces";
 const PREFERRED_POD_TERM: &str =
-    "a preference is ignored unless it matches label values within the pod's own namespace";
+    "a preference is ignored unless it selects pods by labels within the pod's own namespace";
 const EQUAL_WEIGHTS: &str = "all preferences count equally";
 
 #[rustfmt::skip]
@@ -42,7 +42,7 @@ pub(super) const TYPES: &[Type] = &[
         refuse("containers", Test("with a `restartPolicy`", has_own_restart_policy), OWN_RESTART_POLICY),
         refuse("volumes", Test("`hostPath` or `nfs`, mounted with `subPathExpr`", has_expanded_host_path),
             "a path on the host or on a file server cannot depend on variables; use subPath"),
-        refuse("ephemeralContainers", Set, "containers cannot be added to a running pod; use kubectl exec, or kubectl debug --copy-to"),
+        note("ephemeralContainers", "they are added through the subresource of that name, as by `kubectl debug`"),
         refuse("hostUsers", Is(&["false"]), "pods have no user namespaces of their own; remove the field, and set userns-remap on the engines"),
         refuse("overhead runtimeClassName", Set, "there are no RuntimeClasses; remove the field"),
         refuse("readinessGates schedulingGates", Set, "nothing can open a gate, because pods' status is computed; remove the field"),
@@ -66,7 +66,7 @@ pub(super) const TYPES: &[Type] = &[
     ]),
     fields("Sysctl", "name value", &[]),
     fields("Toleration", "effect key operator value", &[
-        warn("tolerationSeconds", Present, "a taint is tolerated without a time limit, and the pods of a failed node are replaced when swarmr declares it down"),
+        warn("tolerationSeconds", Test("other than in Kubernetes' default tolerations", is_own_toleration), "a taint is tolerated without a time limit, and the pods of a failed node are replaced when swarmr declares it down"),
     ]),
     fields("TopologySpreadConstraint", "topologyKey", &[
         note("labelSelector matchLabelKeys maxSkew nodeAffinityPolicy nodeTaintsPolicy", SPREAD_IS_PREFERRED),
@@ -153,4 +153,8 @@ fn has_different_weights(site: &FieldContext<'_>) -> bool {
         .map(|it| it.weight());
     let first = weights.next();
     weights.any(|it| Some(it) != first)
+}
+
+fn is_own_toleration(field: &FieldContext<'_>) -> bool {
+    !swarmr_kube_model::tolerations::is_default(k8s::Toleration::new(field.parent))
 }

@@ -229,5 +229,10 @@ goldens! {
     a_stateful_set_never_runs_a_slot_twice: "workload_stateful",
     an_eviction_respects_the_disruption_budget: "workload_evict",
     a_kubernetes_job_fails_as_a_whole: "workload_job",
+    a_kubernetes_job_follows_its_failure_policy: "workload_job_failure_policy",
+    an_indexed_job_has_limits_per_index_and_success_rules: "workload_job_indexes",
+    a_work_queue_ends_after_its_first_success: "workload_job_queue",
+    the_run_of_a_cron_job_can_be_removed: "workload_job_removal",
     a_bare_pod_is_never_replaced: "workload_pod",
+    a_bare_pod_that_restarts_stays_on_a_rebooting_node: "workload_pod_reboot",
 }

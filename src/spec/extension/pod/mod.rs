@@ -2,6 +2,7 @@
 
 mod action;
 mod container;
+mod ephemeral;
 mod hook;
 mod port;
 mod probe;
@@ -13,6 +14,7 @@ mod volume;
 
 pub use action::{GrpcAction, HttpAction};
 pub use container::{ContainerOptions, ContainerRef, ContainerRole, PullPolicy, TaskContainer};
+pub use ephemeral::EphemeralContainer;
 pub use hook::Hook;
 pub use port::{NamedPort, PortRef};
 pub use probe::Probe;

@@ -15,7 +15,7 @@ use super::*;
 
 const TOKEN: &str = "header.claims.signature";
 
-fn workload(main: Value, mut extension: Value) -> (Node, TaskId) {
+pub(super) fn workload(main: Value, mut extension: Value) -> (Node, TaskId) {
     extension["Kubernetes"] =
         json!({"Name": "web", "ServiceAccount": "app", "Subdomain": "peers", "ClusterDns": true});
     if extension["Restart"].is_null() {
@@ -24,6 +24,7 @@ fn workload(main: Value, mut extension: Value) -> (Node, TaskId) {
     let (mut node, task) = with_pod(main, extension);
     node.fixture.networks[0].name = "kube".to_owned();
     node.fixture.tasks[0].pod = Some(Arc::new(AssignedPod {
+        volumes: [].into(),
         name: "web-0".to_owned(),
         namespace: "default".to_owned(),
         uid: "uid".to_owned(),
@@ -33,7 +34,9 @@ fn workload(main: Value, mut extension: Value) -> (Node, TaskId) {
         annotations: [].into(),
         api: Some(("10.91.1.1".to_owned(), 443)),
         token: Some(SecretPayload::new(TOKEN)),
+        audience_tokens: [("vault".to_owned(), SecretPayload::new("for-vault"))].into(),
         cluster_ca: "ca".into(),
+        ..AssignedPod::default()
     }));
     (node, task)
 }
@@ -279,4 +282,25 @@ async fn a_pod_that_never_restarts_ends_after_its_last_container() {
         wait_for_code(&agent, task, "peer", "Completed").await;
         remove(&mut node, agent, task).await;
     }
+}
+
+#[tokio::test]
+async fn a_token_for_an_audience_is_mounted_but_not_saved() {
+    let extension = json!({
+        "TaskVolumes": [{"Name": "pod", "Fields": [{"Path": "token", "Field": {"TokenFor": "vault"}}]}],
+        "Container": {"VolumeMounts": [{"Name": "pod", "Target": "/vault"}]},
+    });
+    let (mut node, task) = workload(json!({"Image": "web:1"}), extension);
+    let dir = tempfile::tempdir().unwrap();
+    let agent = start(&node, dir.path());
+    agent.assign(node.fixture.assignment());
+    let spec = main_spec(&node, &agent, task, 0).await;
+    let token = fs::read_to_string(source(&spec, "/vault").join("token")).unwrap();
+    assert_eq!(token, "for-vault");
+
+    agent.close().await;
+    let saved = fs::read(node.dir.path().join("agent/assignment")).unwrap();
+    assert!(!String::from_utf8_lossy(&saved).contains("for-vault"));
+    let agent = start(&node, dir.path());
+    remove(&mut node, agent, task).await;
 }

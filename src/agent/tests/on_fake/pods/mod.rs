@@ -1,6 +1,7 @@
 //! Tests of tasks with several containers, and of restarts in place.
 
 mod kubernetes;
+mod lifecycle;
 mod probes;
 mod storage;
 

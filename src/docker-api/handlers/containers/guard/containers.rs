@@ -33,6 +33,8 @@ pub(super) async fn existing(
     let policy = api.policy_state().await;
     let explain = |it: Denied| it.about("access to this container requires the admin role");
     if let Some((task, service, spec)) = labelled_task(&policy.state, &found) {
+        // Any container of a pod can be a way into its ephemeral containers.
+        let spec = &spec.with_ephemeral(policy.state.ephemeral_containers(task.id));
         // Stopping a task's container makes the service start another one, or roll back.
         let check = |it: &Policy<'_>| it.service(spec).and_then(|()| it.existing_service(service));
         let explain = |it: Denied| match it.needs {
