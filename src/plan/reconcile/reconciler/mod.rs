@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::id::Ids;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, ServiceId, ServiceSpec, TaskId, Timestamp};
 use swarmr_state::objects::service::Rollout;
@@ -68,6 +69,9 @@ impl<'a> ServiceReconciler<'a> {
             .map(|(version, spec)| {
                 let difference = if *version < service.renewed {
                     SpecChange::Different
+                } else if spec.is_workload_of(WorkloadKind::Pod) {
+                    // A bare pod keeps its task, to which a new toleration applies at once.
+                    SpecChange::Same
                 } else {
                     SpecChange::between(spec, &service.spec)
                 };
