@@ -7,12 +7,14 @@ import tempfile
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 
 from table import ROOT
 
-from . import sequences, servers
-from .cases import apply, commands, custom, generated, invalid, kinds, patches, protocol
+from . import sequences, servers, settled
+from .cases import apply, commands, custom, generated, invalid, kinds, lists, patches, protocol, status, webhooks
 from .cases.definitions import WIDGET
 from .client import Client, Json
 from .compare import Difference, compare
@@ -20,6 +22,9 @@ from .intended import INTENDED
 from .session import Session
 
 Sections = dict[str, Callable[[Session], None]]
+Start = Callable[[Path], AbstractContextManager[servers.Server]]
+# The section that has servers of its own.
+STATUS = "status"
 # The number of random sequences in the recording.
 RECORDED = 8
 DEFAULT_SEED = 1
@@ -38,6 +43,8 @@ def all_sections(seed: int, count: int) -> Sections:
         "apply": lambda it: sequences.run(it, apply.SEQUENCES),
         "random": lambda it: sequences.run(it, generated.sequences(seed, count)),
         "commands": commands.record,
+        "lists": lists.record,
+        "webhooks": webhooks.record,
     }
 
 
@@ -97,7 +104,7 @@ def judge(reference: dict[str, Json], swarmr: dict[str, Json], *, is_complete: b
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--swarmr", required=True, help="the program, or `reference` for a second reference server")
-    parser.add_argument("--only", action="append", choices=list(all_sections(0, 0)), help="run only this section")
+    parser.add_argument("--only", action="append", choices=[*all_sections(0, 0), STATUS], help="run only this section")
     parser.add_argument("--seed", type=int, default=DEFAULT_SEED)
     parser.add_argument("--random", type=int, default=DEFAULT_SEQUENCES, help="the number of random sequences")
     parser.add_argument("--save", type=Path, help="a directory for both servers' normalised answers")
@@ -105,15 +112,30 @@ def main() -> int:
     options = parser.parse_args()
     sections = all_sections(options.seed, options.random)
     sections = {name: it for name, it in sections.items() if name in (options.only or sections)}
-    with tempfile.TemporaryDirectory() as temporary, servers.reference(Path(temporary, "reference")) as reference:
-        if options.record:
+    if options.record:
+        with tempfile.TemporaryDirectory() as temporary, servers.reference(Path(temporary, "reference")) as reference:
             record(reference.client)
-            return 0
-        directory = Path(temporary, "swarmr")
-        is_self_test = options.swarmr == "reference"
-        other = servers.reference(directory) if is_self_test else servers.swarmr(Path(options.swarmr), directory)
-        with other as tested, ThreadPoolExecutor() as pool:
-            first, second = pool.map(lambda it: answers(it.client, sections), [reference, tested])
+        return 0
+    is_self_test = options.swarmr == "reference"
+    first: dict[str, Json] = {}
+    second: dict[str, Json] = {}
+
+    def run_on_both(start_reference: Start, run: Callable[[Client], dict[str, Json]]) -> None:
+        start_tested = start_reference if is_self_test else partial(servers.swarmr, Path(options.swarmr))
+        with (
+            tempfile.TemporaryDirectory() as temporary,
+            start_reference(Path(temporary, "reference")) as reference,
+            start_tested(Path(temporary, "swarmr")) as tested,
+            ThreadPoolExecutor() as pool,
+        ):
+            for cases, found in zip([first, second], pool.map(run, [reference.client, tested.client]), strict=True):
+                cases.update(found)
+
+    if sections:
+        run_on_both(servers.reference, lambda it: answers(it, sections))
+    # Controllers would change the objects of the other sections between two requests.
+    if STATUS in (options.only or [STATUS]):
+        run_on_both(servers.reference_cluster, lambda it: settled.run(it, status.SCENARIOS))
     if options.save:
         options.save.mkdir(parents=True, exist_ok=True)
         for name, cases in [("reference", first), ("swarmr", second)]:

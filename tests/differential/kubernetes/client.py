@@ -1,6 +1,7 @@
 """A client of the Kubernetes API on loopback."""
 
 import base64
+import copy
 import http.client
 import json
 import ssl
@@ -49,6 +50,12 @@ class Client:
     def connect(self) -> http.client.HTTPSConnection:
         """Returns another connection, which opens on first use. Requests on it need `headers`."""
         return http.client.HTTPSConnection(self.address, context=self.tls, timeout=TIMEOUT_SECONDS)
+
+    def clone(self) -> "Client":
+        """Returns a client for another thread."""
+        other = copy.copy(self)
+        other.connection = self.connect()
+        return other
 
     def send(self, method: str, path: str, body: Json = None, headers: dict[str, str] | None = None) -> Response:
         """Sends `body` as it is if it is bytes, and otherwise as JSON."""

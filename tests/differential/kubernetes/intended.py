@@ -36,7 +36,7 @@ REVISION = r"deployment\.kubernetes\.io/revision"
 INTENDED = [
     Intended(
         "A malformed patch is the client's error, not an internal one.",
-        ["patches: malformed ", "apply: refused 1$"],
+        ["patches: malformed ", "apply: refused 1$", "protocol: apply with an unknown field"],
         [r"status: 500 .* -> 400 .*"],
     ),
     Intended(
@@ -62,20 +62,20 @@ INTENDED = [
         [r"body\.message: .*"],
     ),
     Intended(
-        "In Kubernetes a controller writes the revision, and the reference runs none.",
-        [""],
+        "In Kubernetes a controller writes the revision, and only the status section runs controllers.",
+        ["(?!status: )"],
         [
             rf'body(\.items\[\d+\])?\.metadata\.annotations\.{REVISION}: \(missing\) -> "\d+"',
             rf'body(\.items\[\d+\])?\.metadata\.annotations: \(missing\) -> \{{"{REVISION}":"\d+"\}}',
         ],
     ),
     Intended(
-        "The server has added an annotation before, so no manager owns the map of annotations.",
+        "The revision is there before a client's annotations, as with controllers, so no client owns their map.",
         ["kinds: DaemonSet ", "kinds: Deployment ", "protocol: after scaling", "patches: ", "commands: "],
         [r"body\.metadata\.managedFields\..* apps/v1\.fields\.f:metadata\.f:annotations\.\.: \{\} -> \(missing\)"],
     ),
     Intended(
-        "The reference runs no scheduler, and no admission of service accounts.",
+        "Outside the status section, the reference has no scheduler and no admission of service accounts.",
         ["kinds: Pod ", "commands: run "],
         [
             # This is one pattern, because it is a matter of timing whether a pod has been scheduled when it is read.
@@ -84,26 +84,12 @@ INTENDED = [
         ],
     ),
     Intended(
-        "Pods get no default tolerations, because the planner decides when to replace those of a failed node.",
-        ["kinds: Pod ", "commands: run "],
-        [r"body\.spec\.tolerations: .*node\.kubernetes\.io/not-ready.* -> .*"],
-    ),
-    Intended(
         "A Job's pods are never orphaned, so it is deleted at once.",
         ["kinds: Job deleted"],
-        [r'body: "Job" -> .*"status":"Success"\}'],
+        [r'body: "Job" -> .*"status":"Success".*'],
     ),
     Intended(
-        "Null and empty fields are left out, which clients decode alike.",
-        [""],
-        [
-            r"body\.\S+: null -> \(missing\)",
-            r"body\.details: \{\} -> \(missing\)",
-            r'body\.metadata\.continue: "" -> \(missing\)',
-        ],
-    ),
-    Intended(
-        "The items of a list state their type.",
+        "The items of a list state their type, as in earlier releases, on which programs rely.",
         ["protocol: list"],
         [r"body\.items\[\d+\]\.apiVersion: \(missing\) -> .*", r"body\.items\[\d+\]\.kind: \(missing\) -> .*"],
     ),
@@ -121,14 +107,8 @@ INTENDED = [
         [r'body\.metadata\.annotations\..*last-applied-configuration: .* -> .*\\"namespace\\".*'],
     ),
     Intended(
-        "An apply follows fieldValidation like other writes, so an unknown field is a warning by default.",
-        ["protocol: apply with an unknown field"],
-        [r"status: 500 .* -> 200"],
-    ),
-    Intended(
         "The same error is worded differently, mostly because the reference prints its internal types.",
         [
-            "invalid: metadata: owner",
             "invalid: ConfigMap: too large",
             "invalid: PodDisruptionBudget: both",
             "invalid: Deployment: immutable",
@@ -143,10 +123,57 @@ INTENDED = [
             "custom: definition: no type",
             "custom: wrong type",
             "custom: update without",
-            "apply: refused 4$",
-            "apply: refused 5$",
             "commands: apply with an unknown",
         ],
         [r"body\.message: .*", r"body\.details\.\w+: .*", r"errors\[0\]: .*"],
+    ),
+    Intended(
+        "A pod names its task, so that users can find it with swarmr's commands.",
+        ["status: .*: Pod$"],
+        [r'.*\.metadata\.annotations(\.swarmr\.io/task)?: \(missing\) -> (\{"swarmr.io/task":)?"\w+"\}?'],
+    ),
+    Intended(
+        "The scheduler explains a pending pod in the same words as a pending task.",
+        ["status: .*: Pod$"],
+        [r'.*\.PodScheduled\.message: "0/1 nodes are available: .*" -> "no suitable node .*"'],
+    ),
+    Intended(
+        "Objects have none of the marks that Kubernetes' controllers leave for themselves or for the scheduler.",
+        ["status: "],
+        [
+            r'.*\.metadata\.finalizers: \["batch\.kubernetes\.io/job-tracking"\] -> \(missing\)',
+            r".*\.annotations\.batch\.kubernetes\.io/job-index-failure-count: .* -> \(missing\)",
+            r'.*\.annotations\S*pv\.kubernetes\.io/bound-by-controller: "yes" -> \(missing\)',
+            r'.*\.annotations: \{"pv\.kubernetes\.io/bound-by-controller":"yes"\} -> \(missing\)',
+            r".*\.metadata\.labels\.pod-template-generation: .* -> \(missing\)",
+            r'.*\.metadata\.annotations: \{"deprecated\.daemonset\.template\.generation":"\d"\} -> \(missing\)',
+            r'body\.agent-SUFFIX\.spec\.affinity: .*"metadata\.name".* -> \(missing\)',
+            r'body\.agent-SUFFIX\.spec\.tolerations: .*/disk-pressure".* -> .*"tolerationSeconds":300.*',
+        ],
+    ),
+    Intended(
+        "A computed object has no history of writes. Its observed generation is always its generation.",
+        ["status: .*: ReplicaSet$", "status: .*: Endpoint(s|Slice)$", "status: .*: (CronJob|PersistentVolume)$"],
+        [
+            r"body\.web-HASH\d\.(metadata\.generation|status\.observedGeneration): \d+ -> 1",
+            r".*\.annotations\.deployment\.kubernetes\.io/revision-history: .* -> \(missing\)",
+            r'.*\.annotations: \{"endpoints\.kubernetes\.io/last-change-trigger-time":"TIME"\} -> \(missing\)',
+            r'.*\.(status\.active\[0\]|spec\.claimRef)\.resourceVersion: "VERSION" -> \(missing\)',
+        ],
+    ),
+    Intended(
+        "A Job's runs record no first start, so a suspended Job has no start time.",
+        ["status: job-suspension: suspended: Job"],
+        [r'body\.work\.status\.startTime: "TIME" -> \(missing\)'],
+    ),
+    Intended(
+        "A quota limits the pods that run, also under the name count/pods.",
+        ["status: quotas: used"],
+        [r'body\.all\.status\.used\.count/pods: "3" -> "2"'],
+    ),
+    Intended(
+        "A slice without endpoints has empty lists, because the Python client cannot decode the reference's null.",
+        ["status: services: settled: EndpointSlice"],
+        [r"body\.empty-SUFFIX\.(endpoints|ports): null -> \[\]"],
     ),
 ]

@@ -42,7 +42,7 @@ def normalise(value: Json, key: str = "") -> Json:
         case list():
             return [normalise(it) for it in value]
         case dict():
-            # The reference runs no controllers, which would write the status of built-in kinds.
+            # The status of a built-in kind changes after the answer, so settled.py waits for it and keeps it.
             is_custom = str(value.get("apiVersion")).startswith(CUSTOM_GROUP)
             has_status = "metadata" in value and isinstance(value.get("status"), dict) and not is_custom
             is_result = str(value.get("kind")).endswith("Review")

@@ -1,4 +1,4 @@
-"""Starts and stops the two control planes on loopback. etcd, kube-apiserver and kubectl must be in PATH."""
+"""Starts and stops the two control planes on loopback. etcd and Kubernetes' programs must be in PATH."""
 
 import http.client
 import json
@@ -9,13 +9,18 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from . import node
 from .client import Client
 
 START_SECONDS = 180
 POLL_SECONDS = 0.01
+CONTROLLERS = """cronjob daemonset deployment disruption endpoints endpointslice endpointslice-mirroring
+    garbage-collector job namespace persistentvolume-binder persistentvolume-protection
+    persistentvolumeclaim-protection replicaset resourcequota
+    root-ca-certificate-publisher serviceaccount statefulset"""
 
 Process = subprocess.Popen[bytes]
 
@@ -65,7 +70,7 @@ def serves(client: Client) -> bool:
 
 
 @contextmanager
-def reference(directory: Path) -> Iterator[Server]:
+def reference(directory: Path, *, admits_accounts: bool = False) -> Iterator[Server]:
     """Runs etcd and kube-apiserver, without controllers and nodes. `directory` is created."""
     directory.mkdir(mode=0o700, parents=True)
     port, etcd_port, peer_port = free_ports(3)
@@ -87,17 +92,36 @@ def reference(directory: Path) -> Iterator[Server]:
     store, peer = f"http://127.0.0.1:{etcd_port}", f"http://127.0.0.1:{peer_port}"
     etcd = f"""etcd --data-dir etcd --listen-client-urls {store} --advertise-client-urls {store}
         --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster default={peer}"""
-    # Without controllers no namespace has a service account, which that admission plugin would require.
     api = f"""kube-apiserver --etcd-servers {store} --bind-address 127.0.0.1 --advertise-address 127.0.0.1
         --secure-port {port} --cert-dir certs --token-auth-file tokens.csv --authorization-mode RBAC
         --service-account-key-file accounts.key --service-account-signing-key-file accounts.key
         --service-account-issuer https://kubernetes.default.svc.cluster.local --endpoint-reconciler-type none
-        --service-cluster-ip-range 10.96.0.0/16 --allow-privileged
-        --disable-admission-plugins ServiceAccount,MutatingAdmissionWebhook,ValidatingAdmissionWebhook"""
+        --service-cluster-ip-range 10.96.0.0/16 --allow-privileged"""
+    if not admits_accounts:
+        # Without controllers no namespace has a service account, which this plugin would require.
+        api += " --disable-admission-plugins ServiceAccount"
     start = time.monotonic()
     with running(etcd.split(), directory) as first, running(api.split(), directory) as second:
         wait_until(lambda: serves(client), [first, second], directory)
         yield Server(client, [first.pid, second.pid], time.monotonic() - start)
+
+
+@contextmanager
+def reference_cluster(directory: Path) -> Iterator[Server]:
+    """Runs the reference with its controllers, its scheduler and one simulated node. `directory` is created."""
+    # Neither opens a port.
+    options = "--kubeconfig kubeconfig --secure-port 0 --leader-elect=false --kube-api-qps 200 --kube-api-burst 400"
+    manager = f"""kube-controller-manager {options} --flex-volume-plugin-dir plugins
+        --controllers {",".join(f"{it}-controller" for it in CONTROLLERS.split())}"""
+    with (
+        reference(directory, admits_accounts=True) as server,
+        running(manager.split(), directory) as first,
+        running(f"kube-scheduler {options}".split(), directory) as second,
+        node.running(server.client.clone()),
+    ):
+        account = "/api/v1/namespaces/default/serviceaccounts/default"
+        wait_until(lambda: server.client.send("GET", account).status == 200, [first, second], directory)
+        yield replace(server, pids=[*server.pids, first.pid, second.pid])
 
 
 @contextmanager

@@ -19,13 +19,16 @@ CLUSTER_SCOPED = {
     "ClusterRoleBinding",
     "CustomResourceDefinition",
     "IngressClass",
+    "MutatingWebhookConfiguration",
     "Namespace",
+    "PersistentVolume",
     "PriorityClass",
     "Region",
     "SelfSubjectAccessReview",
     "StorageClass",
     "SubjectAccessReview",
     "TokenReview",
+    "ValidatingWebhookConfiguration",
 }
 
 

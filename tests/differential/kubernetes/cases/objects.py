@@ -5,7 +5,7 @@ from ..normalise import CUSTOM_GROUP
 
 RBAC = "rbac.authorization.k8s.io"
 VERSIONS = {
-    "apps/v1": "DaemonSet Deployment StatefulSet",
+    "apps/v1": "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet",
     "apiextensions.k8s.io/v1": "CustomResourceDefinition",
     "authentication.k8s.io/v1": "TokenReview",
     "authorization.k8s.io/v1": "SelfSubjectAccessReview SubjectAccessReview",
@@ -18,7 +18,7 @@ VERSIONS = {
     "scheduling.k8s.io/v1": "PriorityClass",
     "storage.k8s.io/v1": "StorageClass",
     f"{RBAC}/v1": "ClusterRole ClusterRoleBinding Role RoleBinding",
-    f"{CUSTOM_GROUP}/v1": "Region Widget",
+    f"{CUSTOM_GROUP}/v1": "Gadget Region Widget",
 }
 
 

@@ -82,6 +82,8 @@ def versions(session: Session) -> None:
     unknown = make("ConfigMap", "versions", size=1)
     session.patch("apply without a manager", path, "apply", body)
     session.patch("apply with an unknown field", f"{path}?fieldManager=a&dryRun=All", "apply", unknown)
+    ignored = f"{path}?fieldManager=a&dryRun=All&fieldValidation=Ignore"
+    session.patch("apply with an unknown field, Ignore", ignored, "apply", unknown)
     session.patch("force without apply", f"{path}?force=true", "merge", {})
     session.send("patch as JSON", "PATCH", path, {})
     other = {"preconditions": {"uid": "00000000-0000-0000-0000-000000000000"}}
