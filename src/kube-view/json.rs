@@ -29,8 +29,13 @@ pub(crate) fn cpu(nano_cpus: i64) -> Value {
     Quantity::from_milli(milli).to_string().into()
 }
 
+/// Formats a size in the shorter of the binary and the decimal notation, which is most likely the
+/// one in which it was written.
 pub(crate) fn bytes(bytes: i64) -> Value {
-    Quantity::from_bytes(bytes).to_string().into()
+    let binary = Quantity::from_bytes(bytes).to_string();
+    let decimal = (bytes.checked_mul(1000)).map(|it| Quantity::from_milli(it).to_string());
+    let shorter = decimal.filter(|it| it.len() < binary.len());
+    shorter.unwrap_or(binary).into()
 }
 
 /// Removes the fields that Kubernetes omits when they are empty, except those in `required`.

@@ -41,6 +41,10 @@ pub(super) fn apply(type_name: &str, object: &mut Object) {
             set_default(object, "path", "/");
             set_default(object, "scheme", "HTTP");
         }
+        // Views have this null, and writing one back must change nothing.
+        "core.v1.PodCondition" => {
+            object.entry("lastProbeTime").or_insert(Value::Null);
+        }
         "core.v1.ObjectFieldSelector" => set_default(object, "apiVersion", "v1"),
         "core.v1.Volume" if object.keys().all(|it| it == "name") => {
             set(object, "emptyDir", json!({}));

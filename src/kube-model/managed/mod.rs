@@ -19,7 +19,7 @@ use swarmr_spec::Timestamp;
 use self::compare::{Difference, compare};
 use self::entries::{Entries, Entry, Operation, Owner};
 use self::field_set::FieldSet;
-use self::structure::{check_keys, fields_of, zero_value};
+use self::structure::{check_keys, fields_of, find_undeclared, zero_value};
 use crate::json::{Object, same_except};
 use crate::k8s;
 use crate::{Kind, Resource, Status, time};
@@ -176,30 +176,52 @@ pub fn record_scale(resource: &Resource, parent: &mut Value, manager: &Manager<'
     }
 }
 
-fn check_configuration(resource: &Resource, configuration: &Value) -> Result<(), Status> {
-    let version = resource.api_version();
-    let kind = &resource.kind_name;
-    let configuration = k8s::Object::new(configuration);
-    if configuration.api_version() != version.as_str() || configuration.kind() != kind.as_str() {
-        let sent = configuration.api_version();
-        return Err(Status::bad_request(format!(
-            "invalid object type: {}{sent}, Kind={}",
-            if sent.contains('/') { "" } else { "/" },
-            configuration.kind()
-        )));
+/// Checks a configuration before it is pruned. Whatever the request's `fieldValidation`, an apply
+/// cannot have unknown fields.
+pub fn check_declared(resource: &Resource, configuration: &Value) -> Result<(), Status> {
+    check_type(resource, configuration)?;
+    match find_undeclared(configuration, resource.schema()) {
+        Some(path) => {
+            let problem = format!("{path}: field not declared in schema");
+            Err(malformed(resource, configuration, &problem))
+        }
+        None => Ok(()),
     }
-    let metadata = configuration.metadata();
+}
+
+fn check_type(resource: &Resource, configuration: &Value) -> Result<(), Status> {
+    let configuration = k8s::Object::new(configuration);
+    let version = configuration.api_version();
+    let kind = configuration.kind();
+    if version == resource.api_version() && kind == resource.kind_name {
+        return Ok(());
+    }
+    let group = if version.contains('/') { "" } else { "/" };
+    Err(Status::bad_request(format!(
+        "invalid object type: {group}{version}, Kind={kind}"
+    )))
+}
+
+fn check_configuration(resource: &Resource, configuration: &Value) -> Result<(), Status> {
+    check_type(resource, configuration)?;
+    let metadata = k8s::metadata(configuration);
     if !metadata.managed_fields().json().is_null() {
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
-    check_keys(configuration.json(), resource.schema()).map_err(|problem| {
-        let namespace = metadata.namespace();
-        let name = metadata.name();
-        Status::bad_request(format!(
-            "failed to create typed patch object ({namespace}/{name}; {version}, Kind={kind}): \
-             {problem}"
-        ))
-    })
+    check_keys(configuration, resource.schema())
+        .map_err(|problem| malformed(resource, configuration, &problem))
+}
+
+fn malformed(resource: &Resource, configuration: &Value, problem: &str) -> Status {
+    let metadata = k8s::metadata(configuration);
+    Status::bad_request(format!(
+        "failed to create typed patch object ({}/{}; {}/{}, Kind={}): {problem}",
+        metadata.namespace(),
+        metadata.name(),
+        resource.group,
+        resource.version,
+        resource.kind_name
+    ))
 }
 
 fn empty(resource: &Resource) -> Value {
@@ -223,7 +245,7 @@ fn keep_ownable(fields: &mut FieldSet, resource: &Resource, manager: &Manager<'_
     fields
         .children
         .retain(|element, child| match element.as_str() {
-            _ if manager.subresource == "status" => element == "f:status",
+            _ if matches!(manager.subresource, "status" | "approval") => element == "f:status",
             "f:apiVersion" | "f:kind" => false,
             "f:metadata" => {
                 child.is_member = false;

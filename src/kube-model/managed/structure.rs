@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::field_set::{FieldSet, describe, field_element};
-use crate::json::{Object, items};
+use crate::json::{Object, entries, items};
 use crate::schema::{Presence, Schema, Shape, Type};
 
 /// Returns the fields of a value, unless it is a list or is owned as a whole.
@@ -133,6 +133,32 @@ pub(super) fn check_keys(value: &Value, schema: Schema<'_>) -> Result<(), String
         }
     }
     Ok(())
+}
+
+/// Returns the path of a field that the schema does not declare. An object whose schema declares no
+/// fields may have any.
+pub(super) fn find_undeclared(value: &Value, schema: Schema<'_>) -> Option<String> {
+    if schema.shape() == Shape::Any {
+        return None;
+    }
+    let in_items = items(value).iter().enumerate().find_map(|(index, item)| {
+        let path = find_undeclared(item, schema.items()?)?;
+        Some(if is_granular_list(schema) {
+            format!("{}{path}", describe(&item_element(item, schema)))
+        } else {
+            format!("[{index}]{path}")
+        })
+    });
+    let has_fields = (schema.0.definition()).is_some_and(|it| !it.fields.is_empty());
+    in_items.or_else(|| {
+        entries(value).find_map(|(name, value)| {
+            let path = match schema.field(name) {
+                Some(field) => find_undeclared(value, field)?,
+                None => has_fields.then(String::new)?,
+            };
+            Some(format!(".{name}{path}"))
+        })
+    })
 }
 
 /// Returns what an empty object of a built-in type is encoded as. A creator owns only what differs

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use swarmr_spec::{Nanos, Timestamp};
 
-use super::{Manager, apply, record_update, same_except_times};
+use super::{Manager, apply, check_declared, record_update, same_except_times};
 use crate::Kind;
 use crate::json::{items, text};
 
@@ -85,4 +85,21 @@ fn only_the_times_and_the_order_of_entries_do_not_count_as_changes() {
     let mut renamed = first.clone();
     renamed["metadata"]["managedFields"][0]["manager"] = "eve".into();
     assert!(!same_except_times(&first, &renamed));
+}
+
+#[test]
+fn an_applied_configuration_cannot_have_unknown_fields() {
+    let mut configuration = values(json!({"any": "1"}));
+    let check = |it: &Value| check_declared(Kind::ConfigMap.resource(), it);
+    check(&configuration).unwrap();
+    configuration["size"] = 1.into();
+    assert_eq!(
+        check(&configuration).unwrap_err().message,
+        "failed to create typed patch object (/a; /v1, Kind=ConfigMap): .size: field not declared in schema"
+    );
+    let containers = json!([{"name": "main", "size": 1}]);
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": containers}});
+    let error = check_declared(Kind::Pod.resource(), &pod).unwrap_err();
+    let path = r#".spec.containers[name="main"].size:"#;
+    assert!(error.message.contains(path), "{error}");
 }

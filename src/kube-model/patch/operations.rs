@@ -32,7 +32,10 @@ pub(super) fn apply(object: &mut Value, patch: &Value, budget: &Budget) -> Resul
         let path = text(&step["path"]);
         let failed = |why: &dyn std::fmt::Display| {
             let message = format!("operation {index} of the JSON patch ({verb} {path:?}): {why}");
-            Status::new(422, "Invalid", message)
+            Status {
+                details: serde_json::json!({}),
+                ..Status::new(422, "Invalid", message)
+            }
         };
         let source = object.pointer(text(&step["from"]));
         let source = source.filter(|_| matches!(verb, "copy" | "move"));

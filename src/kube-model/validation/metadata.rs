@@ -74,7 +74,10 @@ fn owners(owners: Cursor<'_, '_>) {
     let mut controller = None;
     for owner in items(owners.value) {
         let at = owners.with(owner);
-        for field in ["apiVersion", "kind", "name", "uid"].map(|it| at.get(it)) {
+        if at.get("apiVersion").text().is_empty() {
+            at.get("apiVersion").invalid("version must not be empty");
+        }
+        for field in ["kind", "name", "uid"].map(|it| at.get(it)) {
             if field.text().is_empty() {
                 field.invalid("must not be empty");
             }

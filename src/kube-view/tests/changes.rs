@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use swarmr_kube_model::response::add_nulls;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, prune};
 use swarmr_spec::{Nanos, NodeId};
@@ -264,11 +265,13 @@ fn checked_list(
         "{kind:?}"
     );
     if is_thorough {
+        let mut expected = objects.clone();
+        expected.iter_mut().for_each(|it| add_nulls(resource, it));
         let mut written = Vec::new();
         crate::write_items(state, resource, scope, &filter, &mut written);
         assert_eq!(
             serde_json::from_slice::<Vec<Value>>(&written).unwrap(),
-            objects
+            expected
         );
         for object in &objects {
             let (namespace, name) = key_of(object);

@@ -2,8 +2,11 @@
 
 mod changes;
 mod cluster;
+mod jobs;
 mod objects;
 mod pods;
+mod settled;
+mod storage;
 mod tables;
 mod workloads;
 

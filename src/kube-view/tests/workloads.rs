@@ -157,7 +157,7 @@ fn a_quota_withholds_pods_and_is_reported() {
     assert!(
         cluster
             .events("web")
-            .contains("FailedCreate: quota tasks of namespace shop exceeded")
+            .contains("exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1")
     );
     let used = &cluster.get(Kind::ResourceQuota, "small")["status"]["used"];
     assert_eq!(*used, json!({"pods": "1", "services": "0"}));

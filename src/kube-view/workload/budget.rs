@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, selector};
 use swarmr_spec::extension::Amount;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::selector::LabelSelector;
 use swarmr_spec::{Mode, ServiceId};
 use swarmr_state::objects::task::TaskState;
@@ -52,7 +53,9 @@ impl Health {
                 health.healthy += u64::from(is_ready(state, task));
                 pods += 1;
             }
-            if pods > before {
+            // A bare pod has no controller whose scale could count.
+            let workload = service.spec.workload();
+            if pods > before && workload.is_none_or(|it| it.kind != WorkloadKind::Pod) {
                 health.expected = health.expected.saturating_add(scale(state, service));
             }
         }
@@ -66,13 +69,19 @@ impl Health {
             (None, Some(max_unavailable)) => health
                 .expected
                 .saturating_sub(max_unavailable.round_up(health.expected)),
-            (None, None) => 0,
+            (None, None) => {
+                health.expected = 0;
+                0
+            }
         };
         health
     }
 
     const fn allowed(&self) -> u64 {
-        self.healthy.saturating_sub(self.required)
+        match self.expected {
+            0 => 0,
+            _ => self.healthy.saturating_sub(self.required),
+        }
     }
 }
 

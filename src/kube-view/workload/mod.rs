@@ -88,8 +88,11 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
             .replicas()
             .set(replicas);
     }
-    let workload = service.and_then(|it| it.spec.workload());
-    if let Some(workload) = workload.filter(|_| kind == Kind::Deployment) {
+    let started = service.filter(|it| {
+        kind == Kind::Deployment
+            && !replicas::is_unstarted(k8s::Deployment::new(&object).spec(), it)
+    });
+    if let Some(workload) = started.and_then(|it| it.spec.workload()) {
         k8s::Workload::edit(&mut object)
             .metadata()
             .annotations()

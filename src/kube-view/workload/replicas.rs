@@ -8,16 +8,19 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_spec::extension::Amount;
+use swarmr_spec::kubernetes::Workload;
 use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{Nanos, ServiceSpec, Timestamp};
 use swarmr_state::objects::service::Hold;
-use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Node, Service, State, Task};
 
 use super::revision;
 use crate::json::{compact, condition, condition_status, number, stamp};
 use crate::pod::find::is_withheld;
 use crate::pod::template::pod_template;
+
+/// The `progressDeadlineSeconds` that stands for none.
+const NO_DEADLINE: i64 = i32::MAX as i64;
 
 /// The numbers of some pods that are neither terminating nor finished.
 #[derive(Default)]
@@ -111,10 +114,7 @@ pub(super) fn bounds(spec: k8s::DeploymentSpec<'_>, replicas: u64) -> (u64, u64)
 /// Returns the condition that explains why a quota keeps pods from being created.
 pub(super) fn replica_failure(state: &State, service: Option<&Service>) -> Option<Value> {
     state.tasks_of(service?.id).find_map(|task| {
-        let waiting = task.waiting.as_deref();
-        let message = waiting
-            .filter(|it| matches!(it, Waiting::Quota(_)))?
-            .to_string();
+        let message = crate::cluster::quota::refusal(state, task)?;
         let why = ("FailedCreate", message.as_str());
         Some(condition(
             "ReplicaFailure",
@@ -123,6 +123,35 @@ pub(super) fn replica_failure(state: &State, service: Option<&Service>) -> Optio
             why,
         ))
     })
+}
+
+/// Returns whether a service's newest template has been rolled out. That stays so when it is scaled,
+/// or when a pod fails.
+fn has_rolled_out(state: &State, service: &Service) -> bool {
+    if let Some(rollout) = &service.rollout {
+        return !rollout.is_unfinished() && rollout.completed_at >= service.started_at;
+    }
+    // A new service has no rollout, and scaling clears a finished one. A pod that is older than the
+    // first one to run belongs to the rollout, and any other was added afterwards.
+    let has_been_available = |task: &Task| {
+        if task.is_serving() {
+            has_been_ready_long_enough(service, task)
+        } else {
+            (task.running_since).is_some_and(|it| it != task.status.applied_at)
+        }
+    };
+    let tasks = || {
+        let tasks = state.tasks_of(service.id);
+        tasks.filter(|it| it.is_wanted() && !it.has_ended())
+    };
+    let proven = tasks().filter(|it| has_been_available(it));
+    let first_run = proven.filter_map(|it| it.running_since).min();
+    first_run.is_some_and(|at| tasks().all(|it| has_been_available(it) || it.meta.created_at > at))
+}
+
+/// Returns whether a Deployment was created paused and has never been resumed. It has no ReplicaSet.
+pub(super) fn is_unstarted(spec: k8s::DeploymentSpec<'_>, service: &Service) -> bool {
+    spec.paused() && service.stopped && service.suspended_by.is_none()
 }
 
 pub(super) fn deployment(
@@ -179,49 +208,59 @@ pub(super) fn deployment(
             Some(_) => !it.overdue.is_empty(),
             None => matches!(it.hold, Some(Hold::Deadline(_))),
         });
-    let (status, reason, outcome) = if is_overdue && !is_complete {
-        (
-            "False",
-            "ProgressDeadlineExceeded",
-            "has timed out progressing.",
-        )
+    let has_rolled_out =
+        counts.replicas == counts.updated && service.is_some_and(|it| has_rolled_out(state, it));
+    let (status, reason, message) = if is_overdue && !is_complete {
+        let message = format!("{subject} has timed out progressing.");
+        ("False", "ProgressDeadlineExceeded", message)
     } else if is_paused {
-        ("Unknown", "DeploymentPaused", "is paused.")
-    } else if is_complete {
-        (
-            "True",
-            "NewReplicaSetAvailable",
-            "has successfully progressed.",
-        )
+        let message = "Deployment is paused".to_owned();
+        ("Unknown", "DeploymentPaused", message)
+    } else if is_complete || has_rolled_out {
+        let message = format!("{subject} has successfully progressed.");
+        ("True", "NewReplicaSetAvailable", message)
     } else {
-        ("True", "ReplicaSetUpdated", "is progressing.")
+        let message = format!("{subject} is progressing.");
+        ("True", "ReplicaSetUpdated", message)
     };
     let since = if status == "True" {
         created_at
     } else {
         started_at
     };
-    let why = (reason, &*format!("{subject} {outcome}"));
-    let mut conditions = vec![available, condition("Progressing", status, since, why)];
-    conditions.extend(replica_failure(state, service));
-    for condition in &mut conditions {
-        let mut condition = k8s::DeploymentCondition::edit(condition);
-        let changed_at = condition.last_transition_time().json().clone();
-        condition.last_update_time().set(changed_at);
-    }
-    k8s::DeploymentCondition::edit(&mut conditions[1])
-        .last_update_time()
-        .set(stamp(progressed_at));
+    let progressing = (spec.progress_deadline_seconds() != Some(NO_DEADLINE)).then(|| {
+        let mut progressing = condition("Progressing", status, since, (reason, &message));
+        k8s::DeploymentCondition::edit(&mut progressing)
+            .last_update_time()
+            .set(stamp(progressed_at));
+        progressing
+    });
+    let mut conditions = vec![with_update_time(available)];
+    conditions.extend(progressing);
+    conditions.extend(replica_failure(state, service).map(with_update_time));
+    let expected = if service.is_some_and(|it| is_unstarted(spec, it)) {
+        0
+    } else {
+        desired.max(counts.replicas)
+    };
     let status = json!({
         "observedGeneration": object.metadata().generation(),
         "replicas": counts.replicas,
         "updatedReplicas": counts.updated,
         "readyReplicas": counts.ready,
         "availableReplicas": counts.available,
-        "unavailableReplicas": desired.max(counts.replicas).saturating_sub(counts.available),
+        "unavailableReplicas": expected.saturating_sub(counts.available),
         "conditions": conditions,
     });
     compact(status, &[])
+}
+
+/// Completes a Deployment's condition that changes only with its status.
+fn with_update_time(mut condition: Value) -> Value {
+    let mut editor = k8s::DeploymentCondition::edit(&mut condition);
+    let changed_at = editor.last_transition_time().json().clone();
+    editor.last_update_time().set(changed_at);
+    condition
 }
 
 pub(super) fn stateful_set(
@@ -231,13 +270,19 @@ pub(super) fn stateful_set(
 ) -> Value {
     let counts = Counts::of(state, service, |_| true);
     let update = service.and_then(|it| it.spec.workload());
-    // The current revision is the oldest one that still has a pod.
+    // The current revision is the oldest one that still has a pod. An update becomes the current one
+    // only once all of its pods are ready.
     let current = service.and_then(|service| {
+        let is_outdated =
+            |it: &&Workload| Some(&it.template_hash) != update.map(|it| &it.template_hash);
         let live = state.tasks_of(service.id).filter(|it| !it.has_ended());
-        let revisions = live.filter_map(|task| revision::of_task(service, task));
-        let outdated =
-            revisions.filter(|it| Some(&it.template_hash) != update.map(|it| &it.template_hash));
-        outdated.min_by_key(|it| it.revision).or(update)
+        let in_use = live.filter_map(|task| revision::of_task(service, task));
+        let oldest = in_use.filter(is_outdated).min_by_key(|it| it.revision);
+        let is_updating = counts.ready < number(object.spec().replicas())
+            && (service.rollout.as_ref()).is_some_and(|it| it.is_unfinished());
+        let earlier = service.revisions.iter().filter_map(|it| it.spec.workload());
+        let previous = earlier.rev().find(is_outdated).filter(|_| is_updating);
+        oldest.or(previous).or(update)
     });
     let current_counts = Counts::of(state, service, |task| {
         let task_revision = service.and_then(|service| revision::of_task(service, task));

@@ -9,7 +9,7 @@ use swarmr_spec::kubernetes::Workload;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::{Service, State, Task};
 
-use super::replicas::{Counts, bounds, replica_failure};
+use super::replicas::{Counts, bounds, is_unstarted, replica_failure};
 use super::{REVISION_ANNOTATION, identity, service_of};
 use crate::delta::{Delta, Key};
 use crate::json::{self, compact, computed, controlled_by, derived_uid};
@@ -103,6 +103,9 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         if kind == Kind::ReplicaSet {
             let deployment = document.json();
             let deployment = k8s::Deployment::new(&deployment).spec();
+            if is_unstarted(deployment, service) {
+                return None;
+            }
             let mut spec = editor.spec();
             spec.template().set(template);
             spec.template().metadata().labels().insert(hash_label, hash);
@@ -113,7 +116,7 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
                 state,
                 service,
                 deployment,
-                workload,
+                &revision,
                 has_revision,
             );
         } else {
@@ -134,9 +137,10 @@ fn add_replicas(
     state: &State,
     service: &Service,
     deployment: k8s::DeploymentSpec<'_>,
-    workload: &Workload,
+    revision: &Revision<'_>,
     has_revision: impl Fn(&Task) -> bool,
 ) {
+    let workload = revision.workload;
     let desired = service.spec.replicas().unwrap_or(0);
     let counts = Counts::of(state, Some(service), &has_revision);
     let current = service.spec.workload();
@@ -158,17 +162,21 @@ fn add_replicas(
     metadata.generation().set(1);
     let mut annotations = metadata.annotations();
     annotations.insert(REVISION_ANNOTATION, workload.revision.to_string());
-    if is_current {
-        let max_replicas = desired.saturating_add(bounds(deployment, desired).0);
-        annotations.insert(
-            "deployment.kubernetes.io/desired-replicas",
-            desired.to_string(),
-        );
-        annotations.insert(
-            "deployment.kubernetes.io/max-replicas",
-            max_replicas.to_string(),
-        );
-    }
+    // A ReplicaSet that is no longer in use keeps the Deployment's size at that time.
+    let last_desired = if is_current || counts.replicas > 0 {
+        desired
+    } else {
+        revision.spec.replicas().unwrap_or(0)
+    };
+    let max_replicas = last_desired.saturating_add(bounds(deployment, last_desired).0);
+    annotations.insert(
+        "deployment.kubernetes.io/desired-replicas",
+        last_desired.to_string(),
+    );
+    annotations.insert(
+        "deployment.kubernetes.io/max-replicas",
+        max_replicas.to_string(),
+    );
     let failure = replica_failure(state, Some(service).filter(|_| is_current));
     let status = json!({
         "observedGeneration": 1,
