@@ -4,6 +4,7 @@ fetch() { inside client "curl -sS --fail --max-time 2 $1"; }
 # point_at ADDRESS PORT: makes that the only endpoint of the Service nas.
 point_at() {
     apply <<END
+---
 {apiVersion: v1, kind: Endpoints, metadata: {name: nas}, subsets: [{addresses: [{ip: $1}], ports: [{name: http, port: $2}]}]}
 END
 }
@@ -12,6 +13,7 @@ status_of() { curl --silent --max-time 3 --output /dev/null --write-out '%{http_
 echo from-the-nas >index.html
 busybox httpd -f -p 5000 -h . >/dev/null 2>&1 &
 apply <<'END'
+---
 {apiVersion: v1, kind: Service, metadata: {name: nas}, spec: {type: NodePort, ports: [{name: http, port: 80, nodePort: 30500}]}}
 END
 kubectl create ingress nas --rule='nas.test/*=nas:http' --rule='far.test/*=far:5000' >/dev/null
@@ -43,6 +45,7 @@ kubectl delete pod stranger --namespace=default --wait=false >/dev/null
 point_at "$H1" 5000
 soon from-the-nas fetch nas
 apply <<'END'
+---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}, policyTypes: [Egress]}}
 END
 is_blocked() { ! fetch nas >/dev/null 2>&1; }
