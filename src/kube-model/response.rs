@@ -36,18 +36,6 @@ pub fn add_nulls(resource: &Resource, object: &mut Value) {
     }
 }
 
-/// Converts an object to an item of a list, which states its type only if it is a custom resource.
-pub fn list_item(resource: &Resource, mut object: Value) -> Value {
-    add_nulls(resource, &mut object);
-    if resource.kind != Kind::Custom
-        && let Some(fields) = object.as_object_mut()
-    {
-        fields.remove("apiVersion");
-        fields.remove("kind");
-    }
-    object
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -62,12 +50,5 @@ mod tests {
         let mut range = json!({"spec": {}});
         add_nulls(Kind::LimitRange.resource(), &mut range);
         assert_eq!(range, json!({"spec": {"limits": null}}));
-    }
-
-    #[test]
-    fn list_items_of_built_in_kinds_have_no_type() {
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "Opaque"});
-        let item = list_item(Kind::Secret.resource(), secret);
-        assert_eq!(item, json!({"type": "Opaque"}));
     }
 }
