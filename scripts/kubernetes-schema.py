@@ -33,9 +33,11 @@ from typing import Any, NamedTuple
 Schema = dict[str, Any]
 
 KINDS = {
-    "v1": "ConfigMap DeleteOptions Endpoints Event LimitRange Namespace Node PersistentVolume "
-    "PersistentVolumeClaim Pod ResourceQuota Secret Service ServiceAccount",
+    "v1": "ComponentStatus ConfigMap DeleteOptions Endpoints Event LimitRange Namespace Node PersistentVolume "
+    "PersistentVolumeClaim Pod PodTemplate ReplicationController ResourceQuota Secret Service ServiceAccount",
+    "admissionregistration.k8s.io/v1": "MutatingWebhookConfiguration ValidatingWebhookConfiguration",
     "apiextensions.k8s.io/v1": "CustomResourceDefinition",
+    "apiregistration.k8s.io/v1": "APIService",
     "apps/v1": "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet",
     "authentication.k8s.io/v1": "SelfSubjectReview TokenRequest TokenReview",
     "authorization.k8s.io/v1": "LocalSubjectAccessReview SelfSubjectAccessReview SelfSubjectRulesReview "
@@ -43,6 +45,7 @@ KINDS = {
     "autoscaling/v1": "HorizontalPodAutoscaler Scale",
     "autoscaling/v2": "HorizontalPodAutoscaler",
     "batch/v1": "CronJob Job",
+    "certificates.k8s.io/v1": "CertificateSigningRequest",
     "coordination.k8s.io/v1": "Lease",
     "discovery.k8s.io/v1": "EndpointSlice",
     "events.k8s.io/v1": "Event",
@@ -244,7 +247,9 @@ def flags(schema: Schema) -> Iterator[str]:
         yield f"merge-key={merge_key}"
     if "retainKeys" in strategies:
         yield "retain-keys"
-    if choices := schema.get("enum") or schema.get("items", {}).get("enum"):
+    choices = schema.get("enum") or schema.get("items", {}).get("enum")
+    # Spaces separate the flags, so the validation of such a field lists its choices itself.
+    if choices and not any(" " in choice for choice in choices):
         yield "enum=" + ",".join(choices)
     if schema.get("default", {}) != {}:
         yield "default=" + json.dumps(schema["default"], separators=(",", ":"))

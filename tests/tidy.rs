@@ -64,7 +64,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "kube-api",
-        "error object request queues api auth store pods handlers maintenance server fuzzing",
+        "object error request queues api auth store pods service_pods webhooks handlers maintenance server fuzzing",
     ),
     (
         "cli",

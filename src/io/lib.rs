@@ -18,5 +18,6 @@ pub mod probe;
 pub mod rate_limit;
 pub mod retry_after;
 pub mod task_socket;
+pub mod tls_bundle;
 pub mod unverified_tls;
 pub mod websocket;

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use swarmr_access::rbac::Rbac;
 use swarmr_control::request::RequestContext;
 use swarmr_http_server::InProcessClient;
+use swarmr_kube_model::webhook::Webhook;
 use swarmr_kube_model::{Kind, Registry, Status};
 use swarmr_state::State;
 use tokio::sync::watch;
@@ -29,6 +30,15 @@ pub(crate) enum Bootstrap {
     Done,
 }
 
+/// The admission webhooks of one state, in the order in which they are called.
+#[derive(Default)]
+pub(crate) struct Webhooks {
+    /// The log index at which a configuration was last written.
+    written: u64,
+    pub(crate) mutating: Vec<Webhook>,
+    pub(crate) validating: Vec<Webhook>,
+}
+
 pub(crate) struct Api {
     /// The context of the API's own writes, from which those of callers are derived.
     pub(crate) context: RequestContext,
@@ -41,6 +51,7 @@ pub(crate) struct Api {
     /// With the log index at which its definitions were last written.
     registry: Mutex<Option<(u64, Arc<Registry>)>>,
     rbac: Mutex<Option<Arc<Rbac>>>,
+    webhooks: Mutex<Arc<Webhooks>>,
 }
 
 impl Api {
@@ -59,6 +70,7 @@ impl Api {
             bootstrap: watch::Sender::new(Bootstrap::Running),
             registry: Mutex::default(),
             rbac: Mutex::default(),
+            webhooks: Mutex::default(),
         }
     }
 
@@ -93,6 +105,26 @@ impl Api {
             Some(rbac) if rbac.is_current(state) => rbac.clone(),
             _ => cache.insert(Arc::new(Rbac::new(state))).clone(),
         }
+    }
+
+    pub(crate) fn webhooks(&self, state: &State) -> Arc<Webhooks> {
+        let mutating = Kind::MutatingWebhookConfiguration.key();
+        let validating = Kind::ValidatingWebhookConfiguration.key();
+        let written = state.documents_written(mutating);
+        let written = written.max(state.documents_written(validating));
+        let read = |resource| {
+            let configurations = state.documents(resource, None);
+            Vec::from_iter(configurations.flat_map(|it| Webhook::all_of(&it.json())))
+        };
+        let mut cache = self.webhooks.lock();
+        if cache.written != written {
+            *cache = Arc::new(Webhooks {
+                written,
+                mutating: read(mutating),
+                validating: read(validating),
+            });
+        }
+        cache.clone()
     }
 
     /// Waits for the built-in objects.

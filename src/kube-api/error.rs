@@ -4,10 +4,13 @@ use hyper::StatusCode;
 use serde_json::json;
 use swarmr_control::request::WriteError;
 use swarmr_http_server::ApiError;
+use swarmr_kube_model::quota::Demand;
 use swarmr_kube_model::{FieldError, Resource, Status};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_state::Rejected;
 use swarmr_state::objects::rejected::Kind;
+
+use crate::object::set;
 
 pub(crate) fn unauthorized(why: &str) -> Status {
     Status::new(401, "Unauthorized", format!("Unauthorized: {why}"))
@@ -19,12 +22,20 @@ pub(crate) fn forbidden(message: String) -> Status {
 
 pub(crate) fn unknown_path() -> Status {
     let message = "the server could not find the requested resource";
-    Status::new(404, "NotFound", message)
+    with_empty_details(Status::new(404, "NotFound", message))
 }
 
 pub(crate) fn method_not_allowed() -> Status {
     let message = "the server does not allow this method on the requested resource";
-    Status::new(405, "MethodNotAllowed", message)
+    with_empty_details(Status::new(405, "MethodNotAllowed", message))
+}
+
+/// Go clients read the details of these errors without checking that there are any.
+pub(crate) fn with_empty_details(status: Status) -> Status {
+    Status {
+        details: json!({}),
+        ..status
+    }
 }
 
 pub(crate) fn expired(version: u64) -> Status {
@@ -46,7 +57,9 @@ pub(crate) fn budget_exhausted(why: &str) -> Status {
 }
 
 pub(crate) fn internal(message: String) -> Status {
-    Status::new(500, "InternalError", message)
+    let mut status = Status::new(500, "InternalError", message);
+    status.details = json!({"causes": [{"message": status.message}]});
+    status
 }
 
 pub(crate) fn service_unavailable(message: String) -> Status {
@@ -58,7 +71,7 @@ pub(crate) fn unavailable(error: Unavailable) -> Status {
 }
 
 pub(crate) fn timeout(why: &str) -> Status {
-    Status::new(504, "Timeout", format!("Timeout: {why}"))
+    with_empty_details(Status::new(504, "Timeout", format!("Timeout: {why}")))
 }
 
 /// Clients recognize this error by its cause, and then list without a version.
@@ -96,9 +109,16 @@ pub(crate) fn from_listener_error(error: ApiError) -> Status {
 pub(crate) fn from_write_error(resource: &Resource, name: &str, error: WriteError) -> Status {
     let why = error.to_string();
     match error {
-        WriteError::Forbidden(_)
-        | WriteError::Rejected(Rejected::Denied { .. } | Rejected::QuotaExceeded(_)) => {
+        WriteError::Forbidden(_) | WriteError::Rejected(Rejected::Denied { .. }) => {
             Status::forbidden(resource, name, why)
+        }
+        WriteError::Rejected(Rejected::QuotaExceeded(wait)) => {
+            let demand = Demand {
+                resource: wait.resource,
+                requested: wait.needed,
+                used: wait.used,
+            };
+            Status::forbidden(resource, name, demand.exceeded(&wait.namespace, wait.limit))
         }
         WriteError::Rejected(Rejected::NotFound {
             kind: Kind::Namespace,
@@ -114,7 +134,12 @@ pub(crate) fn from_write_error(resource: &Resource, name: &str, error: WriteErro
         // Not 409, which clients answer by reading the object and sending the same change again.
         WriteError::Inadmissible(_) | WriteError::Rejected(_) => {
             let message = format!("{} {name:?} is invalid: {why}", resource.kind_name);
-            Status::new(422, "Invalid", message)
+            let mut status = Status::new(422, "Invalid", message);
+            status = status.with_details(resource, &resource.kind_name, name);
+            // kubectl prints only the causes of an invalid object that has details.
+            let cause = json!({"reason": "FieldValueInvalid", "message": why, "field": "spec"});
+            set(&mut status.details, &["causes"], json!([cause]));
+            status
         }
         WriteError::Failed { error, .. } => match error {
             ProposeError::Unavailable(_) => service_unavailable(why),

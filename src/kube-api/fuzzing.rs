@@ -14,7 +14,7 @@ use swarmr_state::{Command, Op, Reply, State};
 
 use crate::maintenance::bootstrap::next_write;
 pub use crate::pods::fuzzing::spdy;
-use crate::store::{Current, Update, operation};
+use crate::store::{Current, Draft, Update, operation};
 
 const NOW: Timestamp = Timestamp(1);
 
@@ -77,7 +77,6 @@ impl Cluster {
                 subresource: "",
                 now: NOW,
             },
-            is_recorded: patch_type == Some(PatchType::Apply),
             budget: &budget,
         };
         let before = current.as_ref().map(Current::requested);
@@ -100,10 +99,10 @@ impl Cluster {
             }
             (Some(_), None) => return Err(Status::not_found(resource, name)),
         };
-        let plan = match current.filter(|_| patch_type.is_some()) {
-            Some(current) => update.replace(object, current)?,
-            None => update.create(object)?,
-        };
+        let plan = update.write(Draft {
+            is_recorded: patch_type == Some(PatchType::Apply),
+            ..Draft::new(object, current.filter(|_| patch_type.is_some()))
+        })?;
         if let Some(op) = plan.write.map(operation) {
             let admitted = RequestContext::admit(&op, &self.state);
             admitted.map_err(|error| Status::bad_request(error.to_string()))?;

@@ -1,9 +1,52 @@
 //! Access to the metadata of Kubernetes objects, and their resource versions.
 
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status, convert};
 use swarmr_state::DocumentKey;
+
+/// An object whose fields in `first` are written in that order, before the others.
+struct Ordered<'a> {
+    value: &'a Value,
+    first: &'static [&'static str],
+}
+
+impl Serialize for Ordered<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(fields) = self.value.as_object().filter(|_| !self.first.is_empty()) else {
+            return self.value.serialize(serializer);
+        };
+        let rank = |name: &str| self.first.iter().position(|it| *it == name);
+        let mut fields = Vec::from_iter(fields);
+        fields.sort_by_key(|(name, _)| rank(name).unwrap_or(usize::MAX));
+        serializer.collect_map(fields.into_iter().map(|(name, value)| {
+            let first: &[&str] = match name.as_str() {
+                "details" => &["name", "group", "kind", "uid"],
+                _ => &[],
+            };
+            (name, Self { value, first })
+        }))
+    }
+}
+
+/// Writes an object's type first, and a `Status` exactly as Kubernetes does. Clients show and
+/// compare that text.
+pub(crate) fn to_json(value: &Value) -> Vec<u8> {
+    let first: &[&str] = match k8s::Object::new(value).kind() {
+        "Status" => &[
+            "kind",
+            "apiVersion",
+            "metadata",
+            "status",
+            "message",
+            "reason",
+            "details",
+        ],
+        _ => &["kind", "apiVersion"],
+    };
+    serde_json::to_vec(&Ordered { value, first }).unwrap_or_default()
+}
 
 /// Sets the field at `path` and creates its parents, or removes it if `value` is null.
 pub(crate) fn set(object: &mut Value, path: &[&str], value: Value) {

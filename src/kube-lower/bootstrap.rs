@@ -87,6 +87,7 @@ pub fn initial_objects() -> Vec<(Kind, Value)> {
     });
     vec![
         (Kind::Service, api),
+        (Kind::Service, service::dns_service()),
         (Kind::StorageClass, storage_class),
         (Kind::IngressClass, ingress_class),
         priority_class("system-cluster-critical", 2_000_000_000, "the cluster"),

@@ -26,14 +26,20 @@ use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_state::{DocumentScope, Op, State};
 
-use crate::cluster::{limit_range, namespace, node, quota, storage};
+use crate::cluster::{limit_range, namespace, node, quota, storage, webhook};
 use crate::lowering::Lowering;
-use crate::network::{ingress, policy, service};
+use crate::network::{endpoints, ingress, policy, service};
 use crate::workload::{autoscaler, budget, references, swarm, task};
 
 pub use bootstrap::{bootstrap, initial_objects};
+pub use cluster::binding::{
+    Binding, UsedHostPath, new_bindings, provisionable_claims, used_host_paths,
+};
+pub use cluster::storage::{NODE_ANNOTATION, storage_of};
+pub use network::refresh::{ServiceInputs, outdated_services};
 pub use network::service::pending;
 pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};
+pub use workload::ephemeral::add_ephemeral_containers;
 pub use workload::job::expired_jobs;
 
 /// The native side of one write.
@@ -103,9 +109,11 @@ pub fn remove(
     lowering.lowered.service = document.and_then(|it| it.content.service);
     match resource.kind {
         Kind::Pod if document.is_none() => task::remove(&mut lowering, current),
+        Kind::Job if document.is_none() => workload::job::remove_run(&mut lowering, current)?,
         _ if lowering.is_native_view() => return Err(swarm::not_removable(&lowering, current)),
         Kind::Namespace => namespace::remove(&mut lowering)?,
         Kind::Node => node::remove(&mut lowering),
+        Kind::PersistentVolume => storage::remove_volume(&lowering, current)?,
         Kind::Service => service::remove(&mut lowering)?,
         Kind::NetworkPolicy => policy::remove(&mut lowering),
         kind if workload::kind_of(kind).is_some() => workload::remove(&mut lowering),
@@ -121,11 +129,16 @@ fn admit(
     current: Option<&Value>,
 ) -> Result<(), Status> {
     let kind = lowering.resource.kind;
+    webhook::check_level(lowering, object)?;
     let custom = lowering.resource.custom.as_ref();
     lowering
         .lowered
         .notices
         .extend(custom.and_then(|it| it.deprecation.clone()));
+    // The empty status of a new object would count as one that a controller wrote.
+    if lowering.resource.shares_status() && current.is_none() {
+        k8s::Object::edit(object).status().take();
+    }
     if kind == Kind::Ingress {
         ingress::default_class(lowering, object);
     }
@@ -138,6 +151,9 @@ fn admit(
     match kind {
         Kind::Pod => workload::bare_pod::admit(lowering, object)?,
         Kind::Service => service::assign_node_ports(lowering, object)?,
+        Kind::PersistentVolume => {
+            storage::admit_volume(lowering, k8s::PersistentVolume::new(object), current)?
+        }
         Kind::PersistentVolumeClaim => {
             storage::admit_claim(lowering, k8s::PersistentVolumeClaim::new(object))?
         }
@@ -151,6 +167,10 @@ fn update_dependents(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     match lowering.resource.kind {
         Kind::HorizontalPodAutoscaler => autoscaler::changed(lowering),
         Kind::PodDisruptionBudget => budget::changed(lowering),
+        Kind::Endpoints | Kind::EndpointSlice => {
+            endpoints::changed(lowering);
+            Ok(())
+        }
         Kind::Ingress => ingress::changed(lowering),
         Kind::IngressClass => ingress::class_changed(lowering),
         Kind::ResourceQuota => quota::changed(lowering),

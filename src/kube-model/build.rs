@@ -35,6 +35,14 @@ fn struct_name(qualified: &str) -> String {
         "io.k8s.api.autoscaling.v1" if !name.starts_with("Scale") => "V1",
         "io.k8s.api.discovery.v1" if name == "EndpointPort" => "Slice",
         "io.k8s.api.events.v1" => "Events",
+        "io.k8s.api.admissionregistration.v1"
+            if matches!(name, "ServiceReference" | "WebhookClientConfig") =>
+        {
+            "Admission"
+        }
+        "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1" if name == "ServiceReference" => {
+            "Aggregator"
+        }
         _ => "",
     };
     format!("{prefix}{name}")

@@ -160,6 +160,14 @@ impl Filter {
         !self.fields.is_empty()
     }
 
+    /// Returns the filter without the fields that differ between API versions.
+    #[must_use]
+    pub fn of_metadata(&self) -> Self {
+        let mut filter = self.clone();
+        filter.fields.retain(|it| it.path.starts_with("metadata."));
+        filter
+    }
+
     /// Returns the name that an object must have.
     pub fn name(&self) -> Option<&str> {
         self.field("metadata.name")
@@ -272,7 +280,7 @@ fn field_path(resource: &Resource, label: &str) -> Option<String> {
         (Kind::Secret, _) => "type",
         (Kind::Namespace, _) => "status.phase",
         (Kind::Node, _) => "spec.unschedulable",
-        (Kind::ReplicaSet, _) => "status.replicas",
+        (Kind::ReplicaSet | Kind::ReplicationController, _) => "status.replicas",
         _ => {
             let mut selectable = resource.custom.as_ref()?.selectable_fields.iter();
             return selectable.find(|it| *it == label).cloned();

@@ -90,7 +90,9 @@ impl Status {
         status
     }
 
-    fn with_details(mut self, resource: &Resource, kind: &str, name: &str) -> Self {
+    /// Names the object that the error is about.
+    #[must_use]
+    pub fn with_details(mut self, resource: &Resource, kind: &str, name: &str) -> Self {
         let details = [("name", name), ("group", &resource.group), ("kind", kind)];
         let present = details.into_iter().filter(|(_, it)| !it.is_empty());
         self.details = present

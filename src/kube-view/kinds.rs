@@ -10,11 +10,11 @@ use serde_json::Value;
 use swarmr_kube_model::{Kind, Resource};
 use swarmr_state::{DocumentKey, State};
 
-use crate::cluster::{namespace, node, quota, storage};
+use crate::cluster::{api_service, component, namespace, node, quota, storage};
 use crate::delta::{Delta, Key, document_keys};
 use crate::network::{endpoints, service};
 use crate::workload::{self, autoscaler, budget, revision};
-use crate::{Change, json};
+use crate::{Change, json, replication_controller};
 
 pub(crate) fn get(
     state: &State,
@@ -32,6 +32,7 @@ pub(crate) fn get(
             workload::get(state, kind, key)
         }
         Kind::ReplicaSet | Kind::ControllerRevision => revision::get(state, kind, key),
+        Kind::ReplicationController => Some(replication_controller::view(state, document?)),
         Kind::HorizontalPodAutoscaler => Some(autoscaler::view(state, document?)),
         Kind::PodDisruptionBudget => Some(budget::view(state, document?)),
         Kind::Service => Some(service::view(state, document?)),
@@ -47,6 +48,8 @@ pub(crate) fn get(
         }
         Kind::Node => node::get(state, name, document),
         Kind::Lease => stored().or_else(|| node::lease(state, key)),
+        Kind::APIService => api_service::get(state, name),
+        Kind::ComponentStatus => component::get(state, name),
         _ => stored(),
     }
 }
@@ -64,6 +67,8 @@ pub(crate) fn keys(state: &State, resource: &Resource, scope: Option<&str>) -> B
             namespace::keys(state, kind, scope)
         }
         Kind::Node | Kind::Lease => node::keys(state, kind, scope),
+        Kind::APIService => api_service::keys(),
+        Kind::ComponentStatus => component::keys(),
         _ => Vec::new(),
     };
     let stored = document_keys(state, resource.key(), scope);
@@ -78,6 +83,11 @@ pub(crate) fn changed_keys(delta: &Delta<'_>, resource: &Resource) -> BTreeSet<K
             workload::affected(delta, kind)
         }
         Kind::ReplicaSet | Kind::ControllerRevision => revision::affected(delta, kind),
+        Kind::ReplicationController => {
+            let mut keys = workload::affected(delta, Kind::Deployment);
+            keys.extend(delta.document_keys(Kind::Deployment.key()));
+            keys
+        }
         Kind::HorizontalPodAutoscaler => autoscaler::affected(delta),
         Kind::PodDisruptionBudget => budget::affected(delta),
         Kind::Service => service::affected(delta),

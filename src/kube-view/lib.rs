@@ -16,7 +16,9 @@ mod json;
 mod kinds;
 pub mod metrics;
 mod network;
+mod page;
 mod pod;
+mod replication_controller;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -26,12 +28,14 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use swarmr_kube_model::k8s;
+use swarmr_kube_model::response::add_nulls;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Resource};
 use swarmr_state::{State, Task};
 
-pub use self::cluster::storage::{RECLAIM_POLICY, is_retained};
+pub use self::cluster::storage::{RECLAIM_POLICY, is_retained, provisioned_name};
 use self::delta::Delta;
+pub use self::page::{Page, PageRange, page};
 pub use self::table::table;
 pub use self::workload::budget::blocking_budget;
 pub use self::workload::scale::scale;
@@ -75,7 +79,7 @@ pub fn list(
     objects
 }
 
-/// Appends the result of [`list`] as a JSON array.
+/// Appends the result of [`list`] as the JSON array of a list's items.
 pub fn write_items(
     state: &State,
     resource: &Resource,
@@ -86,7 +90,9 @@ pub fn write_items(
     if resource.kind == Kind::Pod && !filter.has_fields() {
         pod::write_items(state, namespace, filter, out)
     } else {
-        json::write(out, &list(state, resource, namespace, filter))
+        let mut objects = list(state, resource, namespace, filter);
+        objects.iter_mut().for_each(|it| add_nulls(resource, it));
+        json::write(out, &objects)
     }
 }
 
@@ -137,20 +143,15 @@ pub fn remove_computed(state: &State, resource: &Resource, object: &mut Value) {
     let stored = || json::document(state, resource.kind, namespace, name).map(|it| it.json());
     match resource.kind {
         Kind::Deployment => json::remove_annotation(object, workload::REVISION_ANNOTATION),
+        Kind::Service | Kind::Ingress => {
+            network::service::remove_computed_status(state, resource.kind, object);
+        }
         Kind::Pod => {
             if let Some(stored) = stored() {
                 pod::remove_computed(object, &stored);
             }
         }
-        Kind::PersistentVolumeClaim => {
-            let computed_name = cluster::storage::volume_name(metadata.uid());
-            if k8s::PersistentVolumeClaim::new(object).spec().volume_name() == computed_name {
-                k8s::PersistentVolumeClaim::edit(object)
-                    .spec()
-                    .volume_name()
-                    .take();
-            }
-        }
+        Kind::PersistentVolumeClaim => cluster::storage::remove_computed(state, object),
         _ => {}
     }
 }

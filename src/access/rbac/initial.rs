@@ -172,6 +172,16 @@ pub fn initial_roles() -> Vec<Value> {
         }
         roles.extend([part, whole]);
     }
+    // Separate roles also reach the clusters whose other roles an earlier release has stored.
+    let controllers = "replicationcontrollers replicationcontrollers/scale \
+                       replicationcontrollers/status";
+    for (name, verbs) in [("view", READ), ("edit", WRITE)] {
+        let rules = [PolicyRule::new(verbs, "", controllers)];
+        let mut part = cluster_role(&format!("system:{name}-replication-controllers"), &rules);
+        part["metadata"]["labels"][label(name)] = json!("true");
+        roles.push(part);
+    }
+
     let reader = PolicyRule {
         resource_names: vec!["extension-apiserver-authentication".to_owned()],
         ..PolicyRule::new(READ, "", "configmaps")

@@ -10,6 +10,7 @@ use super::{Attributes, GROUP, initial};
 /// A group and a resource.
 type Resource = (&'static str, &'static str);
 
+const ADMISSION: &str = "admissionregistration.k8s.io";
 const NAMESPACES: Resource = ("", "namespaces");
 const NODES: Resource = ("", "nodes");
 pub(super) const CLUSTER_ROLES: Resource = (GROUP, "clusterroles");
@@ -18,7 +19,9 @@ pub(super) const CLUSTER_ROLES: Resource = (GROUP, "clusterroles");
 const SHARED: &[Resource] = &[
     NODES,
     CLUSTER_ROLES,
+    ("", "componentstatuses"),
     ("apiextensions.k8s.io", "customresourcedefinitions"),
+    ("apiregistration.k8s.io", "apiservices"),
     ("metrics.k8s.io", "nodes"),
     ("networking.k8s.io", "ingressclasses"),
     ("scheduling.k8s.io", "priorityclasses"),
@@ -29,8 +32,11 @@ const SHARED: &[Resource] = &[
 const CLUSTER_WIDE: &[Resource] = &[
     NAMESPACES,
     ("", "persistentvolumes"),
+    (ADMISSION, "mutatingwebhookconfigurations"),
+    (ADMISSION, "validatingwebhookconfigurations"),
     ("authentication.k8s.io", "tokenreviews"),
     ("authorization.k8s.io", "subjectaccessreviews"),
+    ("certificates.k8s.io", "certificatesigningrequests"),
     (GROUP, "clusterrolebindings"),
 ];
 

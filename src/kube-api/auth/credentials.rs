@@ -2,8 +2,10 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::HeaderMap;
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use swarmr_http_server::connections::Owner;
 use swarmr_kube_model::Status;
 use swarmr_spec::{ClientId, Timestamp};
@@ -12,6 +14,9 @@ use swarmr_state::objects::account_token::{AccountToken, ISSUER};
 
 use super::Identity;
 use crate::error::unauthorized;
+
+/// A browser cannot set a WebSocket's headers, so it offers a protocol whose name ends with its token.
+pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 #[derive(Clone)]
 pub(crate) enum Credentials {
@@ -26,13 +31,12 @@ impl Credentials {
         headers: &HeaderMap,
         state: &State,
     ) -> Result<Self, Status> {
-        if let Some(id) = certificate {
+        // Pages of other origins may send a token, and must not get the browser's certificate too.
+        let offered = websocket_token(headers);
+        if let Some(id) = certificate.filter(|_| offered.is_none()) {
             return Ok(Self::Certificate(id));
         }
-        let header = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
-        let bearer = header.and_then(|it| it.split_once(' '));
-        let Some((_, text)) = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-        else {
+        let Some(text) = bearer_token(headers).or(offered.as_deref()) else {
             return Err(unauthorized(
                 "the request has neither a client certificate nor a bearer token; run swarmr kubeconfig",
             ));
@@ -89,6 +93,21 @@ impl Credentials {
             }
         }
     }
+}
+
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, text) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(text)
+}
+
+/// Returns the token among the protocols of a WebSocket. It is empty if it cannot be decoded.
+pub(crate) fn websocket_token(headers: &HeaderMap) -> Option<String> {
+    let values = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+    let values = values.filter_map(|value| value.to_str().ok());
+    let mut offered = values.flat_map(|value| value.split(','));
+    let encoded = offered.find_map(|it| it.trim().strip_prefix(TOKEN_PROTOCOL))?;
+    let decoded = URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default();
+    Some(String::from_utf8(decoded).unwrap_or_default())
 }
 
 pub(crate) fn verify_token(text: &str, state: &State) -> Result<AccountToken, Status> {

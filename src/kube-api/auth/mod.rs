@@ -11,7 +11,7 @@ use swarmr_kube_model::Status;
 use swarmr_spec::ClientId;
 use swarmr_state::State;
 
-pub(crate) use self::credentials::{Credentials, verify_token};
+pub(crate) use self::credentials::{Credentials, TOKEN_PROTOCOL, verify_token, websocket_token};
 pub(crate) use self::identity::Identity;
 use self::impersonation::Impersonation;
 use crate::api::Api;

@@ -1,19 +1,22 @@
 //! Delete, deletecollection and eviction.
 
+use std::sync::Arc;
+
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use swarmr_control::compute;
 use swarmr_kube_model::k8s;
+use swarmr_kube_model::webhook::Operation;
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::budget::Budget;
 use swarmr_state::State;
 
 use super::write::Attempt;
-use super::{BufferedResponse, Call};
+use super::{BufferedResponse, Call, read};
 use crate::error;
-use crate::object::{list_version, set};
+use crate::object::set;
 use crate::request::{DeleteOptions, ListOptions, Params};
 use crate::store::{self, Outcome, Plan, Transaction, is_current_version};
+use crate::webhooks::Admission;
 
 /// Concurrent deletions of one collection. Raft commits them together.
 const CONCURRENCY: usize = 16;
@@ -26,14 +29,14 @@ pub(super) async fn one(call: &Call<'_>, params: &mut Params) -> Result<Buffered
         Kind::Pod
             | Kind::Service
             | Kind::ServiceAccount
+            | Kind::PersistentVolume
             | Kind::PersistentVolumeClaim
             | Kind::ResourceQuota
             | Kind::StorageClass
     );
     if result_plan.outcome != Outcome::Removed || returns_object {
-        return Ok(call
-            .respond(200, result_plan.object)
-            .with_warnings(result_plan.warnings));
+        let response = call.respond(200, result_plan.object).await?;
+        return Ok(response.with_warnings(result_plan.warnings));
     }
     let resource = call.resource;
     let uid = k8s::metadata(&result_plan.object).uid();
@@ -53,15 +56,8 @@ pub(super) async fn collection(
     list: &ListOptions,
 ) -> Result<BufferedResponse, Status> {
     let options = &options(call, params)?;
-    if list.is_exact {
-        return Err(Status::bad_request(
-            "resourceVersionMatch=Exact is not supported for deleting a collection",
-        ));
-    }
-    let state = &call.state;
-    let resource = call.resource;
-    let find = || swarmr_kube_view::list(state, resource, call.path.scope(), &list.filter);
-    let objects = compute::run(find).await;
+    let page = read::page(call, list).await?;
+    let objects = &page.objects;
     let names: Vec<String> = objects
         .iter()
         .map(|it| k8s::metadata(it).name().into())
@@ -77,9 +73,7 @@ pub(super) async fn collection(
             Err(status) => return Err(status),
         }
     }
-    let version = list_version(state.index()).to_string();
-    let list = call.format.list(resource, objects, &version, call.now());
-    Ok(BufferedResponse::new(200, &list).with_warnings(warnings))
+    Ok(page.respond(call).with_warnings(warnings))
 }
 
 pub(super) async fn evict(
@@ -99,6 +93,12 @@ pub(super) async fn evict(
     )?;
     options.is_dry_run |= write.is_dry_run;
     options.is_eviction = true;
+    let admission = call.write_admission(&call.state, Operation::Create, &write);
+    let admission = Admission {
+        is_dry_run: options.is_dry_run,
+        ..admission
+    };
+    admission.review(&eviction, &Value::Null).await?;
     warnings.extend(remove(call, &call.path.name, &options).await?.warnings);
     Ok(BufferedResponse::new(201, &success("code", json!(201))).with_warnings(warnings))
 }
@@ -121,10 +121,20 @@ async fn remove(call: &Call<'_>, name: &str, options: &DeleteOptions) -> Result<
         name,
         ..call.transaction(options.is_dry_run)
     };
-    let plan = |state: &State| {
+    let plan = |state: Arc<State>| async move {
+        let state = &*state;
         let current = swarmr_kube_view::get(state, resource, namespace, name);
         let current = current.ok_or_else(|| Status::not_found(resource, name))?;
         check_preconditions(call, state, &current, options)?;
+        if !options.is_eviction {
+            let admission = Admission {
+                name,
+                options: options.to_json(),
+                is_dry_run: options.is_dry_run,
+                ..call.admission(state, Operation::Delete)
+            };
+            admission.review(&Value::Null, &current).await?;
+        }
         if options.is_eviction
             && let Some(task) = swarmr_kube_view::pod_task(state, namespace, name)
             && let Some(why) = swarmr_kube_view::blocking_budget(state, &task)

@@ -31,7 +31,8 @@ pub(super) async fn read(
     let Some(options) = list else {
         let mut all = objects.into_iter();
         let object = all.find(|it| k8s::metadata(it).name() == call.path.name);
-        return Ok(call.respond(200, object.ok_or_else(|| call.not_found())?));
+        let object = object.ok_or_else(|| call.not_found())?;
+        return call.respond(200, object).await;
     };
     if options.is_exact {
         return Err(Status::bad_request(

@@ -1,11 +1,13 @@
 //! The handlers of authorized requests.
 
 mod delete;
+mod ephemeral_containers;
 mod metrics;
 pub(crate) mod public;
 mod read;
 mod reviews;
 mod scale;
+mod signing_requests;
 pub(crate) mod streams;
 mod token;
 pub(crate) mod watch;
@@ -17,6 +19,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use swarmr_control::request::RequestContext;
 use swarmr_kube_model::k8s;
+use swarmr_kube_model::webhook::Operation;
 use swarmr_kube_model::{Kind, Resource, Status, decode};
 use swarmr_spec::budget::Budget;
 use swarmr_spec::{ClientId, Timestamp};
@@ -27,6 +30,7 @@ use crate::auth::Identity;
 use crate::error;
 use crate::request::{Format, ListOptions, Params, ResourcePath};
 use crate::store::Transaction;
+use crate::webhooks::{Admission, Warnings, conversion};
 
 /// An authorized request for a resource.
 pub(crate) struct Call<'a> {
@@ -45,6 +49,7 @@ pub(crate) struct Call<'a> {
     pub(crate) content_type: &'a str,
     pub(crate) user_agent: &'a str,
     pub(crate) body: Bytes,
+    pub(crate) warnings: &'a Warnings,
 }
 
 /// A response that is not a stream.
@@ -58,7 +63,7 @@ impl BufferedResponse {
     pub(crate) fn new(code: u16, body: &Value) -> Self {
         Self {
             code,
-            json: serde_json::to_vec(body).unwrap_or_default(),
+            json: crate::object::to_json(body),
             warnings: Vec::new(),
         }
     }
@@ -79,18 +84,21 @@ pub(crate) async fn handle(
         (_, _, list) if is_metrics => metrics::read(call, list).await,
         ("list", "", Some(options)) => read::list(call, &options).await,
         ("deletecollection", "", Some(options)) => delete::collection(call, params, &options).await,
-        ("get", "" | "status", _) => read::get(call).await,
+        ("get", "" | "status" | "approval" | "ephemeralcontainers", _) => read::get(call).await,
         ("create", "", _) if reviews::is_review(call.resource.kind) => {
             reviews::create(call, params)
         }
         ("create", "", _) => write::create(call, params).await,
-        ("update", "" | "status", _) => write::update(call, params).await,
-        ("patch", "" | "status", _) => write::patch(call, params).await,
+        ("update", "" | "status" | "approval", _) => write::update(call, params).await,
+        ("patch", "" | "status" | "approval", _) => write::patch(call, params).await,
         ("delete", "", _) => delete::one(call, params).await,
-        ("get", "scale", _) => scale::get(call),
+        ("update" | "patch", "ephemeralcontainers", _) => {
+            ephemeral_containers::write(call, params).await
+        }
+        ("get", "scale", _) => scale::get(call).await,
         ("update" | "patch", "scale", _) => scale::write(call, params).await,
         ("create", "eviction", _) => delete::evict(call, params).await,
-        ("create", "token", _) => token::create(call, params),
+        ("create", "token", _) => token::create(call, params).await,
         _ => Err(error::method_not_allowed()),
     }
 }
@@ -112,11 +120,41 @@ impl Call<'_> {
     }
 
     /// Responds with a view.
-    fn respond(&self, code: u16, object: Value) -> BufferedResponse {
-        BufferedResponse::new(code, &self.format.object(self.resource, object, self.now()))
+    async fn respond(&self, code: u16, object: Value) -> Result<BufferedResponse, Status> {
+        let object = self.converted(object).await?;
+        let body = self.format.object(self.resource, object, self.now());
+        Ok(BufferedResponse::new(code, &body))
+    }
+
+    /// Passes a view through the conversion webhook, if its kind has one.
+    async fn converted(&self, mut object: Value) -> Result<Value, Status> {
+        conversion::from_storage(self.api, self.resource, vec![&mut object]).await?;
+        Ok(object)
+    }
+
+    fn admission<'a>(&'a self, state: &'a State, operation: Operation) -> Admission<'a> {
+        Admission {
+            api: self.api,
+            state,
+            identity: &self.identity,
+            resource: self.resource,
+            subresource: &self.path.subresource,
+            namespace: &self.path.namespace,
+            name: &self.path.name,
+            operation,
+            options: Value::Null,
+            is_dry_run: false,
+            warnings: self.warnings,
+        }
     }
 
     fn transaction(&self, is_dry_run: bool) -> Transaction<'_> {
+        let operations: &[Operation] = match self.verb {
+            "create" => &[Operation::Create],
+            "update" | "patch" => &[Operation::Update, Operation::Create],
+            _ => &[Operation::Delete],
+        };
+        let has_webhooks = |it: &Operation| self.admission(&self.state, *it).has_webhooks();
         Transaction {
             api: self.api,
             context: &self.context,
@@ -124,6 +162,7 @@ impl Call<'_> {
             namespace: &self.path.namespace,
             name: &self.path.name,
             is_dry_run,
+            calls_webhooks: operations.iter().any(has_webhooks),
         }
     }
 

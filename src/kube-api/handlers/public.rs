@@ -1,6 +1,6 @@
 //! The paths that name no resource: health checks, discovery and OpenAPI.
 
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderValue, VARY};
 use swarmr_control::compute;
 use swarmr_http_server::whole;
 use swarmr_kube_model::{Registry, Status};
@@ -12,6 +12,17 @@ use crate::error;
 use crate::request::Params;
 
 const OPENAPI_V2: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+/// The versions of aggregated discovery, and their media types.
+const AGGREGATED_DISCOVERY: [(&str, &str); 2] = [
+    (
+        "v2",
+        "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
+    ),
+    (
+        "v2beta1",
+        "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList",
+    ),
+];
 
 /// Answers a health check, which needs no credentials. Returns `None` for any other path.
 pub(crate) async fn health(api: &Api, path: &str, params: &mut Params) -> Option<Response> {
@@ -74,6 +85,24 @@ pub(crate) fn openapi_v2(accept: &str) -> Response {
         let document = serde_json::json!({"swagger": "2.0", "info": info, "paths": {}});
         typed("application/json", document.to_string())
     }
+}
+
+/// Returns aggregated discovery, if the client accepts it and `path` has it.
+pub(crate) fn aggregated_discovery(
+    registry: &Registry,
+    path: &str,
+    accept: &str,
+) -> Option<Response> {
+    let (version, content_type) = accept.split(',').find_map(|range| {
+        let parts = Vec::from_iter(range.split(';').map(str::trim));
+        let is_offered = |it: &(&str, &str)| it.1.split(';').all(|part| parts.contains(&part));
+        AGGREGATED_DISCOVERY.into_iter().find(is_offered)
+    })?;
+    let document = registry.aggregated_discovery(path, version)?;
+    let mut response = typed(content_type, document.to_string());
+    let accept = HeaderValue::from_static("Accept");
+    response.headers_mut().insert(VARY, accept);
+    Some(response)
 }
 
 pub(crate) async fn describe(

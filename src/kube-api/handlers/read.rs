@@ -1,20 +1,25 @@
 //! Get and list.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use swarmr_control::compute;
-use swarmr_kube_model::{Kind, Status};
+use swarmr_kube_model::{Kind, Status, k8s};
+use swarmr_kube_view::PageRange;
+use swarmr_state::State;
 
 use super::{BufferedResponse, Call, metrics};
 use crate::error;
-use crate::object::{list_version, needs_conversion};
-use crate::request::{ListOptions, Representation};
+use crate::object::{list_version, needs_conversion, set};
+use crate::request::{ContinueToken, ListOptions, Representation};
 use crate::store::state_at;
+use crate::webhooks::conversion;
 
 pub(super) async fn get(call: &Call<'_>) -> Result<BufferedResponse, Status> {
     let mut objects = [call.view(&call.state)?];
     add_usage(call, &mut objects).await;
     let [object] = objects;
-    Ok(call.respond(200, object))
+    call.respond(200, object).await
 }
 
 pub(super) async fn list(
@@ -22,50 +27,108 @@ pub(super) async fn list(
     options: &ListOptions,
 ) -> Result<BufferedResponse, Status> {
     let resource = call.resource;
+    let is_plain = call.format.representation == Representation::Object
+        && !needs_conversion(resource)
+        && resource.kind != Kind::HorizontalPodAutoscaler;
+    if !is_plain || options.range != PageRange::default() {
+        let page = page(call, options).await?;
+        return Ok(compute::run(|| page.respond(call)).await);
+    }
+    let (state, version) = snapshot(call, options).await?;
+    let api_version = json!(resource.api_version());
+    let kind = json!(resource.list_kind());
+    let mut json = format!(
+        r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{{"resourceVersion":"{version}"}},"items":"#
+    )
+    .into_bytes();
     let scope = call.path.scope();
     let filter = &options.filter;
-    let (state, version) = match options.version.filter(|_| options.is_exact) {
-        Some(version) if version / 2 != call.state.index() => {
-            let state = state_at(call.api, version / 2);
-            (state.ok_or_else(|| error::expired(version))?, version)
+    compute::run(|| swarmr_kube_view::write_items(&state, resource, scope, filter, &mut json))
+        .await;
+    json.push(b'}');
+    Ok(BufferedResponse {
+        code: 200,
+        json,
+        warnings: Vec::new(),
+    })
+}
+
+/// The views that one request for a list gets.
+pub(super) struct Page {
+    pub(super) objects: Vec<Value>,
+    version: u64,
+    next: Option<ContinueToken>,
+    /// The number of objects on later pages, if there are any and the list has no selector.
+    remaining: Option<usize>,
+}
+
+impl Page {
+    pub(super) fn respond(self, call: &Call<'_>) -> BufferedResponse {
+        let version = self.version.to_string();
+        let format = call.format;
+        let mut list = format.list(call.resource, self.objects, &version, call.now());
+        if let Some(token) = self.next {
+            set(&mut list, &["metadata", "continue"], token.encode().into());
         }
-        exact => {
-            let version = exact.unwrap_or(list_version(call.state.index()));
-            (call.state.clone(), version)
-        }
-    };
-    let version = version.to_string();
-    if call.format.representation == Representation::Object
-        && !needs_conversion(resource)
-        && resource.kind != Kind::HorizontalPodAutoscaler
-    {
-        let api_version = json!(resource.api_version());
-        let kind = json!(resource.list_kind());
-        let mut json = format!(
-            r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{{"resourceVersion":"{version}"}},"items":"#
-        )
-        .into_bytes();
-        compute::run(|| swarmr_kube_view::write_items(&state, resource, scope, filter, &mut json))
-            .await;
-        json.push(b'}');
-        let code = 200;
-        let warnings = Vec::new();
-        return Ok(BufferedResponse {
-            code,
-            json,
-            warnings,
-        });
+        let remaining = self.remaining.into();
+        set(&mut list, &["metadata", "remainingItemCount"], remaining);
+        BufferedResponse::new(200, &list)
     }
-    let mut objects =
-        compute::run(|| swarmr_kube_view::list(&state, resource, scope, filter)).await;
-    add_usage(call, &mut objects).await;
-    let render = || {
-        BufferedResponse::new(
-            200,
-            &call.format.list(resource, objects, &version, call.now()),
-        )
+}
+
+pub(super) async fn page(call: &Call<'_>, options: &ListOptions) -> Result<Page, Status> {
+    let resource = call.resource;
+    let (state, version) = snapshot(call, options).await?;
+    // The fields of a selector are those of the requested version.
+    let is_converted = conversion::has_webhook(resource);
+    let filter = if is_converted {
+        &options.filter.of_metadata()
+    } else {
+        &options.filter
     };
-    Ok(compute::run(render).await)
+    let scope = call.path.scope();
+    let find = || swarmr_kube_view::page(&state, resource, scope, filter, &options.range);
+    let swarmr_kube_view::Page {
+        mut objects,
+        remaining,
+    } = compute::run(find).await;
+    let last = objects.last().filter(|_| remaining > 0).map(k8s::metadata);
+    let next = last.map(|it| ContinueToken {
+        version,
+        namespace: it.namespace().to_owned(),
+        name: it.name().to_owned(),
+    });
+    if is_converted {
+        conversion::from_storage(call.api, resource, objects.iter_mut().collect()).await?;
+        objects.retain(|it| options.filter.matches(it));
+    }
+    add_usage(call, &mut objects).await;
+    Ok(Page {
+        objects,
+        version,
+        remaining: (next.is_some() && options.filter.is_empty()).then_some(remaining),
+        next,
+    })
+}
+
+/// Returns the state that a list shows, and the list's version.
+async fn snapshot(call: &Call<'_>, options: &ListOptions) -> Result<(Arc<State>, u64), Status> {
+    let Some(version) = options.version.filter(|_| options.is_exact) else {
+        return Ok((call.state.clone(), list_version(call.state.index())));
+    };
+    let index = version / 2;
+    // The previous page may have come from a manager that is further ahead.
+    let latest = if index > call.state.index() {
+        call.api.read().await?
+    } else {
+        call.state.clone()
+    };
+    if index > latest.index() {
+        return Err(error::future_version(version, list_version(latest.index())));
+    }
+    let state = Some(latest).filter(|it| it.index() == index);
+    let state = state.or_else(|| state_at(call.api, index));
+    Ok((state.ok_or_else(|| error::expired(version))?, version))
 }
 
 /// Adds the current metrics to autoscalers. They are measured, and so not in the state.

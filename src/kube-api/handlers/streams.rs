@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::{Method, Request};
-use swarmr_kube_model::k8s;
-use swarmr_kube_model::{Kind, Status};
+use serde_json::{Value, json};
+use swarmr_http_server::Query;
+use swarmr_kube_model::json::is_zero;
+use swarmr_kube_model::webhook::Operation;
+use swarmr_kube_model::{Kind, Status, subresource_kind};
 use swarmr_spec::kubernetes::Workload;
 use swarmr_state::{State, Task};
 use tokio::time::timeout;
@@ -17,8 +20,9 @@ use super::Call;
 use crate::Response;
 use crate::api::Api;
 use crate::auth::Permit;
-use crate::error;
+use crate::object::set;
 use crate::pods::{self, PodRequest, StreamGuard};
+use crate::{error, service_pods};
 
 /// How often a stream's token is checked for expiry while the state does not change.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -78,12 +82,19 @@ pub(crate) async fn connect(
         _ => ("", call.path.name.as_str(), ""),
     };
     let (name, port) = match call.resource.kind {
-        Kind::Service => endpoint(call, name, port)?,
+        Kind::Service => {
+            let mut backends = service_pods::ready(&call.state, &call.path.namespace, name, port)?;
+            let backend = backends.swap_remove(0);
+            (backend.pod, backend.port.to_string())
+        }
         _ => (name.to_owned(), port.to_owned()),
     };
     let task = task_of(&call.state, &call.path.namespace, &name)?;
     if subresource != "log" {
         check_no_escalation(call, &task, &name)?;
+        let options = connect_options(call, &Query::parse(request.uri().query()));
+        let admission = call.admission(&call.state, Operation::Connect);
+        admission.review(&options, &Value::Null).await?;
         let by = call.context.caller.name();
         let pod = format!("{}/{name}", call.path.namespace);
         tracing::info!(target: "swarmr::audit", by, pod, subresource, "connected to a pod");
@@ -112,6 +123,29 @@ pub(crate) async fn connect(
     }
 }
 
+/// Returns the object that describes a stream to admission webhooks.
+fn connect_options(call: &Call<'_>, query: &Query) -> Value {
+    let subresource = call.path.subresource.as_str();
+    let kind = subresource_kind(call.resource, subresource);
+    let mut options = json!({"apiVersion": "v1", "kind": kind});
+    for name in parameters(subresource).unwrap_or(&["path"]) {
+        let value = match *name {
+            "command" => query.all(name).collect(),
+            "container" => query.get(name).into(),
+            "path" => call.path.rest.as_str().into(),
+            "ports" => {
+                let ports = query.all(name).flat_map(|list| list.split(','));
+                ports.filter_map(|it| it.parse::<u16>().ok()).collect()
+            }
+            _ => pods::flag(query, name).into(),
+        };
+        if !is_zero(&value) {
+            set(&mut options, &[name], value);
+        }
+    }
+    options
+}
+
 /// Splits `[SCHEME:]NAME[:PORT]`.
 fn split_address(address: &str) -> Result<(&str, &str, &str), Status> {
     match *Vec::from_iter(address.split(':')) {
@@ -132,44 +166,6 @@ fn task_of(state: &State, namespace: &str, name: &str) -> Result<Arc<Task>, Stat
             None => Status::not_found(pods, name),
         }
     })
-}
-
-/// Chooses a ready pod of a Service. Returns its name, and the target of the Service's `port`.
-fn endpoint(call: &Call<'_>, service: &str, port: &str) -> Result<(String, String), Status> {
-    let get = |kind: Kind| {
-        let view =
-            swarmr_kube_view::get(&call.state, kind.resource(), &call.path.namespace, service);
-        view.ok_or_else(|| Status::not_found(kind.resource(), service))
-    };
-    let view = get(Kind::Service)?;
-    let endpoints = get(Kind::Endpoints)?;
-    let number = port.parse::<i64>().ok();
-    let mut ports = k8s::Service::new(&view).spec().ports();
-    let service_port = ports.find(|it| match number {
-        Some(number) => it.port() == Some(number),
-        None => it.name() == port,
-    });
-    let service_port = service_port.ok_or_else(|| {
-        error::service_unavailable(format!(
-            "no service port {port:?} found for service {service:?}"
-        ))
-    })?;
-    let mut candidates = Vec::new();
-    for subset in k8s::Endpoints::new(&endpoints).subsets() {
-        let mut ports = subset.ports();
-        if let Some(target) = ports.find(|it| it.name() == service_port.name()) {
-            let pods = subset.addresses();
-            let pods = pods.filter_map(|it| Some(it.target_ref().if_set()?.name()));
-            candidates
-                .extend(pods.map(|pod| (pod.to_owned(), target.port().unwrap_or(0).to_string())));
-        }
-    }
-    match candidates.len() {
-        0 => Err(error::service_unavailable(format!(
-            "no endpoints available for service {service:?}"
-        ))),
-        count => Ok(candidates.swap_remove(rand::random_range(0..count))),
-    }
 }
 
 /// Checks that the caller gains no rights from the token in a pod.

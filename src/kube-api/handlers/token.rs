@@ -1,7 +1,8 @@
 //! The `token` subresource of service accounts.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
+use swarmr_kube_model::webhook::Operation;
 use swarmr_kube_model::{FieldError, Kind, Status, time};
 use swarmr_spec::budget::Budget;
 use swarmr_spec::{Nanos, TaskId};
@@ -17,7 +18,10 @@ const MAX_SECONDS: i64 = 1 << 32;
 /// Longer requests are shortened to this, as with `--service-account-max-token-expiration`.
 const LIFETIME_SECONDS_MAX: i64 = 24 * 3600;
 
-pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<BufferedResponse, Status> {
+pub(super) async fn create(
+    call: &Call<'_>,
+    params: &mut Params,
+) -> Result<BufferedResponse, Status> {
     let resource = Kind::TokenRequest.resource();
     let options = call.write_options(params, false)?;
     let namespace = &call.path.namespace;
@@ -30,6 +34,9 @@ pub(super) fn create(call: &Call<'_>, params: &mut Params) -> Result<BufferedRes
     let rbac = call.api.rbac(&call.state);
     let allowed = call.identity.require_account(&rbac, namespace, name);
     allowed.map_err(|why| Status::forbidden(call.resource, name, why))?;
+
+    let admission = call.write_admission(&call.state, Operation::Create, &options);
+    admission.review(&request, &Value::Null).await?;
 
     let invalid = |error| Status::invalid(resource, name, vec![error]);
     let spec = k8s::TokenRequest::new(&request).spec();

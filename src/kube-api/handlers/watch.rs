@@ -13,7 +13,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::selector::Filter;
-use swarmr_kube_model::{Kind, Resource, Status};
+use swarmr_kube_model::{Kind, Resource, Status, k8s};
 use swarmr_kube_view::Change;
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
@@ -27,6 +27,7 @@ use crate::auth::Permit;
 use crate::error;
 use crate::object::list_version;
 use crate::request::{Format, ListOptions};
+use crate::webhooks::conversion;
 
 /// The shortest duration of a watch without a timeout. It is doubled at most, at random.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -44,7 +45,7 @@ pub(crate) async fn start(
     permit: Permit,
     options: ListOptions,
     timeout: Option<Duration>,
-) -> Response {
+) -> Result<Response, Status> {
     let version = options.version.filter(|it| *it != 0);
     let timeout = timeout.unwrap_or_else(|| DEFAULT_TIMEOUT.mul_f64(1.0 + rand::random::<f64>()));
     let mut watch = Watch {
@@ -63,7 +64,7 @@ pub(crate) async fn start(
         output: Vec::new(),
     };
     match (options.wants_initial_events, version) {
-        (Some(true), _) | (None, None) => compute::run(|| watch.add_all(&call.state)).await,
+        (Some(true), _) | (None, None) => watch.add_all(&call.state).await?,
         (_, Some(version)) => watch.resume(&call.state, version),
         (Some(false), None) => {}
     }
@@ -80,7 +81,7 @@ pub(crate) async fn start(
     let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
-    response
+    Ok(response)
 }
 
 struct Watch {
@@ -103,12 +104,29 @@ struct Watch {
 }
 
 impl Watch {
-    fn add_all(&mut self, state: &State) {
+    async fn add_all(&mut self, state: &State) -> Result<(), Status> {
         let namespace = self.namespace.as_deref();
+        let filter = &self.filter_before_conversion();
+        let list = || swarmr_kube_view::list(state, &self.resource, namespace, filter);
+        let mut objects = compute::run(list).await;
+        conversion::from_storage(&self.api, &self.resource, objects.iter_mut().collect()).await?;
+        objects.retain(|it| self.filter.matches(it));
         let now = self.now(state);
-        for object in swarmr_kube_view::list(state, &self.resource, namespace, &self.filter) {
-            let object = self.format.object(&self.resource, object, now);
-            self.add("ADDED", &object);
+        compute::run(|| {
+            for object in objects {
+                let object = self.format.object(&self.resource, object, now);
+                self.add("ADDED", &object);
+            }
+        })
+        .await;
+        Ok(())
+    }
+
+    fn filter_before_conversion(&self) -> Filter {
+        if conversion::has_webhook(&self.resource) {
+            self.filter.of_metadata()
+        } else {
+            self.filter.clone()
         }
     }
 
@@ -159,9 +177,24 @@ impl Watch {
         states.retain(|it| it.index() <= latest.index());
         let count = states.len();
         let now = self.now(latest);
+        if self.resource.custom.is_some() {
+            self.refresh_definition(latest);
+        }
+        if conversion::has_webhook(&self.resource) {
+            for pair in states.windows(2) {
+                let mut changes = self.changes(&pair[0], &pair[1]);
+                let mut objects = Vec::new();
+                for change in &mut changes {
+                    objects.extend(change.before.iter_mut().chain(&mut change.after));
+                }
+                conversion::from_storage(&self.api, &self.resource, objects).await?;
+                self.add_changes(changes, pair[1].index(), now);
+            }
+            return Ok(count > 1);
+        }
         let mut add_all = || {
             for (before, after) in states.iter().zip(states.iter().skip(1)) {
-                self.add_changes(before, after, now);
+                self.add_changes(self.changes(before, after), after.index(), now);
             }
         };
         if count > MANY_ENTRIES {
@@ -211,13 +244,25 @@ impl Watch {
             && (self.api.registry(state).find(group, version, plural)).is_none()
     }
 
-    fn add_changes(&mut self, before: &State, after: &State, now: Timestamp) {
-        let namespace = self.namespace.as_deref();
-        let changes = swarmr_kube_view::changes(before, after, &self.resource, namespace);
+    /// Follows changes of a custom resource's schema and conversion webhook.
+    fn refresh_definition(&mut self, state: &State) {
+        let registry = self.api.registry(state);
+        let watched = &self.resource;
+        if let Some(latest) = registry.find(&watched.group, &watched.version, &watched.plural) {
+            self.resource.custom.clone_from(&latest.custom);
+        }
+    }
+
+    fn changes(&self, before: &State, after: &State) -> Vec<Change> {
+        swarmr_kube_view::changes(before, after, &self.resource, self.namespace.as_deref())
+    }
+
+    /// Adds the events of the log entry `index`.
+    fn add_changes(&mut self, changes: Vec<Change>, index: u64, now: Timestamp) {
         let events = changes.into_iter().filter_map(|it| event(it, &self.filter));
         let events: Vec<_> = events.collect();
-        self.index = after.index();
-        if self.repeats.take() == Some(after.index()) && events.len() == 1 {
+        self.index = index;
+        if self.repeats.take() == Some(index) && events.len() == 1 {
             return;
         }
         for (kind, object) in events {
@@ -263,13 +308,32 @@ const fn has_only_documents(kind: Kind) -> bool {
             | Kind::StorageClass
             | Kind::IngressClass
             | Kind::PriorityClass
+            | Kind::MutatingWebhookConfiguration
+            | Kind::ValidatingWebhookConfiguration
     )
+}
+
+/// A pod can stop and disappear in one log entry, but clients wait to see that it is not ready.
+fn without_readiness(mut object: Value) -> Value {
+    if k8s::Object::new(&object).kind() == "Pod" {
+        let mut pod = k8s::Pod::edit(&mut object);
+        let mut conditions = pod.status().conditions().take();
+        for condition in conditions.as_array_mut().into_iter().flatten() {
+            if k8s::PodCondition::new(condition).type_().ends_with("Ready") {
+                k8s::PodCondition::edit(condition).status().set("False");
+            }
+        }
+        pod.status().conditions().set_unless_empty(conditions);
+    }
+    object
 }
 
 /// Converts a change to an event. An object that enters or leaves the filter is added or deleted.
 fn event(change: Change, filter: &Filter) -> Option<(&'static str, Value)> {
     let matching = |object: Option<Value>| object.filter(|it| filter.matches(it));
+    let is_removed = change.after.is_none();
     match (matching(change.before), matching(change.after)) {
+        (Some(before), None) if is_removed => Some(("DELETED", without_readiness(before))),
         (None, Some(after)) => Some(("ADDED", after)),
         (Some(_), Some(after)) => Some(("MODIFIED", after)),
         (Some(before), None) => Some(("DELETED", before)),

@@ -1,11 +1,14 @@
 //! Create, update, patch and server-side apply.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use swarmr_control::compute;
 use swarmr_kube_model::decode::{self, Decoded};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::managed::{self, Manager};
 use swarmr_kube_model::patch::{self, PatchType};
+use swarmr_kube_model::webhook::Operation;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status};
 use swarmr_spec::budget::Budget;
 use swarmr_state::State;
@@ -13,10 +16,13 @@ use swarmr_state::State;
 use super::{BufferedResponse, Call};
 use crate::object::parse_version;
 use crate::request::{Params, WriteOptions};
-use crate::store::{Current, Outcome, Plan, Update, is_current_version};
+use crate::store::{Current, Draft, Outcome, Plan, Update, is_current_version};
+use crate::webhooks::{Admission, conversion};
 
 /// Size of a body above which processing it would delay other requests.
 const LARGE_BODY_BYTES: usize = 64 << 10;
+
+static NULL: Value = Value::Null;
 
 /// What the stages of one attempt to plan a write share.
 #[derive(Default)]
@@ -26,15 +32,22 @@ pub(super) struct Attempt {
     pub(super) warnings: Vec<String>,
 }
 
+impl Attempt {
+    /// Adds the warnings to a plan.
+    pub(super) fn finish(self, mut plan: Plan) -> Plan {
+        plan.warnings.splice(..0, self.warnings);
+        plan
+    }
+}
+
 pub(super) async fn create(
     call: &Call<'_>,
     params: &mut Params,
 ) -> Result<BufferedResponse, Status> {
     let options = call.write_options(params, false)?;
-    commit(call, &options, |state, attempt| {
+    commit(call, &options, |_, _, attempt| {
         let object = call.object(call.resource, &options, attempt)?;
-        call.update(state, &options, false, &attempt.budget)
-            .create(object)
+        Ok(Draft::new(object, None))
     })
     .await
 }
@@ -44,15 +57,14 @@ pub(super) async fn update(
     params: &mut Params,
 ) -> Result<BufferedResponse, Status> {
     let options = call.write_options(params, false)?;
-    commit(call, &options, |state, attempt| {
+    commit(call, &options, |state, current, attempt| {
         let mut object = call.object(call.resource, &options, attempt)?;
-        let update = call.update(state, &options, false, &attempt.budget);
-        let Some(current) = call.current(state) else {
+        let Some(current) = current else {
             if !is_created_by_update(call.resource.kind) {
                 return Err(call.not_found());
             }
             call.check_creation(state, &mut object)?;
-            return update.create(object);
+            return Ok(Draft::new(object, None));
         };
         let sent = k8s::metadata(&object).uid();
         let stored_uid = k8s::metadata(&current.stored).uid();
@@ -69,7 +81,7 @@ pub(super) async fn update(
             return Err(Status::invalid(call.resource, &call.path.name, vec![error]));
         }
         call.check_version(state, &object, &current)?;
-        update.replace(object, current)
+        Ok(Draft::new(object, Some(current)))
     })
     .await
 }
@@ -83,33 +95,27 @@ pub(super) async fn patch(
     if kind == PatchType::Apply {
         return apply(call, &options).await;
     }
-    commit(call, &options, |state, attempt| {
-        let current = call.current(state).ok_or_else(|| call.not_found())?;
+    commit(call, &options, |state, current, attempt| {
+        let current = current.ok_or_else(|| call.not_found())?;
         let object = call.patched(call.resource, kind, current.requested(), &options, attempt)?;
         call.check_version(state, &object, &current)?;
-        call.update(state, &options, false, &attempt.budget)
-            .replace(object, current)
+        Ok(Draft::new(object, Some(current)))
     })
     .await
 }
 
 async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<BufferedResponse, Status> {
-    commit(call, options, |state, attempt| {
+    commit(call, options, |state, current, attempt| {
         let mut configuration = call.configuration(call.resource, options, attempt)?;
-        let current = call.current(state);
-        let update = call.update(state, options, true, &attempt.budget);
         match &current {
             Some(current) => call.check_version(state, &configuration, current)?,
             None => call.check_creation(state, &mut configuration)?,
         }
         let before = current.as_ref().map(Current::requested);
-        let manager = &update.manager;
+        let manager = call.manager(state, options);
         let force = options.force;
-        let object = managed::apply(call.resource, before, &configuration, manager, force)?;
-        match current {
-            Some(current) => update.replace(object, current),
-            None => update.create(object),
-        }
+        let object = managed::apply(call.resource, before, &configuration, &manager, force)?;
+        Ok(Draft::recorded(object, current))
     })
     .await
 }
@@ -117,34 +123,68 @@ async fn apply(call: &Call<'_>, options: &WriteOptions) -> Result<BufferedRespon
 async fn commit(
     call: &Call<'_>,
     options: &WriteOptions,
-    plan: impl Fn(&State, &mut Attempt) -> Result<Plan, Status>,
+    draft: impl Fn(&State, Option<Current>, &mut Attempt) -> Result<Draft, Status> + Sync,
 ) -> Result<BufferedResponse, Status> {
-    let done = run(call, options, plan).await?;
+    let done = run(call, options, &draft).await?;
     let code = match done.outcome {
         Outcome::Created => 201,
         Outcome::Updated | Outcome::Removed => 200,
     };
-    Ok(call.respond(code, done.object).with_warnings(done.warnings))
+    let response = call.respond(code, done.object).await?;
+    Ok(response.with_warnings(done.warnings))
 }
 
-/// Commits a write. `plan` runs again if the write loses a race.
+/// Builds a write's object from the request and the existing object.
+type Drafter<'a> =
+    dyn Fn(&State, Option<Current>, &mut Attempt) -> Result<Draft, Status> + Sync + 'a;
+
+/// Commits a write. `draft` and the webhooks run again if the write loses a race.
 pub(super) async fn run(
     call: &Call<'_>,
     options: &WriteOptions,
-    plan: impl Fn(&State, &mut Attempt) -> Result<Plan, Status>,
+    draft: &Drafter<'_>,
 ) -> Result<Plan, Status> {
     let transaction = call.transaction(options.is_dry_run);
-    let attempt = move |state: &State| {
-        let mut attempt = Attempt::default();
-        let mut planned = if call.body.len() > LARGE_BODY_BYTES {
-            compute::in_place(|| plan(state, &mut attempt))?
-        } else {
-            plan(state, &mut attempt)?
-        };
-        planned.warnings.splice(..0, attempt.warnings);
-        Ok(planned)
+    let planning = |state: Arc<State>| async move { plan(call, options, &state, draft).await };
+    transaction.run(planning).await
+}
+
+async fn plan(
+    call: &Call<'_>,
+    options: &WriteOptions,
+    state: &State,
+    drafter: &Drafter<'_>,
+) -> Result<Plan, Status> {
+    let mut attempt = Attempt::default();
+    let current = call.current(state).await?;
+    let mut draft = call.compute(|| {
+        let mut draft = drafter(state, current, &mut attempt)?;
+        if call.resource.kind == Kind::CertificateSigningRequest {
+            super::signing_requests::admit(call, state, &mut draft)?;
+        }
+        let update = call.update(state, options, &attempt.budget);
+        update.complete(&mut draft).map(|()| draft)
+    })?;
+    let operation = match draft.current {
+        Some(_) => Operation::Update,
+        None => Operation::Create,
     };
-    transaction.run(attempt).await
+    let admission = call.write_admission(state, operation, options);
+    let old = draft.current.as_ref().map_or(&NULL, Current::requested);
+    let is_mutated = admission.mutate(&mut draft.object, old).await?;
+    call.compute(|| {
+        let update = call.update(state, options, &attempt.budget);
+        if is_mutated {
+            call.locate(call.resource, &mut draft.object)?;
+            update.complete(&mut draft)?;
+        }
+        update.validate(&mut draft)
+    })?;
+    let old = draft.current.as_ref().map_or(&NULL, Current::requested);
+    admission.validate(&draft.object, old).await?;
+    draft.converted = conversion::to_storage(call.api, state, call.resource, &draft.object).await?;
+    let plan = call.compute(|| call.update(state, options, &attempt.budget).plan(draft))?;
+    Ok(attempt.finish(plan))
 }
 
 const fn is_created_by_update(kind: Kind) -> bool {
@@ -166,7 +206,12 @@ const fn is_created_by_update(kind: Kind) -> bool {
 const fn needs_version(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::Custom | Kind::CustomResourceDefinition | Kind::Lease | Kind::PodDisruptionBudget
+        Kind::Custom
+            | Kind::CustomResourceDefinition
+            | Kind::Lease
+            | Kind::MutatingWebhookConfiguration
+            | Kind::PodDisruptionBudget
+            | Kind::ValidatingWebhookConfiguration
     )
 }
 
@@ -187,31 +232,67 @@ impl Call<'_> {
                  application/apply-patch+yaml",
                 self.content_type
             );
-            Status::new(415, "UnsupportedMediaType", message)
+            crate::error::with_empty_details(Status::new(415, "UnsupportedMediaType", message))
         })
     }
 
-    pub(super) fn current(&self, state: &State) -> Option<Current> {
-        Current::get(state, self.resource, &self.path.namespace, &self.path.name)
+    /// Returns the object that the path names, if it exists.
+    pub(super) async fn current(&self, state: &State) -> Result<Option<Current>, Status> {
+        let mut current = Current::get(state, self.resource, &self.path.namespace, &self.path.name);
+        if let Some(current) = &mut current
+            && conversion::has_webhook(self.resource)
+        {
+            let converted = self.converted(current.stored.clone()).await?;
+            current.set_converted(self.resource, converted);
+        }
+        Ok(current)
+    }
+
+    pub(super) fn manager<'a>(&'a self, state: &State, options: &'a WriteOptions) -> Manager<'a> {
+        Manager {
+            name: &options.manager,
+            subresource: &self.path.subresource,
+            now: self.context.control.cluster_time(state),
+        }
     }
 
     pub(super) fn update<'a>(
         &'a self,
         state: &'a State,
         options: &'a WriteOptions,
-        is_recorded: bool,
         budget: &'a Budget,
     ) -> Update<'a> {
         Update {
             state,
             resource: self.resource,
-            manager: Manager {
-                name: &options.manager,
-                subresource: &self.path.subresource,
-                now: self.context.control.cluster_time(state),
-            },
-            is_recorded,
+            manager: self.manager(state, options),
             budget,
+        }
+    }
+
+    pub(super) fn write_admission<'a>(
+        &'a self,
+        state: &'a State,
+        operation: Operation,
+        options: &WriteOptions,
+    ) -> Admission<'a> {
+        let kind = match operation {
+            Operation::Create => "CreateOptions",
+            _ => "UpdateOptions",
+        };
+        Admission {
+            options: options.to_json(kind),
+            is_dry_run: options.is_dry_run,
+            ..self.admission(state, operation)
+        }
+    }
+
+    /// Runs a step whose cost grows with the body.
+    fn compute<T>(&self, step: impl FnOnce() -> T) -> T {
+        if self.body.len() > LARGE_BODY_BYTES {
+            compute::in_place(step)
+        } else {
+            step()
         }
     }
 
@@ -248,6 +329,7 @@ impl Call<'_> {
                 .name()
                 .set(self.path.name.as_str());
         }
+        managed::check_declared(resource, sent)?;
         self.admit(resource, decoded, options, attempt)
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use swarmr_kube_model::Kind;
-use swarmr_spec::Nanos;
+use swarmr_spec::{Nanos, Timestamp};
 
 use super::pass::Pass;
 use crate::request::Propagation;
@@ -12,6 +12,9 @@ use crate::store::{replacement, write_of};
 
 /// As in Kubernetes, counted from an Event's last update.
 const EVENT_LIFETIME: Nanos = Nanos::from_secs(3600);
+/// Added to a Job's lifetime. Helm starts to watch a hook after creating it, and waits forever for one
+/// that is already gone.
+const JOB_GRACE: Nanos = Nanos::from_secs(3);
 const JOB_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn remove_expired(pass: &mut Pass<'_>) {
@@ -21,7 +24,8 @@ pub(super) fn remove_expired(pass: &mut Pass<'_>) {
             pass.delete(event, None);
         }
     }
-    for key in swarmr_kube_lower::expired_jobs(state, pass.now) {
+    let before_grace = Timestamp(pass.now.0 - JOB_GRACE.0);
+    for key in swarmr_kube_lower::expired_jobs(state, before_grace) {
         if let Some(job) = state.document(&key) {
             pass.delete(job, Some(Propagation::Background));
         }

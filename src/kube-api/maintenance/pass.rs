@@ -44,7 +44,6 @@ pub(super) fn create(
         state,
         resource,
         manager,
-        is_recorded: false,
         budget: &Budget::default(),
     };
     update.create(object)

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
-use swarmr_kube_model::{Resource, Status};
+use swarmr_kube_model::{Kind, Resource, Status, response};
 use swarmr_spec::Timestamp;
 
 use super::Params;
@@ -28,7 +28,7 @@ impl Format {
     pub(crate) fn negotiate(accept: &str, params: &mut Params) -> Result<Self, Status> {
         let mut format = accept.split(',').find_map(Self::of_range).ok_or_else(|| {
             let message = "only the following media types are accepted: application/json";
-            Status::new(406, "NotAcceptable", message)
+            crate::error::with_empty_details(Status::new(406, "NotAcceptable", message))
         })?;
         if let Representation::Table(include) = &mut format.representation {
             *include = match params.text("includeObject").as_str() {
@@ -76,7 +76,11 @@ impl Format {
     /// Renders one view.
     pub(crate) fn object(self, resource: &Resource, object: Value, now: Timestamp) -> Value {
         match self.representation {
-            Representation::Object => from_storage(resource, object),
+            Representation::Object => {
+                let mut object = from_storage(resource, object);
+                response::add_nulls(resource, &mut object);
+                object
+            }
             Representation::Metadata => self.partial(object),
             Representation::Table(_) => {
                 let version = k8s::metadata(&object).resource_version().to_owned();
@@ -108,6 +112,9 @@ impl Format {
             }
         };
         let items = objects.into_iter().map(|it| self.object(resource, it, now));
+        if resource.kind == Kind::Custom {
+            set(&mut list, &["metadata", "continue"], "".into());
+        }
         set(&mut list, &["items"], items.collect());
         set(&mut list, &["metadata", "resourceVersion"], version.into());
         list

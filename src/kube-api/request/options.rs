@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, prune};
+use swarmr_kube_view::PageRange;
 
-use super::Params;
+use super::{ContinueToken, Params};
 use crate::error::invalid_option;
 use crate::object::parse_version;
 
@@ -16,6 +17,7 @@ pub(crate) struct ListOptions {
     pub(crate) filter: Filter,
     pub(crate) version: Option<u64>,
     pub(crate) is_exact: bool,
+    pub(crate) range: PageRange,
     pub(crate) wants_bookmarks: bool,
     pub(crate) wants_initial_events: Option<bool>,
 }
@@ -33,22 +35,30 @@ impl ListOptions {
             fields = format!("metadata.name={name}{separator}{fields}");
         }
         let filter = Filter::parse(resource, &params.text("labelSelector"), &fields)?;
-        // A server may answer with all objects whatever the limit, and then issues no token.
-        params.number("limit")?;
-        if !params.text("continue").is_empty() {
-            return Err(Status::bad_request(
-                "continue key is not valid: this server returns every list whole, and issues no continue tokens",
-            ));
-        }
         let version = parse_version(&params.text("resourceVersion"))?;
         let matching = params.text("resourceVersionMatch");
         let wants_initial_events = params.flag("sendInitialEvents")?;
         check_matching(verb == "watch", version, &matching, wants_initial_events)
             .map_err(|error| invalid_option("ListOptions", &error))?;
+        let limit = params
+            .number("limit")?
+            .and_then(|it| usize::try_from(it).ok());
+        let token = ContinueToken::parse(&params.text("continue"))?;
+        if token.is_some() && (verb == "watch" || version.is_some_and(|it| it != 0)) {
+            return Err(Status::bad_request(
+                "specifying resource version is not allowed when using continue, and neither is a watch",
+            ));
+        }
+        // Like Kubernetes' cache, this answers the first list of an informer whole.
+        let limit = limit.filter(|it| *it > 0 && (version != Some(0) || token.is_some()));
         Ok(Self {
             filter,
-            version,
-            is_exact: matching == "Exact",
+            version: token.as_ref().map(|it| it.version).or(version),
+            is_exact: token.is_some() || matching == "Exact",
+            range: PageRange {
+                after: token.map(|it| (it.namespace, it.name)).unwrap_or_default(),
+                limit,
+            },
             wants_bookmarks: params.flag("allowWatchBookmarks")? == Some(true),
             wants_initial_events,
         })
@@ -104,6 +114,8 @@ pub(crate) struct WriteOptions {
     pub(crate) manager: String,
     pub(crate) force: bool,
     validation: FieldValidation,
+    /// The parameters `fieldManager` and `fieldValidation`, as they were sent.
+    sent: [String; 2],
 }
 
 impl WriteOptions {
@@ -142,7 +154,19 @@ impl WriteOptions {
             manager: manager(params.text("fieldManager"), is_apply, user_agent).map_err(invalid)?,
             force: force == Some(true),
             validation,
+            sent: ["fieldManager", "fieldValidation"].map(|it| params.text(it)),
         })
+    }
+
+    /// Returns them as an object of this kind, for admission webhooks.
+    pub(crate) fn to_json(&self, kind: &str) -> Value {
+        let [manager, validation] = &self.sent;
+        options_object(json!({
+            "kind": kind,
+            "dryRun": self.is_dry_run.then_some(["All"]),
+            "fieldManager": manager,
+            "fieldValidation": validation,
+        }))
     }
 
     /// Removes unknown fields from an object, and returns the warnings about them and about the
@@ -172,6 +196,16 @@ impl WriteOptions {
             FieldValidation::Strict | FieldValidation::Ignore => Ok(Vec::new()),
         }
     }
+}
+
+fn options_object(mut options: Value) -> Value {
+    k8s::Object::edit(&mut options)
+        .api_version()
+        .set("meta.k8s.io/v1");
+    if let Value::Object(fields) = &mut options {
+        fields.retain(|_, value| !value.is_null() && *value != "");
+    }
+    options
 }
 
 fn manager(name: String, is_apply: bool, user_agent: &str) -> Result<String, FieldError> {
@@ -205,7 +239,7 @@ fn is_dry_run(values: &[String]) -> Result<bool, FieldError> {
     }
 }
 
-/// The fate of an object's dependents.
+/// What happens to an object's dependents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Propagation {
     Background,
@@ -225,6 +259,17 @@ pub(crate) struct DeleteOptions {
 }
 
 impl DeleteOptions {
+    /// Returns them as admission webhooks see them.
+    pub(crate) fn to_json(&self) -> Value {
+        options_object(json!({
+            "kind": "DeleteOptions",
+            "dryRun": self.is_dry_run.then_some(["All"]),
+            "gracePeriodSeconds": self.grace_period_s,
+            "propagationPolicy": self.propagation.map(|it| format!("{it:?}")),
+            "preconditions": (!self.uid.is_empty()).then(|| json!({"uid": self.uid})),
+        }))
+    }
+
     /// Reads the options from a body, which may be null, and from the parameters.
     pub(crate) fn parse(mut body: Value, params: &mut Params) -> Result<Self, Status> {
         const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";

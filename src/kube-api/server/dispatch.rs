@@ -24,7 +24,9 @@ use crate::api::Api;
 use crate::auth::{Permit, Requester};
 use crate::error;
 use crate::handlers::{self, Call, public, streams, watch};
+use crate::pods::{is_websocket, lines_over_websocket};
 use crate::request::{Format, Params, Target};
+use crate::webhooks::Warnings;
 
 /// The limit of Kubernetes' own server.
 const MAX_BODY_BYTES: usize = 3 << 20;
@@ -53,6 +55,7 @@ pub(super) async fn answer(api: Arc<Api>, peer: Peer, request: Request<Incoming>
         user_agent: header(USER_AGENT),
         request: Some(request),
         sender: None,
+        warnings: Arc::default(),
     };
     let result = AssertUnwindSafe(exchange.serve(&api, &peer))
         .catch_unwind()
@@ -66,6 +69,7 @@ pub(super) async fn answer(api: Arc<Api>, peer: Peer, request: Request<Incoming>
         exchange.audit(&api, &status);
         from_status(&status)
     });
+    add_warnings(&mut response, exchange.warnings.take());
     if let Some(unread) = exchange.request {
         discard_body(unread, response.headers_mut()).await;
     }
@@ -83,6 +87,7 @@ struct Exchange {
     /// `None` once a handler has taken the body.
     request: Option<Request<Incoming>>,
     sender: Option<Requester>,
+    warnings: Arc<Warnings>,
 }
 
 impl Exchange {
@@ -93,6 +98,11 @@ impl Exchange {
                 return Ok(response);
             }
             if self.path.trim_matches('/') == "version" {
+                // Clients read the version to test their token.
+                let headers = self.request.as_ref().map(Request::headers);
+                if let Some(headers) = headers.filter(|it| it.contains_key("authorization")) {
+                    Requester::of(peer.certificate, peer.from, headers, &api.local_state())?;
+                }
                 return self.describe(&Registry::default()).await;
             }
         }
@@ -134,6 +144,7 @@ impl Exchange {
             content_type: &self.content_type,
             user_agent: &self.user_agent,
             body: Bytes::new(),
+            warnings: &self.warnings,
         };
         let permit = || Permit {
             sender: sender.clone(),
@@ -164,7 +175,11 @@ impl Exchange {
         let deadline = self.params.deadline()?;
         let mut response = match list {
             Some(options) if target.verb == "watch" => {
-                Box::pin(watch::start(&call, permit(), options, deadline)).await
+                let events = Box::pin(watch::start(&call, permit(), options, deadline)).await?;
+                match self.request.take_if(|it| is_websocket(it)) {
+                    Some(request) => lines_over_websocket(&api.docker, request, events)?,
+                    None => events,
+                }
             }
             list => {
                 let is_pretty = self.params.flag("pretty")? == Some(true);
@@ -185,6 +200,9 @@ impl Exchange {
 
     async fn describe(&mut self, registry: &Registry) -> Result<Response, Status> {
         let deadline = self.params.deadline()?;
+        if let Some(response) = public::aggregated_discovery(registry, &self.path, &self.accept) {
+            return Ok(response);
+        }
         let is_pretty = self.params.flag("pretty")?;
         let describing = public::describe(registry, &self.path, &mut self.params);
         let mut answer = within(deadline, describing).await?;

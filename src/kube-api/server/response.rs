@@ -28,7 +28,9 @@ pub(super) fn from_buffered(mut buffered: BufferedResponse, is_pretty: bool) -> 
 }
 
 pub(super) fn from_status(status: &Status) -> Response {
-    let mut response = from_buffered(BufferedResponse::new(status.code, &status.to_json()), false);
+    let mut buffered = BufferedResponse::new(status.code, &status.to_json());
+    buffered.json.push(b'\n');
+    let mut response = from_buffered(buffered, false);
     if let Some(seconds) = status.details["retryAfterSeconds"].as_u64() {
         response.headers_mut().insert(RETRY_AFTER, seconds.into());
     }

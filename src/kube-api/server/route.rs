@@ -137,11 +137,11 @@ fn check_verb(resource: &Resource, verb: &str, path: &ResourcePath) -> Result<()
         return Ok(());
     }
     let mut status = error::method_not_allowed();
-    if matches!(
-        resource.kind,
-        Kind::ReplicaSet | Kind::ControllerRevision | Kind::PersistentVolume
-    ) {
+    if matches!(resource.kind, Kind::ReplicaSet | Kind::ControllerRevision) {
         status.message += &format!(": swarmr computes {} from other objects", resource.plural);
+    }
+    if resource.kind == Kind::APIService {
+        status.message += ": aggregated APIs are not supported, and metrics.k8s.io is built in";
     }
     Err(status)
 }

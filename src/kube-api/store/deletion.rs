@@ -6,6 +6,8 @@ use swarmr_kube_model::names::ROOT_CA;
 use swarmr_kube_model::{FieldError, Kind, Resource, Status, time};
 use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{claim_volume, uid};
+use swarmr_state::command::ServiceAction;
+use swarmr_state::objects::job::Removal;
 use swarmr_state::{DocumentKey, Op, State};
 
 use super::documents::{change, edit, removal, write_of};
@@ -49,6 +51,14 @@ pub(crate) fn delete(
             {
                 *respect_budget = options.is_eviction;
                 *force = options.grace_period_s == Some(0);
+            }
+            if let Op::SteerService {
+                steer: ServiceAction::RemoveRun { removal, .. },
+                ..
+            } = effect
+                && finalizers.iter().any(|it| it == FOREGROUND)
+            {
+                *removal = Removal::Foreground;
             }
         }
         if resource.kind == Kind::Pod && !k8s::metadata(&current).is_deleting() {
@@ -117,6 +127,18 @@ pub(crate) fn delete(
             .metadata()
             .deletion_timestamp()
             .set(time::format(now));
+        if resource.kind == Kind::CustomResourceDefinition {
+            let terminating = json!({
+                "type": "Terminating",
+                "status": "True",
+                "lastTransitionTime": time::format(now),
+                "reason": "InstanceDeletionInProgress",
+                "message": "CustomResource deletion is in progress",
+            });
+            let mut definition = k8s::CustomResourceDefinition::edit(object);
+            definition.status().conditions().push(terminating);
+            return;
+        }
         if !is_namespace {
             k8s::Object::edit(object)
                 .metadata()

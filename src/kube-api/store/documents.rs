@@ -41,9 +41,7 @@ pub(super) fn change(
         .resource_version()
         .take();
     let fields = object.as_object_mut();
-    // A definition's status is computed when it is written.
-    let is_computed =
-        resource.has_computed_status() && resource.kind != Kind::CustomResourceDefinition;
+    let is_computed = resource.has_computed_status() && !resource.shares_status();
     let computed = fields.filter(|_| is_computed);
     let status = computed.and_then(|it| it.remove("status"));
     let body = serde_json::to_vec(object).unwrap_or_default();
@@ -66,8 +64,15 @@ pub(super) fn change(
             deleting: k8s::metadata(object).is_deleting(),
             warnings,
             service,
+            storage: swarmr_kube_lower::storage_of(state, resource.kind, object),
         }),
     }
+}
+
+/// Returns the write that gives a computed object a document.
+pub(crate) fn creation(state: &State, resource: &Resource, mut view: Value) -> DocumentWrite {
+    let change = change(state, resource, &mut view, (Vec::new(), None));
+    write_of(state, vec![change])
 }
 
 /// Returns the final removal of the object whose view is `current`, and the warnings about it.

@@ -3,6 +3,7 @@
 
 mod deletion;
 mod documents;
+mod replication_controller;
 mod update;
 mod versions;
 
@@ -19,8 +20,8 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::deletion::{
     DEFINITION_CLEANUP, FOREGROUND, ORPHAN, check_no_swarm_objects, delete,
 };
-pub(crate) use self::documents::{edit, removal, replacement, write_of};
-pub(crate) use self::update::{Current, Update};
+pub(crate) use self::documents::{creation, edit, removal, replacement, write_of};
+pub(crate) use self::update::{Current, Draft, Update};
 pub(crate) use self::versions::is_current_version;
 use crate::api::Api;
 use crate::error;
@@ -84,13 +85,15 @@ pub(crate) struct Transaction<'a> {
     /// Empty for a creation.
     pub(crate) name: &'a str,
     pub(crate) is_dry_run: bool,
+    /// Whether planning calls webhooks, and so should not be repeated only to confirm an answer.
+    pub(crate) calls_webhooks: bool,
 }
 
 impl Transaction<'_> {
     /// Plans and commits until the write succeeds or fails for good.
-    pub(crate) async fn run(
+    pub(crate) async fn run<F: Future<Output = Result<Plan, Status>>>(
         &self,
-        mut plan: impl FnMut(&State) -> Result<Plan, Status>,
+        plan: impl Fn(Arc<State>) -> F,
     ) -> Result<Plan, Status> {
         let deadline = Instant::now() + RETRY_DEADLINE;
         let _object_guard = if self.name.is_empty() || self.is_dry_run {
@@ -99,26 +102,32 @@ impl Transaction<'_> {
             Some(self.lock_queue(self.name, deadline).await?)
         };
         let mut scope_guard = None;
-        let mut state = self.api.local_state();
-        let mut is_fresh = false;
+        let mut is_fresh = self.calls_webhooks;
+        let mut state = if is_fresh {
+            self.api.read().await?
+        } else {
+            self.api.local_state()
+        };
         let mut races = 0;
         let mut rejections = 0;
         loop {
-            let (op, planned) = match self.prepare(&mut plan, &state, rejections > 0) {
-                Ok((Some(op), planned)) => (op, planned),
-                // The leader checks a proposal, but any other answer could rest on a stale state.
-                result => {
-                    if !is_fresh {
-                        let seen = state.index();
-                        state = self.api.read().await?;
-                        is_fresh = true;
-                        if state.index() != seen {
-                            continue;
+            let planned = plan(state.clone()).await;
+            let (op, planned) =
+                match planned.and_then(|it| self.prepare(it, &state, rejections > 0)) {
+                    Ok((Some(op), planned)) => (op, planned),
+                    // The leader checks a proposal, but any other answer could rest on a stale state.
+                    result => {
+                        if !is_fresh {
+                            let seen = state.index();
+                            state = self.api.read().await?;
+                            is_fresh = true;
+                            if state.index() != seen {
+                                continue;
+                            }
                         }
+                        return result.map(|(_, planned)| planned);
                     }
-                    return result.map(|(_, planned)| planned);
-                }
-            };
+                };
             let failed = |error| {
                 error::from_write_error(self.resource, k8s::metadata(&planned.object).name(), error)
             };
@@ -147,14 +156,13 @@ impl Transaction<'_> {
         }
     }
 
-    /// Plans the write, and returns the operation unless there is nothing to propose.
+    /// Returns a plan's operation, unless there is nothing to propose.
     fn prepare(
         &self,
-        plan: &mut impl FnMut(&State) -> Result<Plan, Status>,
+        mut planned: Plan,
         state: &State,
         dry_run_first: bool,
     ) -> Result<(Option<Op>, Plan), Status> {
-        let mut planned = plan(state)?;
         let write = planned.write.take();
         let implied = planned.implied.take();
         let Some(op) = write.map(operation) else {

@@ -46,9 +46,45 @@ impl Current {
         Some(Self { stored, converted })
     }
 
+    /// Takes the view in the request's API version from a conversion webhook.
+    pub(crate) fn set_converted(&mut self, resource: &Resource, object: Value) {
+        self.converted = Some(from_storage(resource, object));
+    }
+
     /// Returns the view in the request's API version.
     pub(crate) fn requested(&self) -> &Value {
         self.converted.as_ref().unwrap_or(&self.stored)
+    }
+}
+
+/// An object on its way from a request to a plan.
+pub(crate) struct Draft {
+    /// In the request's API version.
+    pub(crate) object: Value,
+    /// `None` for a creation.
+    pub(crate) current: Option<Current>,
+    /// Whether the object's `managedFields` already reflect this write.
+    pub(crate) is_recorded: bool,
+    /// The object in its stored version, if a conversion webhook has produced that.
+    pub(crate) converted: Option<Value>,
+}
+
+impl Draft {
+    pub(crate) const fn new(object: Value, current: Option<Current>) -> Self {
+        Self {
+            object,
+            current,
+            is_recorded: false,
+            converted: None,
+        }
+    }
+
+    /// Returns a draft whose `managedFields` are already up to date.
+    pub(crate) fn recorded(object: Value, current: Option<Current>) -> Self {
+        Self {
+            is_recorded: true,
+            ..Self::new(object, current)
+        }
     }
 }
 
@@ -57,42 +93,135 @@ pub(crate) struct Update<'a> {
     pub(crate) state: &'a State,
     pub(crate) resource: &'a Resource,
     pub(crate) manager: Manager<'a>,
-    /// Whether the object's `managedFields` already reflect this write.
-    pub(crate) is_recorded: bool,
     pub(crate) budget: &'a Budget,
 }
 
 impl Update<'_> {
-    /// Plans the creation of an object, whose type and namespace are set.
-    pub(crate) fn create(&self, mut object: Value) -> Result<Plan, Status> {
-        let state = self.state;
+    /// Plans the creation of an object, whose type and namespace are set, without webhooks.
+    pub(crate) fn create(&self, object: Value) -> Result<Plan, Status> {
+        self.write(Draft::new(object, None))
+    }
+
+    /// Takes a draft through all steps, without webhooks.
+    pub(crate) fn write(&self, mut draft: Draft) -> Result<Plan, Status> {
+        self.complete(&mut draft)?;
+        self.validate(&mut draft)?;
+        self.plan(draft)
+    }
+
+    /// Fills in defaults and records the owners of fields. Mutating webhooks see the result, and
+    /// what they change passes through here again.
+    pub(crate) fn complete(&self, draft: &mut Draft) -> Result<(), Status> {
         let resource = self.resource;
-        if !k8s::metadata(&object).resource_version().is_empty() {
+        let object = &mut draft.object;
+        let before = draft.current.as_ref().map(Current::requested);
+        match before {
+            Some(before) => self.constrain(object, before)?,
+            None => self.constrain_new(object)?,
+        }
+        swarmr_kube_model::complete_within(resource, object, before, self.budget)?;
+        if !std::mem::replace(&mut draft.is_recorded, true) {
+            managed::record_update(resource, before, object, &self.manager);
+        }
+        if resource.kind == Kind::Pod {
+            swarmr_kube_model::tolerations::add_defaults(object, before);
+        }
+        // A series of patches must not build an object that one request could not. One that an earlier
+        // release stored above the limit can still lose its finalizers.
+        let size = memory_of(object);
+        if before.is_none_or(|before| size > memory_of(before)) {
+            Budget::default().charge_bytes(size)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the fields that the server derives, and checks the object. Validating webhooks see the
+    /// result.
+    pub(crate) fn validate(&self, draft: &mut Draft) -> Result<(), Status> {
+        let object = &mut draft.object;
+        let before = draft.current.as_ref().map(Current::requested);
+        if before.is_none() {
+            self.generate_name(object);
+            let mut object = k8s::Object::edit(object);
+            object.metadata().uid().set(uid(rand::random()));
+            let now = time::format(self.manager.now);
+            object.metadata().creation_timestamp().set(now);
+        }
+        swarmr_kube_model::prepare(self.resource, object, before);
+        let errors = match before.filter(|_| self.adds_containers()) {
+            Some(before) => {
+                swarmr_kube_model::validate_ephemeral_containers(object, before, self.budget)
+            }
+            None => swarmr_kube_model::validate_within(self.resource, object, before, self.budget),
+        };
+        self.budget.check()?;
+        if errors.is_empty() {
+            return Ok(());
+        }
+        let name = k8s::metadata(object).name();
+        Err(Status::invalid(self.resource, name, errors))
+    }
+
+    /// Plans the write of a valid draft. The caller has checked its resource version.
+    pub(crate) fn plan(&self, draft: Draft) -> Result<Plan, Status> {
+        let plan = match draft.current {
+            Some(current) => self.plan_replacement(draft.object, draft.converted, current)?,
+            None => self.plan_creation(draft.converted.unwrap_or(draft.object))?,
+        };
+        if self.resource.kind == Kind::ReplicationController {
+            return self.with_deployment(plan);
+        }
+        Ok(plan)
+    }
+
+    /// Removes what a client cannot set on a new object.
+    fn constrain_new(&self, object: &mut Value) -> Result<(), Status> {
+        if !k8s::metadata(object).resource_version().is_empty() {
             let why = "resourceVersion should not be set on objects to be created";
             return Err(Status::bad_request(why));
         }
         for field in SYSTEM_FIELDS {
-            set(&mut object, &["metadata", field], Value::Null);
+            set(object, &["metadata", field], Value::Null);
         }
         if self.has_own_status() {
-            k8s::Object::edit(&mut object).status().take();
+            k8s::Object::edit(object).status().take();
         }
-        self.check_parents(&object)?;
-        self.complete(&mut object, None)?;
-        self.generate_name(&mut object);
-        k8s::Object::edit(&mut object)
-            .metadata()
-            .uid()
-            .set(uid(rand::random()));
-        let now = time::format(self.manager.now);
-        k8s::Object::edit(&mut object)
-            .metadata()
-            .creation_timestamp()
-            .set(now);
-        self.validate(&mut object, None)?;
+        self.check_parents(object)
+    }
+
+    /// Restores the parts of an object that this write cannot change.
+    fn constrain(&self, object: &mut Value, before: &Value) -> Result<(), Status> {
+        let name = k8s::metadata(before).name();
+        let sent_uid = k8s::metadata(object).uid();
+        if !sent_uid.is_empty() && sent_uid != k8s::metadata(before).uid() {
+            let error = FieldError::invalid("metadata.uid", &json!(sent_uid), "field is immutable");
+            return Err(Status::invalid(self.resource, name, vec![error]));
+        }
+        if matches!(self.manager.subresource, "status" | "approval") {
+            *object = self.with_only_status(object, before)?;
+        } else if self.adds_containers() {
+            let list = k8s::Pod::edit(object).spec().ephemeral_containers().take();
+            object.clone_from(before);
+            k8s::Pod::edit(object)
+                .spec()
+                .ephemeral_containers()
+                .set_unless_empty(list);
+        } else if self.has_own_status() {
+            let status = k8s::Object::new(before).status().json().clone();
+            set(object, &["status"], status);
+        }
+        for field in SYSTEM_FIELDS {
+            let value = k8s::metadata(before).json()[field].clone();
+            set(object, &["metadata", field], value);
+        }
+        Ok(())
+    }
+
+    fn plan_creation(&self, object: Value) -> Result<Plan, Status> {
+        let resource = self.resource;
         let namespace = k8s::metadata(&object).namespace();
         let name = k8s::metadata(&object).name();
-        if let Some(existing) = swarmr_kube_view::get(state, resource, namespace, name) {
+        if let Some(existing) = swarmr_kube_view::get(self.state, resource, namespace, name) {
             let mut status = Status::already_exists(resource, name);
             if k8s::metadata(&existing).is_deleting() {
                 status.message.insert_str(0, "object is being deleted: ");
@@ -110,38 +239,22 @@ impl Update<'_> {
         Ok(plan)
     }
 
-    /// Plans the replacement of an object. The caller has checked its resource version.
-    pub(crate) fn replace(&self, mut object: Value, current: Current) -> Result<Plan, Status> {
+    fn plan_replacement(
+        &self,
+        object: Value,
+        converted: Option<Value>,
+        current: Current,
+    ) -> Result<Plan, Status> {
         let state = self.state;
         let resource = self.resource;
         let before = current.requested();
-        let name = k8s::metadata(before).name();
-        let sent_uid = k8s::metadata(&object).uid();
-        if !sent_uid.is_empty() && sent_uid != k8s::metadata(before).uid() {
-            let error = FieldError::invalid("metadata.uid", &json!(sent_uid), "field is immutable");
-            return Err(Status::invalid(resource, name, vec![error]));
-        }
-        if self.manager.subresource == "status" {
-            object = self.with_only_status(&object, before)?;
-        } else if self.has_own_status() {
-            set(
-                &mut object,
-                &["status"],
-                k8s::Object::new(before).status().json().clone(),
-            );
-        }
-        for field in SYSTEM_FIELDS {
-            set(
-                &mut object,
-                &["metadata", field],
-                k8s::metadata(before).json()[field].clone(),
-            );
-        }
-        self.complete(&mut object, Some(before))?;
-        self.validate(&mut object, Some(before))?;
+        // Operators move objects to a new storage version by writing them back unchanged.
+        let is_migration = resource.custom.as_ref().is_some_and(|it| {
+            k8s::Object::new(&current.stored).api_version() != it.stored_api_version
+        });
         let document = state.document(&key_of(resource, before));
         let is_scaling = self.manager.subresource == "scale";
-        if managed::same_except_times(&object, before) {
+        if !is_migration && managed::same_except_times(&object, before) {
             let document = document.filter(|_| !is_scaling);
             let warnings = document.map(|it| it.content.warnings.clone());
             return Ok(Plan {
@@ -159,7 +272,7 @@ impl Update<'_> {
         let implied = implied.transpose()?.map(|(write, _)| write);
         let keeps_settings =
             is_scaling || k8s::Object::new(&object).spec() == k8s::Object::new(before).spec();
-        let mut plan = self.lower(object, Some(&current.stored))?;
+        let mut plan = self.lower(converted.unwrap_or(object), Some(&current.stored))?;
         // A client that only scales or labels an object did not write the fields that it was warned about.
         if let Some(document) = document.filter(|_| keeps_settings) {
             let known = &document.content.warnings;
@@ -168,13 +281,17 @@ impl Update<'_> {
         Ok(Plan { implied, ..plan })
     }
 
+    fn adds_containers(&self) -> bool {
+        self.manager.subresource == "ephemeralcontainers"
+    }
+
     /// Returns whether writes of the object itself leave its status alone.
     fn has_own_status(&self) -> bool {
         self.resource.has_computed_status() || self.resource.has_subresource("status")
     }
 
     fn with_only_status(&self, object: &Value, before: &Value) -> Result<Value, Status> {
-        if self.resource.has_computed_status() {
+        if self.resource.has_computed_status() && !self.resource.shares_status() {
             if k8s::Object::new(object).status() == k8s::Object::new(before).status() {
                 return Ok(before.clone());
             }
@@ -254,35 +371,6 @@ impl Update<'_> {
         k8s::Object::edit(object).metadata().name().set(name);
     }
 
-    fn complete(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
-        swarmr_kube_model::complete_within(self.resource, object, before, self.budget)?;
-        if !self.is_recorded {
-            managed::record_update(self.resource, before, object, &self.manager);
-        }
-        // A series of patches must not build an object that one request could not. One that an earlier
-        // release stored above the limit can still lose its finalizers.
-        let size = memory_of(object);
-        if before.is_none_or(|before| size > memory_of(before)) {
-            Budget::default().charge_bytes(size)?;
-        }
-        Ok(())
-    }
-
-    fn validate(&self, object: &mut Value, before: Option<&Value>) -> Result<(), Status> {
-        swarmr_kube_model::prepare(self.resource, object, before);
-        let errors = swarmr_kube_model::validate_within(self.resource, object, before, self.budget);
-        self.budget.check()?;
-        if errors.is_empty() {
-            Ok(())
-        } else {
-            Err(Status::invalid(
-                self.resource,
-                k8s::metadata(object).name(),
-                errors,
-            ))
-        }
-    }
-
     /// Converts a valid object to its document and the native operations.
     fn lower(&self, mut object: Value, current: Option<&Value>) -> Result<Plan, Status> {
         let state = self.state;
@@ -291,7 +379,7 @@ impl Update<'_> {
             convert::to_storage(resource, &mut object);
         }
         let document = state.document(&key_of(resource, &object));
-        if let Some(current) = current {
+        if let Some(current) = current.filter(|_| !self.adds_containers()) {
             if document.is_some_and(|it| it.content.deleting) && is_finalized(resource, &object) {
                 let (write, warnings) = removal(state, resource, current)?;
                 return Ok(Plan {
@@ -304,8 +392,11 @@ impl Update<'_> {
             swarmr_kube_view::remove_computed(state, resource, &mut object);
         }
         swarmr_kube_lower::cost::charge(resource.kind, &object, self.budget)?;
-        let lowered =
-            swarmr_kube_lower::write(state, resource, &mut object, current, rand::random())?;
+        let lowered = if self.adds_containers() {
+            swarmr_kube_lower::add_ephemeral_containers(state, &object)?
+        } else {
+            swarmr_kube_lower::write(state, resource, &mut object, current, rand::random())?
+        };
         let kept = (lowered.warnings.clone(), lowered.service);
         let change = (lowered.is_stored).then(|| change(state, resource, &mut object, kept));
         let write = DocumentWrite {

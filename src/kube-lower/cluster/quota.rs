@@ -8,6 +8,7 @@ use swarmr_kube_model::quota::{self, Demand, Excess};
 use swarmr_kube_model::{Kind, Status};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{NamespaceSpec, Quota, QuotaResource};
+use swarmr_spec::selector::{DNS_NAMESPACE, DNS_SERVICE};
 use swarmr_state::{NamespaceUsage, State};
 
 use super::namespace;
@@ -31,7 +32,12 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, object: &Value) -> Result<(), S
         lowering.resource.kind,
         Kind::Service | Kind::PersistentVolumeClaim
     );
-    if namespace.is_empty() || (exists && !can_grow) {
+    // The API does not start without this Service, and an upgrade adds it under existing quotas.
+    let is_new_dns = lowering.resource.kind == Kind::Service
+        && namespace == DNS_NAMESPACE
+        && lowering.name == DNS_SERVICE
+        && !exists;
+    if namespace.is_empty() || (exists && !can_grow) || is_new_dns {
         return Ok(());
     }
     for document in lowering.stored_documents(Kind::ResourceQuota.key(), &namespace) {

@@ -13,6 +13,7 @@ use crate::k8s;
 use crate::prune::Pruner;
 use crate::registry::group_version;
 use crate::schema::{Field, ListType, Node, OBJECT_META, Presence, Schema, Struct, Type};
+use crate::webhook::Endpoint;
 
 pub(crate) const PRESERVE_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
 pub(crate) const EMBEDDED: &str = "x-kubernetes-embedded-resource";
@@ -29,9 +30,11 @@ pub struct CustomResource {
     pub selectable_fields: Vec<String>,
     /// The warning for requests to this version, if it is deprecated.
     pub deprecation: Option<String>,
+    /// The webhook that converts between versions. Without one, they differ only in name.
+    pub conversion: Option<Endpoint>,
+    pub stored_api_version: String,
     pub(crate) key: String,
     pub(crate) list_kind: String,
-    pub(crate) stored_api_version: String,
     pub(crate) openapi: Value,
     node: OnceLock<Node>,
 }
@@ -97,6 +100,11 @@ impl CustomResource {
                 let warning = version.deprecation_warning();
                 warning.map_or_else(default_deprecation, str::to_owned)
             }),
+            conversion: spec
+                .conversion()
+                .webhook()
+                .if_set()
+                .map(|it| Endpoint::new(it.client_config(), it.conversion_review_versions())),
             key: format!("{}.{group}", names.plural()),
             list_kind: names.list_kind().to_owned(),
             stored_api_version: group_version(group, stored.name()),

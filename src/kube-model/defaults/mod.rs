@@ -3,6 +3,7 @@
 
 mod other;
 mod pod;
+mod webhook;
 mod workload;
 
 use base64::Engine as _;
@@ -136,7 +137,9 @@ fn normalize_struct(
         }
     }
     let name = definition.name;
-    if let Some(name) = name.strip_prefix("io.k8s.api.") {
+    if name.contains(".admissionregistration.") || name.ends_with(".ServiceReference") {
+        webhook::apply(name, object);
+    } else if let Some(name) = name.strip_prefix("io.k8s.api.") {
         pod::apply(name, object);
         workload::apply(name, object);
         other::apply(name, object);

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::set_text;
 use crate::json::{Object, field, object_at, objects_mut, set, set_default};
+use crate::k8s;
 
 pub(super) fn apply(type_name: &str, object: &mut Object) {
     match type_name {
@@ -19,6 +20,7 @@ pub(super) fn apply(type_name: &str, object: &mut Object) {
             }
         }
         "apps.v1.ReplicaSetSpec" => set_default(object, "replicas", 1),
+        "core.v1.ReplicationController" => replication_controller(object),
         "apps.v1.DaemonSetSpec" => set_default(object, "revisionHistoryLimit", 10),
         "apps.v1.DaemonSetUpdateStrategy" => {
             if let Some(rolling) = rolling_update(object) {
@@ -123,4 +125,18 @@ fn job(job: &mut Object) {
         "TerminatingOrFailed"
     };
     set_default(spec, "podReplacementPolicy", replacement);
+}
+
+/// Its own labels and its selector default to the labels of its pods.
+fn replication_controller(controller: &mut Object) {
+    let spec = k8s::ReplicationControllerSpec::new(field(controller, "spec"));
+    let Some(labels) = spec.template().metadata().labels().if_set() else {
+        return;
+    };
+    let labels = labels.json().clone();
+    for (parent, name) in [("metadata", "labels"), ("spec", "selector")] {
+        if let Some(parent) = object_at(controller, parent) {
+            set_default(parent, name, labels.clone());
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+pub use self::discovery::subresource_kind;
 pub use self::kind::Kind;
 use self::kind::{ALL_VERBS, BUILT_IN};
 use crate::custom::CustomResource;
@@ -58,8 +59,16 @@ impl Resource {
     /// Returns whether the server computes `status`, so that it is neither written nor stored.
     /// That of a CustomResourceDefinition is set by `prepare` and stored.
     pub fn has_computed_status(&self) -> bool {
-        !matches!(self.kind, Kind::Custom | Kind::CustomResourceDefinition)
-            && self.has_subresource("status")
+        !matches!(
+            self.kind,
+            Kind::Custom | Kind::CustomResourceDefinition | Kind::CertificateSigningRequest
+        ) && self.has_subresource("status")
+    }
+
+    /// Returns whether controllers may write the status although the server computes one. The view
+    /// then shows theirs.
+    pub const fn shares_status(&self) -> bool {
+        matches!(self.kind, Kind::Service | Kind::Ingress)
     }
 
     /// Returns the name of the list kind.

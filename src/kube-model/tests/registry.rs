@@ -104,7 +104,7 @@ fn discovery_lists_groups_versions_and_subresources() {
 fn openapi_documents_are_complete() {
     let registry = registry();
     let index = registry.openapi("/openapi/v3").unwrap();
-    assert_eq!(entries(&index["paths"]).count(), 19);
+    assert_eq!(entries(&index["paths"]).count(), 22);
     for (_, entry) in entries(&index["paths"]) {
         let document = registry
             .openapi(entry["serverRelativeURL"].as_str().unwrap())

@@ -275,11 +275,11 @@ pub(super) fn definition(edits: &Value) -> Result<Value, Status> {
 }
 
 #[test]
-fn conversion_webhooks_and_built_in_groups_are_refused() {
+fn conversion_without_a_webhook_and_built_in_groups_are_refused() {
     let status = definition(&json!({"spec.conversion.strategy": "Webhook"})).unwrap_err();
     assert_eq!(
         status.details["causes"][0]["field"],
-        "spec.conversion.strategy"
+        "spec.conversion.webhook.clientConfig"
     );
     let status = definition(&json!({
         "metadata.name": "widgets.rbac.authorization.k8s.io",

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::{names, structural};
+use super::{names, structural, webhook};
 use crate::custom::property;
 use crate::json::text;
 use crate::registry::is_built_in_group;
@@ -52,10 +52,8 @@ pub(super) fn definition(definition: Cursor<'_, '_>, old: Option<&Value>) {
     }
     let strategy = spec.get("conversion.strategy");
     if strategy.value == "Webhook" {
-        strategy.forbidden(
-            "conversion webhooks are not supported; use the strategy None, with versions that have \
-             the same fields",
-        );
+        webhook::conversion(spec.get("conversion.webhook"));
+        stored_versions(definition);
     } else if strategy.require() {
         strategy.one_of(&["None", "Webhook"]);
         (spec.get("conversion.webhook"))
@@ -66,6 +64,21 @@ pub(super) fn definition(definition: Cursor<'_, '_>, old: Option<&Value>) {
             &old["spec"],
             &["scope", "names.kind", "group", "names.plural"],
         );
+    }
+}
+
+/// Objects that are stored in a version cannot be converted once it is gone.
+fn stored_versions(definition: Cursor<'_, '_>) {
+    let versions = definition.get("spec.versions");
+    for stored in definition.get("status.storedVersions").items() {
+        let name = stored.text();
+        if !versions.items().any(|it| it.get("name").text() == name) {
+            stored.invalid(&format!(
+                "missing from spec.versions; {name} was previously a storage version, and must \
+                 remain in spec.versions until a storage migration ensures no data remains \
+                 persisted in {name} and removes {name} from status.storedVersions"
+            ));
+        }
     }
 }
 

@@ -2,10 +2,13 @@
 
 mod autoscaler;
 mod batch;
+mod certificate;
 mod container;
 mod cursor;
 mod custom;
 mod definition;
+mod ephemeral;
+mod job_policy;
 mod metadata;
 pub(crate) mod names;
 mod networking;
@@ -17,6 +20,7 @@ mod scheduling;
 mod service;
 mod structural;
 mod volume;
+mod webhook;
 mod workload;
 
 use std::cell::RefCell;
@@ -25,6 +29,7 @@ use serde_json::Value;
 use swarmr_spec::budget::Budget;
 
 use self::cursor::Cursor;
+pub use self::ephemeral::validate_ephemeral_containers;
 use crate::json::{Path, entries};
 use crate::schema::{Node, Type};
 use crate::status::MAX_CAUSES;
@@ -93,7 +98,10 @@ fn check(
         Kind::Job => batch::job(root, current),
         Kind::CronJob => batch::cron_job(root),
         Kind::HorizontalPodAutoscaler => autoscaler::spec(spec),
-        Kind::Service => service::service(spec, old_spec),
+        Kind::Service => {
+            service::service(spec, old_spec);
+            service::service_status(root);
+        }
         Kind::Endpoints => service::endpoints(root),
         Kind::EndpointSlice => service::endpoint_slice(root, current),
         Kind::Ingress => networking::ingress(root, current),
@@ -102,6 +110,7 @@ fn check(
         Kind::ConfigMap => other::config_map(root, current),
         Kind::Secret => other::secret(root, current),
         Kind::PersistentVolumeClaim => volume::claim(spec, old_spec),
+        Kind::PersistentVolume => volume::persistent_volume(root, old_spec),
         Kind::StorageClass => volume::storage_class(root, current),
         Kind::ResourceQuota => resources::quota(spec, old_spec),
         Kind::LimitRange => resources::limit_range(spec),
@@ -122,12 +131,19 @@ fn check(
         Kind::DeleteOptions => other::delete_options(root),
         Kind::Eviction => other::delete_options(root.get("deleteOptions")),
         Kind::CustomResourceDefinition => definition::definition(root, current),
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
+            webhook::configuration(root);
+        }
+        Kind::CertificateSigningRequest => certificate::signing_request(root, current),
+        Kind::ReplicationController => workload::replication_controller(spec),
+        Kind::PodTemplate => pod::template(root.get("template"), &[]),
         Kind::Custom => custom::resource(root, resource),
         // These have only metadata to check, or clients cannot write them.
         Kind::Namespace
         | Kind::ServiceAccount
-        | Kind::PersistentVolume
         | Kind::ControllerRevision
+        | Kind::APIService
+        | Kind::ComponentStatus
         | Kind::SelfSubjectRulesReview
         | Kind::SelfSubjectReview
         | Kind::TokenReview

@@ -45,6 +45,15 @@ pub(super) fn replica_set(spec: Cursor<'_, '_>, old: Option<&Value>) {
     }
 }
 
+/// The rest is checked in its Deployment.
+pub(super) fn replication_controller(spec: Cursor<'_, '_>) {
+    spec.all_non_negative(&["replicas", "minReadySeconds"]);
+    spec.get("selector").require();
+    if spec.get("template").require() {
+        pod::template(spec.get("template"), &[]);
+    }
+}
+
 pub(super) fn deployment(spec: Cursor<'_, '_>, old: Option<&Value>) {
     replica_set(spec, old);
     let strategy = spec.get("strategy.type");

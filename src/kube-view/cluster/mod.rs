@@ -1,5 +1,7 @@
-//! Namespaces, nodes, quotas and storage.
+//! Namespaces, nodes, quotas, storage and the API's own groups.
 
+pub(crate) mod api_service;
+pub(crate) mod component;
 pub(crate) mod namespace;
 pub(crate) mod node;
 pub(crate) mod quota;

@@ -11,10 +11,9 @@ use std::rc::Rc;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::TASK_ANNOTATION;
-use swarmr_kube_model::response::list_item;
 use swarmr_kube_model::selector::Filter;
-use swarmr_kube_model::{Kind, k8s};
 use swarmr_spec::kubernetes::{self, WorkloadKind};
 use swarmr_spec::service::Labels;
 use swarmr_spec::template::ORDINAL;
@@ -221,7 +220,7 @@ impl<'a> Renderer<'a> {
             let shared = self.shared(pod.namespace, task, native);
             let host = self.host(task);
             if let Some(spec) = &shared.open_spec {
-                out.extend_from_slice(br#"{"metadata":"#);
+                out.extend_from_slice(br#"{"apiVersion":"v1","kind":"Pod","metadata":"#);
                 json::write(out, &self.metadata(pod, task, &shared, labels));
                 out.extend_from_slice(br#","spec":"#);
                 out.extend_from_slice(spec);
@@ -236,7 +235,7 @@ impl<'a> Renderer<'a> {
             }
         }
         if let Some(object) = self.object(pod).filter(|it| filter.matches(it)) {
-            json::write(out, &list_item(Kind::Pod.resource(), object));
+            json::write(out, &object);
             out.push(b',');
         }
     }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod column;
+mod extension;
 pub(crate) mod json_path;
 mod network;
 mod pod;
@@ -70,6 +71,7 @@ fn columns(resource: &Resource, now: Timestamp) -> Vec<Column> {
         Kind::Pod => pod::columns(now),
         Kind::Deployment => workload::deployment(now),
         Kind::ReplicaSet => workload::replica_set(now),
+        Kind::ReplicationController => workload::replication_controller(now),
         Kind::StatefulSet => workload::stateful_set(now),
         Kind::DaemonSet => workload::daemon_set(now),
         Kind::ControllerRevision => workload::controller_revision(now),
@@ -98,6 +100,17 @@ fn columns(resource: &Resource, now: Timestamp) -> Vec<Column> {
         Kind::Lease => cluster::lease(now),
         Kind::RoleBinding | Kind::ClusterRoleBinding => cluster::binding(now),
         Kind::NodeMetrics | Kind::PodMetrics => cluster::metrics(),
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
+            extension::webhook_configuration(now)
+        }
+        Kind::CertificateSigningRequest => extension::signing_request(now),
+        Kind::ComponentStatus => vec![
+            Column::name(),
+            Column::text("Status", |_| "Healthy"),
+            Column::text("Message", |_| "ok"),
+            Column::text("Error", |_| ""),
+        ],
+        Kind::APIService => extension::api_service(now),
         Kind::Custom => custom(resource, now),
         _ => vec![
             Column::name(),

@@ -41,6 +41,15 @@ pub(super) fn replica_set(now: Timestamp) -> Vec<Column> {
     ]
 }
 
+pub(super) fn replication_controller(now: Timestamp) -> Vec<Column> {
+    let mut columns = replica_set(now);
+    // Its selector is a plain map of labels.
+    columns.pop();
+    let selector = |it: &_| labels(k8s::ReplicationController::new(it).spec().selector());
+    columns.push(Column::new("Selector", selector).wide());
+    columns
+}
+
 pub(super) fn stateful_set(now: Timestamp) -> Vec<Column> {
     vec![
         Column::name(),

@@ -15,6 +15,15 @@ pub fn scale(resource: &Resource, object: &Value) -> Option<Value> {
             workload.status().replicas(),
             Some(selector_text(workload.spec().selector()).into()),
         ),
+        Kind::ReplicationController => {
+            let labels = k8s::ReplicationController::new(object).spec().selector();
+            let selector = json!({"matchLabels": labels.json()});
+            (
+                workload.spec().replicas(),
+                workload.status().replicas(),
+                Some(selector_text(k8s::LabelSelector::new(&selector)).into()),
+            )
+        }
         _ => {
             let at = |path: &str| lookup(object, path.trim_start_matches('.'));
             let paths = resource.custom.as_ref()?.scale.as_ref()?;

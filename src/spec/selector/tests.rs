@@ -99,8 +99,8 @@ fn some_settings_are_only_for_kubernetes() {
         "Name": "web", "ExternalName": "a b", "Address": "10.0.0.9",
         "Routes": [{"Host": "a.test", "Port": 80}],
     });
-    assert_eq!(
-        fields(invalid, true),
-        ["ExternalName", "Address", "Routes[0].Port"]
-    );
+    // An external name's routes may use any port, but those of other Services need a listed one.
+    assert_eq!(fields(invalid, true), ["ExternalName", "Address"]);
+    let unlisted = serde_json::json!({"Name": "web", "Routes": [{"Host": "a.test", "Port": 80}]});
+    assert!(fields(unlisted, true).contains(&"Routes[0].Port".to_owned()));
 }

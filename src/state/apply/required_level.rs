@@ -128,6 +128,9 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
+        _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
+        _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
+        _ if spec.has_affinity_expressions() => ClusterVersion::FOURTH,
         _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
         _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
             ClusterVersion::THIRD
@@ -151,6 +154,13 @@ impl Op {
             {
                 ClusterVersion::FOURTH
             }
+            Self::WriteDocuments(write)
+                if (write.changes.iter().flat_map(|it| &it.content)).any(|it| it.storage.is_some()) =>
+            {
+                ClusterVersion::FOURTH
+            }
+            Self::WriteSelectorService { spec, .. } if !spec.endpoints.is_empty() => ClusterVersion::FOURTH,
+            Self::WriteDocuments(write) if write.effects.iter().any(|it| it.needs() == ClusterVersion::FOURTH) => ClusterVersion::FOURTH,
             Self::ChangeVolume {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
@@ -180,6 +190,7 @@ impl Op {
             Self::UpdateNode { spec, .. } if spec.taints().next().is_some() => {
                 ClusterVersion::THIRD
             }
+            Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => ClusterVersion::FOURTH,
             Self::SteerService { steer, .. } => steer.needs(),
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {
@@ -293,7 +304,9 @@ impl ServiceAction {
             | Self::Restart { .. }
             | Self::Stop
             | Self::Start => ClusterVersion::FIRST,
-            Self::Suspend { .. } | Self::EndSuspension => ClusterVersion::FOURTH,
+            Self::Suspend { .. } | Self::EndSuspension | Self::RemoveRun { .. } => {
+                ClusterVersion::FOURTH
+            }
         }
     }
 }

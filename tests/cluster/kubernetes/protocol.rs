@@ -159,7 +159,7 @@ fn lists_are_filtered_and_come_as_objects_metadata_or_tables() {
             .all(|it| it.starts_with("job-") && it.len() == 9)
     );
     let selected = format!("{CONFIG_MAPS}?labelSelector=set%3Dx");
-    let list = admin.get(&format!("{selected}&limit=1")).expect_status(200);
+    let list = admin.get(&selected).expect_status(200);
     assert_eq!(names(&list), created);
     assert_eq!(list["metadata"], json!({"resourceVersion": version(&list)}));
     let by_name = format!(

@@ -171,3 +171,14 @@ fn an_ingress_that_gains_tls_gets_a_certificate() {
     };
     eventually("the certificate is issued", WAIT_LIMIT, is_issued).unwrap();
 }
+
+#[test]
+fn a_quota_does_not_keep_the_dns_service_from_being_created() {
+    let cluster = Cluster::start(1);
+    let system = "/api/v1/namespaces/kube-system";
+    let quota = json!({"metadata": {"name": "none"}, "spec": {"hard": {"services": "0"}}});
+    cluster.create(&format!("{system}/resourcequotas"), &quota);
+    let path = format!("{system}/services/kube-dns");
+    cluster.admin.delete(&path).expect_status(200);
+    cluster.wait_for(&path, "/metadata/name", &json!("kube-dns"));
+}

@@ -28,8 +28,34 @@ fn helm_installs_upgrades_and_rolls_back_a_chart() {
 }
 
 #[test]
+fn extended_services_lead_to_dns_and_outside_servers() {
+    on_engines(&["outside"]).unwrap();
+}
+
+#[test]
+fn extended_claim_modes_and_persistent_volumes() {
+    on_engines(&["volumes"]).unwrap();
+}
+
+#[test]
 fn extended_cases_of_networking_controllers_and_swarm_services() {
     on_engines(&["network", "controllers", "swarm"]).unwrap();
+}
+
+#[test]
+fn extended_kopf_webhooks_answer_as_under_kube_apiserver() {
+    on_engines(&["webhooks"]).unwrap();
+}
+
+#[test]
+#[ignore = "long: run scripts/test kubernetes-clients"]
+fn kube_controller_manager_and_coredns_work_in_pods() {
+    on_engines(&["go-controllers"]).unwrap();
+}
+
+#[test]
+fn extended_termination_messages_and_ephemeral_containers() {
+    on_engines(&["pod-lifecycle"]).unwrap();
 }
 
 #[test]

@@ -1,16 +1,23 @@
 //! The fields of metadata, configuration, namespaces, nodes, access control and definitions.
 
-use swarmr_kube_model::definition_warnings;
 use swarmr_kube_model::json::text;
-use swarmr_kube_model::k8s;
+use swarmr_kube_model::webhook::{self, Operation};
+use swarmr_kube_model::{Kind, definition_warnings, k8s};
 
 use crate::cluster::quota::Tracked;
 use crate::fields::rule::When::{Changed, Entry, Is, IsNot, Set, Test};
-use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
+use crate::fields::rule::{FieldContext, Rule, Type, fields, note, refuse, warn};
 use crate::pod::security::APP_ARMOR_ANNOTATION;
 use crate::pod::standards::{self, Level};
 
 const NODE_IS_MANAGED: &str = "swarmr configures nodes and their networks itself";
+
+#[rustfmt::skip]
+const WEBHOOK_RULES: &[Rule] = &[
+    warn("rules", Test("for the creation of pods", matches_new_pods),
+         "the webhook is called only for pods that clients create, not for those of Deployments, Jobs and other workloads"),
+    refuse("matchConditions", Set, "expressions in CEL are not evaluated; use rules, objectSelector or namespaceSelector"),
+];
 
 #[rustfmt::skip]
 pub(super) const TYPES: &[Type] = &[
@@ -93,9 +100,8 @@ pub(super) const TYPES: &[Type] = &[
     ]),
     fields("CustomResourceDefinitionSpec", "conversion group names preserveUnknownFields scope versions", &[]),
     fields("CustomResourceDefinitionNames", "categories kind listKind plural shortNames singular", &[]),
-    fields("CustomResourceConversion", "strategy", &[
-        refuse("webhook", Set, "webhooks are not called; use the strategy None"),
-    ]),
+    fields("CustomResourceConversion", "strategy webhook", &[]),
+    fields("WebhookConversion", "clientConfig conversionReviewVersions", &[]),
     fields("CustomResourceDefinitionVersion", "additionalPrinterColumns name schema selectableFields served storage subresources", &[
         note("deprecated deprecationWarning", "only writes get the warning"),
     ]),
@@ -104,6 +110,25 @@ pub(super) const TYPES: &[Type] = &[
     fields("SelectableField", "jsonPath", &[]),
     fields("CustomResourceSubresources", "scale status", &[]),
     fields("CustomResourceSubresourceScale", "labelSelectorPath specReplicasPath statusReplicasPath", &[]),
+    fields("MutatingWebhookConfiguration", "metadata webhooks", &[]),
+    fields("ValidatingWebhookConfiguration", "metadata webhooks", &[]),
+    fields("MutatingWebhook", "admissionReviewVersions clientConfig failurePolicy matchPolicy name namespaceSelector \
+                               objectSelector reinvocationPolicy sideEffects timeoutSeconds", WEBHOOK_RULES),
+    fields("ValidatingWebhook", "admissionReviewVersions clientConfig failurePolicy matchPolicy name namespaceSelector \
+                                 objectSelector sideEffects timeoutSeconds", WEBHOOK_RULES),
+    fields("RuleWithOperations", "apiGroups apiVersions operations resources scope", &[]),
+    fields("WebhookClientConfig", "caBundle url", &[note("service", "it must be a Service of pods")]),
+    fields("ServiceReference", "name namespace path port", &[]),
+    fields("CertificateSigningRequest", "metadata", &[note("spec", "a request stays until it is deleted")]),
+    fields("CertificateSigningRequestSpec", "expirationSeconds extra groups request uid usages username", &[
+        warn("signerName", Test("in `kubernetes.io`", |it| text(it.value).starts_with("kubernetes.io/")),
+            "no certificate is issued, because only signers that you install act on requests; for access to the API, use swarmr client create"),
+    ]),
+    fields("ReplicationController", "metadata", &[
+        note("spec", "it runs as a Deployment of the same name, so a new template replaces its pods"),
+    ]),
+    fields("ReplicationControllerSpec", "minReadySeconds replicas template", &[note("selector", "it cannot change")]),
+    fields("PodTemplate", "metadata template", &[]),
 ];
 
 fn is_for_network_plugin(key: &str, _: &FieldContext<'_>) -> bool {
@@ -141,4 +166,9 @@ fn is_user_or_group_subject(site: &FieldContext<'_>) -> bool {
     k8s::Subject::new(site.parent).kind() != "ServiceAccount"
         && !name.starts_with("system:serviceaccount")
         && name != "system:authenticated"
+}
+
+fn matches_new_pods(site: &FieldContext<'_>) -> bool {
+    let mut rules = site.items().map(webhook::Rule::new);
+    rules.any(|it| it.matches(Operation::Create, Kind::Pod.resource(), ""))
 }
