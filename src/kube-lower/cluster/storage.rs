@@ -1,4 +1,4 @@
-//! Admission of claims and PersistentVolumes, and the storage that each of them stands for.
+//! Admission of claims and PersistentVolumes, and the storage that each of them represents.
 
 use serde_json::Value;
 use swarmr_kube_model::storage::{NO_PROVISIONER, is_shared, provisions_local_volumes};

@@ -1,4 +1,4 @@
-//! The source of the certificate for a host of an Ingress. The cluster stands in for cert-manager while
+//! The source of the certificate for a host of an Ingress. The cluster replaces cert-manager while
 //! that is not installed.
 
 use serde_json::Value;

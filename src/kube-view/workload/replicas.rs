@@ -19,7 +19,7 @@ use crate::json::{compact, condition, condition_status, number, stamp};
 use crate::pod::find::is_withheld;
 use crate::pod::template::pod_template;
 
-/// The `progressDeadlineSeconds` that stands for none.
+/// The `progressDeadlineSeconds` that means none.
 const NO_DEADLINE: i64 = i32::MAX as i64;
 
 /// The numbers of some pods that are neither terminating nor finished.

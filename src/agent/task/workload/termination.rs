@@ -12,7 +12,7 @@ use swarmr_spec::kubernetes::Workload;
 pub(crate) const MESSAGE_VOLUME: &str = "kube.termination-log";
 /// The kubelet's limit on the end of a message file.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 10;
-/// The kubelet's limits on the end of a log that stands in for the file.
+/// The kubelet's limits on the end of a log that is used instead of the file.
 pub(crate) const LOG_LINES_MAX: usize = 80;
 const LOG_BYTES_MAX: usize = 2 << 10;
 const DEFAULT_PATH: &str = "/dev/termination-log";
