@@ -48,7 +48,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "plan",
-        "clock nodes reconcile autopilot autoscale convergence error_rate explain work_queue",
+        "clock nodes reconcile protection autopilot autoscale convergence error_rate explain work_queue",
     ),
     (
         "agent",
@@ -56,7 +56,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "control",
-        "compute node_metrics daemon certificates admission events request status routes volumes metrics webhooks background",
+        "compute node_metrics daemon backups certificates admission events request status routes volumes metrics webhooks background",
     ),
     (
         "docker-api",

@@ -6,11 +6,12 @@
 //! neither the manager nor the agent.
 //!
 //! `admission` has the checks that need the cluster's state, and `status` finds problems and raises
-//! alerts. `events`, `webhooks` and `metrics` report, `certificates` obtains those of routes, and
-//! `background` starts their loops.
+//! alerts. `events`, `webhooks` and `metrics` report, `certificates` obtains those of routes,
+//! `backups` uses the backup destinations, and `background` starts their loops.
 
 pub mod admission;
 mod background;
+pub mod backups;
 pub mod certificates;
 pub mod compute;
 pub mod daemon;

@@ -19,10 +19,21 @@ use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
 use tokio::io::{ReadHalf, WriteHalf};
 
+use super::backup_restore::BackupSource;
 use super::blocking::{self, Waiter};
 use super::{Claim, Purpose, Volumes, data_directory};
 
-fn archive_error(error: Error) -> ArchiveError {
+struct RestoreRequest {
+    volume: String,
+    /// Whether the manager will stop the tasks that use the volume.
+    stop: bool,
+    /// Whether to replace the content of a volume that is not empty.
+    force: bool,
+    /// `None` if the manager sends an archive.
+    backup: Option<BackupSource>,
+}
+
+pub(super) fn archive_error(error: Error) -> ArchiveError {
     match error {
         Error::Invalid(_) => ArchiveError::Invalid(error.to_string()),
         _ => ArchiveError::Failed(error.to_string()),
@@ -31,13 +42,13 @@ fn archive_error(error: Error) -> ArchiveError {
 
 /// The stream to the manager. A blocking thread locks the read or write half while it extracts or
 /// writes the archive.
-struct ManagerStream {
+pub(super) struct ManagerStream {
     reader: Arc<tokio::sync::Mutex<ReadHalf<Pipe>>>,
     writer: Arc<tokio::sync::Mutex<WriteHalf<Pipe>>>,
 }
 
 impl ManagerStream {
-    async fn send(&self, message: &ArchiveMessage) -> io::Result<()> {
+    pub(super) async fn send(&self, message: &ArchiveMessage) -> io::Result<()> {
         framing::send(&mut *self.writer.lock().await, message).await
     }
 
@@ -83,7 +94,34 @@ impl Volumes {
                     volume,
                     stop,
                     force,
-                } => self.restore(&volume, (stop, force), &manager).await,
+                } => {
+                    let request = RestoreRequest {
+                        volume,
+                        stop,
+                        force,
+                        backup: None,
+                    };
+                    self.restore(&request, &manager).await
+                }
+                ArchiveMessage::RestoreBackup {
+                    volume,
+                    repository,
+                    backup,
+                    stop,
+                    force,
+                } => {
+                    let backup = Some(BackupSource {
+                        repository,
+                        id: backup,
+                    });
+                    let request = RestoreRequest {
+                        volume,
+                        stop,
+                        force,
+                        backup,
+                    };
+                    self.restore(&request, &manager).await
+                }
                 _ => return Err(out_of_order()),
             };
             let last = result.map_or_else(ArchiveMessage::Error, |()| ArchiveMessage::End);
@@ -201,17 +239,17 @@ impl Volumes {
 
     async fn restore(
         &self,
-        name: &str,
-        (stop, force): (bool, bool),
+        request: &RestoreRequest,
         manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
-        let claim = Arc::new(self.claim_for_archive(name, Purpose::Write)?);
+        let name = request.volume.as_str();
+        let claim = Arc::new(self.claim_for_writing(name).await?);
         let running = self
             .running_users(name)
             .await
             .map_err(|error| ArchiveError::Failed(error.to_string()))?;
         match running.first() {
-            Some(user) if !stop => {
+            Some(user) if !request.stop => {
                 return Err(ArchiveError::Conflict(format!(
                     "the running container {} mounts volume {name}; stop it, or use --stop",
                     user.name
@@ -219,9 +257,9 @@ impl Volumes {
             }
             _ => check_stoppable(name, &running)?,
         }
-        if let Some(root) = self.replaceable(name, force).await? {
+        if let Some(root) = self.replaceable(name, request.force).await? {
             return self
-                .restore_via_staging(root, name, force, claim, manager)
+                .restore_via_staging(root, request, claim, manager)
                 .await;
         }
         // Tasks that wait for the volume would start as soon as it exists, so it is created last.
@@ -234,7 +272,7 @@ impl Volumes {
             .await?;
         let result = match data_directory(&created) {
             Ok(root) => {
-                self.restore_via_staging(root, name, force, claim.clone(), manager)
+                self.restore_via_staging(root, request, claim.clone(), manager)
                     .await
             }
             Err(reason) => Err(reason.into()),
@@ -261,38 +299,27 @@ impl Volumes {
         Ok(Some(root))
     }
 
-    /// Extracts the archive into a directory next to `root`, and then atomically exchanges that
+    /// Extracts the archive or backup next to `root`, and then atomically exchanges that
     /// directory with the volume's.
     async fn restore_via_staging(
         &self,
         root: PathBuf,
-        name: &str,
-        force: bool,
+        request: &RestoreRequest,
         claim: Arc<Claim>,
         manager: &ManagerStream,
     ) -> Result<(), ArchiveError> {
+        let name = request.volume.as_str();
         let running = Vec::new();
         manager.send(&ArchiveMessage::Ready { running }).await?;
-        let reader = manager.reader.clone().lock_owned().await;
-        let thread_claim = claim.clone();
-        let staged = blocking::run(move |waiter| {
-            let _claim = thread_claim;
-            let chunk = Some(Bytes::new());
-            Staged::extract(
-                &root,
-                ChunkReader {
-                    waiter,
-                    reader,
-                    chunk,
-                },
-            )
+        let staged = Arc::new(match &request.backup {
+            Some(backup) => backup.extract(root, manager).await?,
+            None => extract_upload(root, claim.clone(), manager).await?,
         });
-        let staged = Arc::new(staged.await.map_err(archive_error)?);
         let committed = async {
             let hold = self.claim_for_archive(name, Purpose::HoldTasks)?;
             manager.synchronize(&[]).await?;
             self.check_unused(name).await?;
-            self.commit(staged.clone(), name, force).await?;
+            self.commit(staged.clone(), name, request.force).await?;
             drop(hold);
             // Let the manager restart the services while the volume's previous files are still
             // being removed.
@@ -330,6 +357,27 @@ impl Volumes {
             .await
             .map_err(|error| failed(&error))
     }
+}
+
+async fn extract_upload(
+    root: PathBuf,
+    claim: Arc<Claim>,
+    manager: &ManagerStream,
+) -> Result<Staged, ArchiveError> {
+    let reader = manager.reader.clone().lock_owned().await;
+    let staged = blocking::run(move |waiter| {
+        let _claim = claim;
+        let chunk = Some(Bytes::new());
+        Staged::extract(
+            &root,
+            ChunkReader {
+                waiter,
+                reader,
+                chunk,
+            },
+        )
+    });
+    staged.await.map_err(archive_error)
 }
 
 /// Fails if one of the `running` containers is not a task, because managers can stop only tasks.

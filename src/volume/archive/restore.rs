@@ -1,9 +1,10 @@
 //! Replacing a tree with the content of an archive, completely or not at all.
 
+use std::ffi::OsStr;
 use std::io::{BufReader, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, RenameFlags};
 
@@ -24,26 +25,17 @@ const SUFFIX: &[u8] = b".swarmr-restore";
 pub struct Staged {
     parent: Inode,
     staging: Vec<u8>,
+    /// The extracted tree, relative to `parent`: the staging directory, or a directory in it.
+    tree: Vec<u8>,
 }
 
 impl Staged {
     /// Extracts the whole archive and writes it to disk. The tree at `root` stays as it is.
     pub fn extract(root: &Path, archive: impl Read) -> Result<Self> {
         let current = Inode::root(root)?;
-        let (parent, name) = locate(root)?;
-        let staged = Self {
-            parent,
-            staging: [&name, SUFFIX].concat(),
-        };
-        // A daemon that was killed may have left a staging directory behind.
-        staged.discard()?;
-        let staging = staged.staging.as_slice();
+        let staged = Self::create(root)?;
         let top = TreePath::default();
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let directory = rustix::fs::mkdirat(&staged.parent, staging, Mode::RWXU)
-            .and_then(|()| rustix::fs::openat(&staged.parent, staging, flags, Mode::empty()))
-            .context("create a directory beside", root.display())?;
-        let directory = Inode::new(directory.into()).context("inspect", &top)?;
+        let directory = staged.open_tree()?;
         let mut writer = Writer::new(&directory)?;
         // Keep the current root's metadata, in case the archive has no entry for its root.
         writer.put(&top, &current.entry(&top)?, current.accessed())?;
@@ -53,23 +45,61 @@ impl Staged {
         Ok(staged)
     }
 
+    /// Creates an empty staging directory that only its owner can enter. Another program may fill
+    /// it, after which [`Self::adopt`] selects the tree.
+    pub fn create(root: &Path) -> Result<Self> {
+        let (parent, name) = locate(root)?;
+        let staging = [&name, SUFFIX].concat();
+        let staged = Self {
+            parent,
+            tree: staging.clone(),
+            staging,
+        };
+        // A daemon that was killed may have left a staging directory behind.
+        staged.discard()?;
+        rustix::fs::mkdirat(&staged.parent, staged.staging.as_slice(), Mode::RWXU)
+            .context("create a directory beside", root.display())?;
+        Ok(staged)
+    }
+
+    /// Returns the staging directory of the tree at `root`.
+    pub fn directory(&self, root: &Path) -> std::io::Result<PathBuf> {
+        let name = OsStr::from_bytes(&self.staging);
+        Ok(root.canonicalize()?.with_file_name(name))
+    }
+
+    /// Makes the directory `name` in the staging directory the extracted tree, and writes it to disk.
+    pub fn adopt(mut self, name: &str) -> Result<Self> {
+        self.tree = [self.staging.as_slice(), b"/", name.as_bytes()].concat();
+        rustix::fs::syncfs(&self.open_tree()?).context("flush", "the volume to disk")?;
+        Ok(self)
+    }
+
+    fn open_tree(&self) -> Result<Inode> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let directory =
+            rustix::fs::openat(&self.parent, self.tree.as_slice(), flags, Mode::empty())
+                .context("open", "the restored directory")?;
+        Inode::new(directory.into()).context("inspect", TreePath::default())
+    }
+
     /// Atomically exchanges the extracted tree with the one at `root`. Both must be on the same
     /// file system. Call this once, while no container has the tree mounted.
     pub fn commit(&self, root: &Path) -> Result<()> {
         let (parent, name) = locate(root)?;
-        let staging = self.staging.as_slice();
+        let tree = self.tree.as_slice();
         let name = name.as_slice();
-        rustix::fs::renameat_with(&self.parent, staging, &parent, name, RenameFlags::EXCHANGE)
+        rustix::fs::renameat_with(&self.parent, tree, &parent, name, RenameFlags::EXCHANGE)
             .context("replace", root.display())?;
         parent.file().sync_all().context("flush", root.display())
     }
 
     /// Moves the extracted tree to `destination`, on the same file system. The caller then owns it.
     pub fn persist(&self, destination: &Path) -> std::io::Result<()> {
-        let staging = self.staging.as_slice();
+        let tree = self.tree.as_slice();
         Ok(rustix::fs::renameat(
             &self.parent,
-            staging,
+            tree,
             rustix::fs::CWD,
             destination,
         )?)

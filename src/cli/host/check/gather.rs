@@ -207,7 +207,7 @@ fn nft_version() -> Option<String> {
     Some(output("nft", &["--version"])?.trim().to_owned())
 }
 
-fn output(program: &str, arguments: &[&str]) -> Option<String> {
+pub(super) fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())

@@ -7,6 +7,7 @@ mod evaluate;
 mod facts;
 mod firewall;
 mod gather;
+mod restic;
 
 use clap::Args;
 use swarmr_spec::network::Subnet;
@@ -59,7 +60,9 @@ pub(crate) async fn run(
     };
     let running = context.client.ping().await.is_ok();
     let facts = gather::facts(context, &args.machine, &expected, running).await;
-    let findings = evaluate::evaluate(&facts, &expected, args.machine.alongside_swarm);
+    let mut findings = evaluate::evaluate(&facts, &expected, args.machine.alongside_swarm);
+    // Only backups need restic, so starting a daemon does not warn about it.
+    findings.push(restic::check());
     if args.json {
         let text = serde_json::to_string_pretty(&findings)
             .map_err(|error| Failure::error(error.to_string()))?;
