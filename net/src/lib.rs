@@ -23,6 +23,7 @@ pub mod membership;
 pub mod overlay;
 pub mod probe;
 pub mod quic;
+pub mod thaw;
 pub mod tls;
 pub mod tunnel;
 

@@ -19,6 +19,7 @@ pub use swarmr_net::datapath::DesiredState as NetworkWants;
 pub use swarmr_net::datapath::{Comparison, Stats};
 use swarmr_net::fence::DesiredFence;
 use swarmr_net::probe::Echo;
+use swarmr_net::thaw::DesiredThaw;
 use tokio::sync::watch;
 
 /// The data path of this node.
@@ -35,6 +36,12 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// Fences containers: arranges for them to be killed at a deadline, even if this process has
     /// exited by then.
     async fn fence(&self, want: DesiredFence) -> Result<(), NetworkError>;
+
+    /// Arranges for frozen containers to be thawed after a time, even if this process has exited by
+    /// then. The default implementation is for nodes whose containers have no processes.
+    async fn schedule_thaw(&self, _desired: DesiredThaw) -> Result<(), NetworkError> {
+        Ok(())
+    }
 
     /// Compares the desired state with the kernel without changing anything.
     async fn compare(&self) -> Result<Comparison, NetworkError>;

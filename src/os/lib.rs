@@ -1,7 +1,8 @@
 //! Files and processes, for the crates on both sides of `net`.
 //!
-//! [`file`](mod@file) replaces files atomically, and [`subprocess`] starts and adopts the processes
-//! that outlive the daemon.
+//! [`file`](mod@file) replaces files atomically, [`freezer`] pauses the processes of a cgroup, and
+//! [`subprocess`] starts and adopts the processes that outlive the daemon.
 
 pub mod file;
+pub mod freezer;
 pub mod subprocess;

@@ -73,7 +73,7 @@ fn phase(state: ContainerState, health_retries: i64) -> Phase {
 }
 
 fn health(state: &ContainerState, retries: i64) -> Health {
-    let failures = state.health.as_ref().and_then(|it| it.failing_streak);
+    let failures = state.health.as_ref().and_then(failed_checks);
     match state.health.as_ref().and_then(|health| health.status) {
         None | Some(HealthStatusEnum::EMPTY | HealthStatusEnum::NONE) => Health::Unchecked,
         Some(HealthStatusEnum::STARTING) => Health::Starting,
@@ -85,6 +85,18 @@ fn health(state: &ContainerState, retries: i64) -> Health {
         }
         Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
     }
+}
+
+/// Returns the number of consecutive failed checks, without those that the runtime refused to run
+/// because a snapshot had frozen the container.
+fn failed_checks(health: &bollard::models::Health) -> Option<i64> {
+    let streak = health.failing_streak?;
+    let latest = health.log.iter().flatten().rev();
+    let outputs = latest
+        .take(usize::try_from(streak).ok()?)
+        .filter_map(|check| check.output.as_deref());
+    let refused = outputs.filter(|it| it.starts_with("OCI runtime") && it.contains("paused"));
+    Some(streak - refused.count() as i64)
 }
 
 pub(crate) fn listed(found: ContainerSummary) -> ListedContainer {
@@ -189,6 +201,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_check_that_met_a_frozen_container_has_not_failed() {
+        let refused = "OCI runtime exec failed: exec failed: cannot exec in a paused container";
+        for (outputs, expected) in [
+            (["no response", refused], Health::Starting),
+            ([refused, "no response"], Health::Unhealthy),
+        ] {
+            let log = outputs.map(|output| json!({"Output": output}));
+            let inspected = json!({
+                "Config": {"Healthcheck": {"Retries": 1}},
+                "State": {
+                    "Status": "running",
+                    "Health": {"Status": "unhealthy", "FailingStreak": 1, "Log": log},
+                },
+            });
+            let found = view(serde_json::from_value(inspected).unwrap());
+            assert_eq!(found.phase, Phase::Running(expected), "{outputs:?}");
+        }
+    }
 
     #[test]
     fn a_container_is_unhealthy_only_after_enough_failed_checks() {

@@ -23,4 +23,5 @@ mod writer;
 pub use error::{Error, Result};
 pub use group::{open_to_all, set_group};
 pub use sub_path::open_sub_path;
+pub use sync::{has_reflinks, mirror};
 pub use walk::{TreeUsage, allocated, disk_usage, is_empty};

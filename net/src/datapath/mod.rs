@@ -26,6 +26,7 @@ use crate::dataplane::{Launch, Plane, PlaneHandle, Remote};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
 use crate::overlay::{DesiredOverlay, NetlinkError};
+use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
 pub use drift::{Comparison, Drift, Part, Repair};
@@ -127,6 +128,13 @@ impl DataPath {
     /// being extended. The fence is in effect if this returns `Ok(None)`.
     pub async fn fence(&self, desired: DesiredFence) -> Result<Option<Problem>, Closed> {
         self.send_request(|reply| Request::Fence(desired, reply))
+            .await
+    }
+
+    /// Arranges for the containers in `desired` to be thawed after a time, in place of earlier ones.
+    /// The timer runs if this returns `Ok(None)`.
+    pub async fn schedule_thaw(&self, desired: DesiredThaw) -> Result<Option<Problem>, Closed> {
+        self.send_request(|reply| Request::Thaw(desired, reply))
             .await
     }
 

@@ -7,6 +7,7 @@ use super::message::PlaneRequest;
 use crate::balance::{DesiredActivation, DesiredRelay, PortBinding};
 use crate::dns::Table;
 use crate::fence::DesiredFence;
+use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
 /// The desired state, which the daemon sends again whenever it connects to a data plane process. A
@@ -20,6 +21,8 @@ pub(super) struct DesiredPlane {
     pub(super) table: Option<Table>,
     pub(super) tunnel: Option<Option<Box<DesiredTunnel>>>,
     pub(super) fence: Option<DesiredFence>,
+    /// `None` while no container is frozen.
+    pub(super) thaw: Option<DesiredThaw>,
     pub(super) sleep: Option<DesiredActivation>,
 }
 
@@ -31,6 +34,7 @@ impl DesiredPlane {
             || self.has_dns_networks()
             || self.tunnel.as_ref().is_some_and(Option::is_some)
             || fence.is_some_and(|fence| !fence.containers.is_empty())
+            || self.thaw.is_some()
             || self.sleep.as_ref().is_some_and(|it| !it.doors.is_empty())
     }
 
@@ -61,6 +65,7 @@ impl DesiredPlane {
                 table,
             }),
             self.fence.clone().map(PlaneRequest::Fence),
+            self.thaw.clone().map(PlaneRequest::Thaw),
             self.sleep.clone().map(PlaneRequest::Sleep),
         ];
         requests.into_iter().flatten().collect()

@@ -12,12 +12,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{Answered, ListenProblem, Table};
 use crate::fence::DesiredFence;
+use crate::thaw::DesiredThaw;
 use crate::tunnel::{DesiredTunnel, Traffic};
 
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
 /// justifies replacing a running process.
-pub(super) const GENERATION: u32 = 8;
+pub(super) const GENERATION: u32 = 9;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 
@@ -55,6 +56,8 @@ pub(super) enum PlaneRequest {
     Sleep(DesiredActivation),
     /// Requests the scaled-to-zero services that have a waiting connection.
     Callers,
+    /// Thaws these containers after a time. An empty list cancels that.
+    Thaw(DesiredThaw),
 }
 
 /// Metrics of the data plane process. A component that is not running is `None`.

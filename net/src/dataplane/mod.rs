@@ -1,6 +1,7 @@
 //! The services that must keep running when the daemon stops: DNS, the sockets of published ports
-//! with their relayed and waiting connections, the encrypted tunnel, and the fence, which kills
-//! containers that must not run twice when the node's lease expires.
+//! with their relayed and waiting connections, the encrypted tunnel, the fence, which kills
+//! containers that must not run twice when the node's lease expires, and the timer that ends the
+//! pause of a snapshot.
 //!
 //! Bridges, forwarding entries and nftables rules live in the kernel and need no process. The rest
 //! runs in a small separate process. The daemon starts that process, reconnects to it through a

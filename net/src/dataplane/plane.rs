@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
+use tokio_util::task::AbortOnDropHandle;
+
 use super::message::PlaneStats;
 use super::port_53;
 use crate::balance::{
@@ -11,6 +13,7 @@ use crate::balance::{
 };
 use crate::dns::{DnsError, DnsServer, ListenProblem, Table};
 use crate::fence::{DesiredFence, Fence};
+use crate::thaw::{self, DesiredThaw};
 use crate::tunnel::{DesiredTunnel, Tunnel, TunnelError};
 
 /// DNS, held ports, the encrypted tunnel and the fence. Dropping it closes its sockets.
@@ -20,6 +23,7 @@ pub struct Plane {
     names: Option<DnsServer>,
     tunnel: Option<Tunnel>,
     fence: Option<Fence>,
+    thaw: Option<AbortOnDropHandle<()>>,
     /// The addresses on which `names` listens.
     gateways: BTreeSet<Ipv4Addr>,
 }
@@ -104,6 +108,14 @@ impl Plane {
             _ if desired.containers.is_empty() => self.fence = None,
             Some(fence) => fence.change(desired),
             None => self.fence = Some(Fence::start(desired)),
+        }
+    }
+
+    /// Replaces the containers to thaw, and restarts their timer.
+    pub(super) fn schedule_thaw(&mut self, desired: DesiredThaw) {
+        drop(self.thaw.take());
+        if !desired.freezers.is_empty() {
+            self.thaw = Some(thaw::schedule(desired));
         }
     }
 

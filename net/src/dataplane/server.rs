@@ -207,6 +207,10 @@ impl Server {
                 self.plane.lock().await.fence(desired);
                 PlaneResponse::Done
             }
+            PlaneRequest::Thaw(desired) => {
+                self.plane.lock().await.schedule_thaw(desired);
+                PlaneResponse::Done
+            }
             PlaneRequest::Sleep(desired) => {
                 self.plane.lock().await.sleep(&desired);
                 PlaneResponse::Done

@@ -9,6 +9,7 @@ use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::fence::DesiredFence;
 use crate::in_words;
+use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
 /// The process that serves DNS, ports and the tunnel.
@@ -102,6 +103,17 @@ impl PlaneHandle {
                 Ok(())
             }
             Self::Subprocess(remote) => remote.fence(desired).await,
+        }
+    }
+
+    /// Arranges for these containers to be thawed after a time.
+    pub(crate) async fn schedule_thaw(&mut self, desired: DesiredThaw) -> Result<(), RemoteError> {
+        match self {
+            Self::InProcess { plane, .. } => {
+                plane.schedule_thaw(desired);
+                Ok(())
+            }
+            Self::Subprocess(remote) => remote.schedule_thaw(desired).await,
         }
     }
 

@@ -18,6 +18,7 @@ use super::{Launch, Remote, RemoteError};
 use crate::balance::{DesiredActivation, DesiredRelay, PortBinding, Protocol};
 use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
 use crate::fence::DesiredFence;
+use crate::thaw::DesiredThaw;
 
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(20);
 pub(super) const WAIT: WaitLimit = WaitLimit(WAIT_LIMIT);
@@ -158,6 +159,33 @@ async fn configuration_survives_the_daemon() {
         .unwrap()
         .unwrap();
     assert!(!socket_in(folder.path(), GENERATION).exists());
+}
+
+#[tokio::test]
+async fn frozen_containers_are_thawed_after_the_daemon_has_died() {
+    let folder = tempfile::tempdir().unwrap();
+    let (process, stop) = start(GENERATION, folder.path());
+    wait_until_listening(GENERATION, folder.path()).await;
+    let cgroups = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [finished, abandoned] = cgroups.each_ref().map(|it| it.path().join("cgroup.freeze"));
+    let thaw = |freezer: &Path| {
+        std::fs::write(freezer, "1").unwrap();
+        DesiredThaw {
+            freezers: vec![freezer.to_owned()],
+            after_millis: 500,
+        }
+    };
+    let mut daemon = remote(folder.path());
+    daemon.schedule_thaw(thaw(&finished)).await.unwrap();
+    daemon.schedule_thaw(DesiredThaw::default()).await.unwrap();
+    daemon.schedule_thaw(thaw(&abandoned)).await.unwrap();
+    drop(daemon);
+    let state = |freezer: &Path| std::fs::read_to_string(freezer).unwrap();
+    WAIT.until("the container is thawed", || state(&abandoned) == "0")
+        .await;
+    assert_eq!(state(&finished), "1");
+    stop.cancel();
+    process.await.unwrap();
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use swarmr_net::host_firewall::HostFirewall;
 use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
 use swarmr_net::probe::{self, Echo};
+use swarmr_net::thaw::DesiredThaw;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -57,6 +58,11 @@ impl NetworkDriver for NetDriver {
 
     async fn fence(&self, desired: DesiredFence) -> Result<(), NetworkError> {
         let problem = self.path.fence(desired).await.map_err(explain)?;
+        problem.map_or(Ok(()), |problem| Err(NetworkError(problem.explain())))
+    }
+
+    async fn schedule_thaw(&self, desired: DesiredThaw) -> Result<(), NetworkError> {
+        let problem = self.path.schedule_thaw(desired).await.map_err(explain)?;
         problem.map_or(Ok(()), |problem| Err(NetworkError(problem.explain())))
     }
 

@@ -84,6 +84,19 @@ impl Kernel {
         groups.is_some_and(|it| Cgroups::find(&it, &container.id.to_string()).is_some())
     }
 
+    /// Returns the control file of a running container's cgroup freezer.
+    pub fn freezer(&self, container: &str, pid: i64) -> Option<PathBuf> {
+        let groups = read(&self.proc.join(pid.to_string()).join("cgroup"))?;
+        let root = self.sys.join("fs/cgroup");
+        Some(match Cgroups::find(&groups, container)? {
+            Cgroups::Unified(path) => root.join(path).join("cgroup.freeze"),
+            Cgroups::Separate(paths) => {
+                let path = paths.get("freezer")?;
+                root.join("freezer").join(path).join("freezer.state")
+            }
+        })
+    }
+
     /// Returns the host's memory, or `None` if the kernel does not report it.
     pub fn host_memory(&self) -> Option<HostMemory> {
         let text = read(&self.proc.join("meminfo"))?;

@@ -1,4 +1,4 @@
-//! Incremental copies of a tree over a byte stream.
+//! Incremental copies of a tree, over a byte stream or, with [`Mirror`], on one host.
 //!
 //! A [`Source`] and a [`Target`] copy a tree in rounds, each on its own stream. In a round, the
 //! source sends the entries and file blocks that differ, and the target verifies its copy and
@@ -6,10 +6,13 @@
 //! only a cache: a new `Source` or `Target` continues from whatever is on disk.
 
 mod index;
+mod mirror;
 mod patch;
+mod settle;
 mod source;
 mod target;
 pub(crate) mod wire;
 
+pub use mirror::{Mirror, has_reflinks, mirror};
 pub use source::{Round, Source};
 pub use target::{Progress, Summary, Target};

@@ -46,6 +46,12 @@ pub struct Target {
 type Observer<'a> = &'a mut dyn FnMut(Progress) -> io::Result<()>;
 
 impl Target {
+    /// Makes the next round look for changes that something else has made to the tree. Files whose
+    /// stamps are unchanged are not read again.
+    pub const fn expect_changes(&mut self) {
+        self.digest = None;
+    }
+
     /// Runs one round. On success the tree equals what the source read, and is on disk.
     pub fn receive(
         &mut self,

@@ -22,7 +22,7 @@ use crate::tree::{
 };
 
 /// Longer than the source waits before it trusts a change time.
-const SETTLE: Duration = Duration::from_millis(2_100);
+pub(crate) const SETTLE: Duration = Duration::from_millis(2_100);
 
 struct Transfer {
     pair: Pair,
@@ -275,7 +275,7 @@ fn a_write_during_the_final_round_fails_it() {
 }
 
 /// One random change among few names, so that types, links and sizes collide often. Many fail.
-fn change(root: &Path, rng: &mut StdRng) -> io::Result<()> {
+pub(crate) fn change(root: &Path, rng: &mut StdRng) -> io::Result<()> {
     let mut pick = || {
         let names = (0..rng.random_range(1..3)).map(|_| ["a", "b", "c"][rng.random_range(0..3)]);
         names.fold(root.to_owned(), |path, name| path.join(name))

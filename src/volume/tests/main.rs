@@ -3,5 +3,6 @@
 
 mod archives;
 mod copies;
+mod mirrors;
 mod mounting;
 mod tree;

@@ -19,6 +19,7 @@ use crate::balance::{EngineRules, Firewall, Tables};
 use crate::dataplane::PlaneHandle;
 use crate::fence::DesiredFence;
 use crate::overlay::{LinkEvents, Overlay};
+use crate::thaw::DesiredThaw;
 
 /// Interval between drift checks.
 const COMPARE_EVERY: Duration = Duration::from_secs(30);
@@ -46,6 +47,7 @@ pub(super) enum Request {
     Apply(Box<DesiredState>, oneshot::Sender<Vec<Problem>>),
     Settle(oneshot::Sender<()>),
     Fence(DesiredFence, oneshot::Sender<Option<Problem>>),
+    Thaw(DesiredThaw, oneshot::Sender<Option<Problem>>),
     Reconcile(oneshot::Sender<Vec<Problem>>),
     Compare(oneshot::Sender<Comparison>),
     GetStats(oneshot::Sender<Stats>),
@@ -154,6 +156,10 @@ impl Worker {
                     }
                     Some(Request::Fence(desired, reply)) => {
                         let reported = self.services.fence(desired).await;
+                        let _ = reply.send(reported.err().map(Problem::from));
+                    }
+                    Some(Request::Thaw(desired, reply)) => {
+                        let reported = self.services.schedule_thaw(desired).await;
                         let _ = reply.send(reported.err().map(Problem::from));
                     }
                     Some(Request::Reconcile(reply)) => {

@@ -20,6 +20,7 @@ use super::server::{other_generation_sockets, socket_in};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
 use crate::fence::DesiredFence;
+use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
 /// The command that starts the data plane process.
@@ -187,6 +188,18 @@ impl Remote {
             PlaneResponse::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
+    }
+
+    pub(super) async fn schedule_thaw(&mut self, desired: DesiredThaw) -> Result<(), RemoteError> {
+        self.desired_state.thaw = Some(desired.clone()).filter(|it| !it.freezers.is_empty());
+        // A timer that is left running could end a later pause.
+        if self.desired_state.needs_process() || self.stream.is_some() {
+            match self.request(PlaneRequest::Thaw(desired)).await? {
+                PlaneResponse::Done => {}
+                other => return Err(unexpected(&other)),
+            }
+        }
+        self.stop_if_idle().await
     }
 
     pub(super) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {

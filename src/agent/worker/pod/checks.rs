@@ -19,6 +19,7 @@ use crate::backoff::Backoff;
 use crate::task::pod::has_secrets;
 use crate::task::pod::record::{Checks, Instance};
 use crate::task::workload::environment::Environment;
+use crate::volumes::Volumes;
 use crate::worker::limit::ConcurrencyLimit;
 
 /// Deadline for one `postStart` hook.
@@ -37,6 +38,7 @@ const KUBELET_HOOK: &str = "kube-lifecycle/1.34";
 /// A running container, and everything that is needed to probe it.
 pub(super) struct Target {
     runtime: Arc<dyn Runtime>,
+    volumes: Arc<Volumes>,
     limit: Arc<ConcurrencyLimit>,
     spec: Arc<ServiceSpec>,
     options: ContainerOptions,
@@ -87,6 +89,7 @@ impl PodWorker {
         }
         Target {
             runtime: self.base.shared.runtime.clone(),
+            volumes: self.base.shared.volumes.clone(),
             limit: self.base.shared.probes.clone(),
             spec: self.config.spec.clone(),
             options,
@@ -286,7 +289,11 @@ impl<'a> ProbeSchedule<'a> {
             sleep_until(self.due).await;
             let began = Instant::now();
             let period = self.probe.period().to_std();
-            let result = target.limit.run(target.probe(self.probe)).await;
+            let mut result = target.limit.run(target.probe(self.probe)).await;
+            // Only one more try, or frequent snapshots could hide a container that hangs.
+            if result.is_err() && target.resumed_since(began).await {
+                result = target.limit.run(target.probe(self.probe)).await;
+            }
             self.fast_retry = self.fast_retry.take().filter(|_| result.is_err());
             self.due = began + self.fast_retry.as_mut().map_or(period, Backoff::pause);
             match result {
@@ -395,6 +402,13 @@ impl Target {
             Err(error) => error.to_string(),
         };
         Err(Failure::Container(why))
+    }
+
+    /// Waits while a snapshot pauses the container. Returns whether one has done so since `began`.
+    async fn resumed_since(&self, began: Instant) -> bool {
+        let container = self.container.id.to_string();
+        let resumed_at = self.volumes.resumed_at(&container).await;
+        resumed_at.is_some_and(|at| at >= began)
     }
 
     async fn is_paused(&self) -> bool {

@@ -1,0 +1,201 @@
+//! The directory that holds the snapshot of one volume for one use. All calls block.
+
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use std::{fs, io};
+
+use swarmr_volume::sync::Mirror;
+use swarmr_volume::{disk_usage, has_reflinks, is_empty};
+
+use super::{Capture, SnapshotError, SnapshotUse};
+
+/// A file beside the volume's data, which exists if a snapshot has ever found content there.
+const HAD_CONTENT: &str = "had-content";
+/// A snapshot leaves this much of the disk to the tasks, or a fiftieth of a small disk.
+const RESERVE_BYTES: u64 = 1 << 30;
+
+/// Cancels a copy by returning an error.
+pub(super) type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
+
+#[derive(Debug)]
+pub(super) struct Tree {
+    mirror: Mirror,
+    /// Set while the tree is a complete snapshot.
+    pub(super) capture: Option<Capture>,
+}
+
+/// Where a volume and its snapshot are.
+#[derive(Debug, Clone)]
+pub(super) struct Paths {
+    volume: String,
+    data: PathBuf,
+    /// Contains only `root`.
+    directory: PathBuf,
+    pub(super) root: PathBuf,
+}
+
+/// Identifies a volume's data directory, which a restore replaces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct DirectoryId {
+    inode: u64,
+    created: Option<SystemTime>,
+}
+
+impl Default for Tree {
+    fn default() -> Self {
+        Self {
+            mirror: Mirror::new(rand::random()),
+            capture: None,
+        }
+    }
+}
+
+impl Tree {
+    /// Copies most of the volume while its containers run.
+    pub(super) fn prepare(
+        &mut self,
+        paths: &Paths,
+        proceed: Proceed<'_>,
+    ) -> Result<(), SnapshotError> {
+        self.capture = None;
+        // Not recursively, because that would bring back a volume that was just removed.
+        for directory in [&paths.directory, &paths.root] {
+            match fs::DirBuilder::new().mode(0o700).create(directory) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                created => created.map_err(file_error(directory))?,
+            }
+        }
+        let prepared = paths.check_room(proceed).and_then(|()| {
+            let copied = self.mirror.prepare(&paths.data, &paths.root, proceed);
+            copied.map_err(|error| paths.copy_error(error))
+        });
+        if prepared.as_ref().is_err_and(SnapshotError::is_disk_full) {
+            // The volume's tasks need the space more.
+            self.discard(&paths.directory);
+        }
+        prepared
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        paths: &Paths,
+        proceed: Proceed<'_>,
+    ) -> Result<(), SnapshotError> {
+        let copied = self.mirror.finish(&paths.data, &paths.root, proceed);
+        copied.map_err(|error| paths.copy_error(error))
+    }
+
+    pub(super) fn check_unchanged(
+        &self,
+        paths: &Paths,
+        proceed: Proceed<'_>,
+    ) -> Result<(), SnapshotError> {
+        match self.mirror.check_unchanged(&paths.data, proceed) {
+            Err(swarmr_volume::Error::Mismatch(detail)) => Err(SnapshotError::OtherWriter {
+                volume: paths.volume.clone(),
+                detail,
+            }),
+            checked => checked.map_err(|error| paths.copy_error(error)),
+        }
+    }
+
+    pub(super) fn discard(&mut self, directory: &Path) {
+        *self = Self::default();
+        if let Err(error) = fs::remove_dir_all(directory)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %directory.display(), %error, "cannot remove a snapshot");
+        }
+    }
+}
+
+impl Paths {
+    pub(super) fn new(volume: &str, data: PathBuf, usage: SnapshotUse) -> Self {
+        let directory = data.with_file_name(usage.directory_name());
+        Self {
+            volume: volume.to_owned(),
+            root: directory.join("_data"),
+            directory,
+            data,
+        }
+    }
+
+    pub(super) fn directory_id(&self) -> Result<DirectoryId, SnapshotError> {
+        let stat = fs::metadata(&self.data).map_err(file_error(&self.data))?;
+        Ok(DirectoryId {
+            inode: stat.ino(),
+            created: stat.created().ok(),
+        })
+    }
+
+    pub(super) fn has_reflinks(&self) -> bool {
+        has_reflinks(&self.directory)
+    }
+
+    fn check_room(&self, proceed: Proceed<'_>) -> Result<(), SnapshotError> {
+        let disk = rustix::fs::statvfs(&self.directory);
+        let disk = disk.map_err(|error| file_error(&self.directory)(error.into()))?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let mut needed = RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 50);
+        let has_reflinks = self.has_reflinks();
+        if !has_reflinks {
+            let mut size = |root: &Path| {
+                disk_usage(root, &mut *proceed).map_err(|error| self.copy_error(error))
+            };
+            needed += size(&self.data)?.saturating_sub(size(&self.root)?);
+        }
+        if needed > free {
+            return Err(SnapshotError::NoRoom {
+                volume: self.volume.clone(),
+                needed,
+                free,
+                has_reflinks,
+            });
+        }
+        Ok(())
+    }
+
+    fn copy_error(&self, error: swarmr_volume::Error) -> SnapshotError {
+        SnapshotError::Copy {
+            volume: self.volume.clone(),
+            error,
+        }
+    }
+}
+
+/// Fails if all volumes of a group are empty, or one that had content.
+pub(super) fn check_volumes_have_content(group: &[Paths]) -> Result<(), SnapshotError> {
+    check_content(group, |paths| &paths.data)
+}
+
+/// Checks the same for the snapshots, because a volume may be emptied while it is copied.
+pub(super) fn check_snapshots_have_content(group: &[Paths]) -> Result<(), SnapshotError> {
+    check_content(group, |paths| &paths.root)
+}
+
+fn check_content(group: &[Paths], tree: fn(&Paths) -> &PathBuf) -> Result<(), SnapshotError> {
+    let mut has_content = false;
+    for paths in group {
+        let marker = paths.data.with_file_name(HAD_CONTENT);
+        if !is_empty(tree(paths)).map_err(|error| paths.copy_error(error))? {
+            has_content = true;
+            if !marker.exists() {
+                fs::write(&marker, "").map_err(file_error(&marker))?;
+            }
+        } else if marker.exists() {
+            return Err(SnapshotError::Empty(paths.volume.clone()));
+        }
+    }
+    match group.first() {
+        Some(first) if !has_content => Err(SnapshotError::Empty(first.volume.clone())),
+        _ => Ok(()),
+    }
+}
+
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
+    move |error| SnapshotError::File {
+        path: path.to_owned(),
+        error,
+    }
+}
