@@ -62,6 +62,7 @@ fn is_internal(op: &Op) -> bool {
     match op {
         Op::Conditional { op, .. } => is_internal(op),
         Op::ChangeCertificates(change) => change.requested_host().is_none(),
+        Op::ChangeProtection(change) => change.is_internal(),
         Op::FailRollout { .. } | Op::CreateSession { .. } | Op::RemoveSession { .. } => true,
         _ => op.effects().iter().any(is_internal),
     }
@@ -112,6 +113,14 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         Op::RemoveService { .. } | Op::RunJob { .. } | Op::Rebalance { .. } => affected_services(),
         Op::ChangeVolume { name, .. } => {
             policy.read_volume(name)?;
+            affected_services()
+                .map_err(|it| it.about(format_args!("volume {name} affects a service")))
+        }
+        Op::ChangeProtection(change) => {
+            let name = change.requested_volume().ok_or_else(|| {
+                Denied::admin_required("backup destinations hold the cluster's state and keys")
+            })?;
+            policy.read_volume_group(name)?;
             affected_services()
                 .map_err(|it| it.about(format_args!("volume {name} affects a service")))
         }

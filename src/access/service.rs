@@ -177,6 +177,8 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         init_containers: _,
         rebalance: _,
         strict_single: _,
+        // It runs in a container of the task, as that container's user.
+        snapshot_command: _,
         replace_after: _,
         connections: _,
         ports: _,

@@ -82,6 +82,18 @@ impl<'a> Policy<'a> {
             .map_err(Denied::admin_required)
     }
 
+    /// Authorizes reading a volume, and those that its snapshots also cover.
+    pub(crate) fn read_volume_group(&self, name: &str) -> Result<(), Denied> {
+        self.read_volume(name)?;
+        self.state
+            .protection_group(name)
+            .iter()
+            .try_for_each(|member| {
+                self.visible("volume", member)?;
+                self.read_volume(member)
+            })
+    }
+
     /// Authorizes creating or removing a volume, or pausing the containers that mount it.
     pub fn change_volume(&self, name: &str) -> Result<(), Denied> {
         self.read_volume(name)?;

@@ -8,8 +8,8 @@
 //!
 //! `work_queue` decides when a service is reconciled, `reconcile` how, and `nodes` where its tasks
 //! may run. `autoscale` scales services, `error_rate` rolls back updates that fail requests, and
-//! `autopilot` chooses managers. `explain` and `convergence` answer clients, and `clock` detects
-//! jumps of the wall clock.
+//! `autopilot` chooses managers. `protection` plans the replicas and backups of volumes. `explain` and
+//! `convergence` answer clients, and `clock` detects jumps of the wall clock.
 
 mod autopilot;
 mod autoscale;
@@ -18,6 +18,7 @@ mod convergence;
 mod error_rate;
 mod explain;
 mod nodes;
+mod protection;
 mod reconcile;
 mod work_queue;
 
@@ -34,7 +35,8 @@ pub use explain::filter_failures::{FilterFailure, Verdict};
 pub use explain::fixes::Fix;
 pub use explain::report::{Explanation, WaitingTasks, explain};
 pub use explain::suggestions::Suggestion;
-pub use explain::volume_move::check_move;
+pub use explain::volume_move::{check_failover, check_move};
+pub use protection::{ProtectionPlan, plan_protection};
 pub use reconcile::wait::{Stage, Wait};
 pub use work_queue::{Plan, WorkQueue};
 

@@ -33,6 +33,7 @@ use swarmr_spec::{
 };
 
 use self::objects::alert::AlertKey;
+use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::routing::RouteCertificates;
 use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
@@ -113,6 +114,10 @@ pub struct State {
     /// Keyed by name.
     volumes: Table<String, Volume>,
     volume_moves: Table<u64, VolumeMove>,
+    /// Keyed by name.
+    destinations: Table<String, Destination>,
+    /// Keyed by the volume's name.
+    protections: Table<String, VolumeProtection>,
     certificates: RouteCertificates,
     /// Keyed by name.
     users: Table<String, User>,

@@ -192,6 +192,7 @@ impl Attacker {
             | Request::AskTime
             | Request::Called
             | Request::Transfer
+            | Request::Protection
             | Request::Gossip
             | Request::MeasurePath
             | Request::FindImage
@@ -199,6 +200,7 @@ impl Attacker {
             | Request::OfferLayer
             | Request::SendPiece
             | Request::PullVolume
+            | Request::PullReplica
             | Request::BackUpVolume
             | Request::RestoreVolume
             | Request::ListContainers

@@ -254,6 +254,7 @@ fn session_format_is_compatible_with_releases() {
         ToManager::Called([ServiceId::from_bits(1)].into()),
         ToManager::Transfer(super::volumes::transfer_report()),
         ToManager::RequestsInFlight([TaskId::from_bits(1)].into()),
+        ToManager::Protection(super::protection::replica_report()),
     ];
     let to_agent = [
         ToAgent::Redirect {
@@ -522,6 +523,14 @@ fn volume_stream_format_is_compatible_with_releases() {
         ArchiveMessage::Data(vec![0, 255].into()),
         ArchiveMessage::End,
         ArchiveMessage::Error(ArchiveError::Conflict(text("in use"))),
+        ArchiveMessage::RestoreBackup {
+            volume: text("rows"),
+            repository: Box::new(super::protection::repository()),
+            backup: text("0a1b2c3d"),
+            stop: true,
+            force: false,
+        },
+        ArchiveMessage::Progress { done: 1, total: 2 },
     ];
     check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();

@@ -11,6 +11,7 @@ mod messages;
 mod networking;
 mod operations;
 mod pod_settings;
+mod protection;
 mod retries;
 mod routing;
 mod samples;

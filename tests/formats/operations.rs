@@ -32,6 +32,7 @@ fn operation_format_is_compatible_with_releases() {
         volumes::suspensions(),
         super::jobs::operations(),
         super::pod_settings::operations(),
+        super::protection::operations(),
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -47,6 +47,7 @@ pub(super) fn operations() -> Vec<Op> {
         problem: VolumeProblem::Moving {
             to: "n3".to_owned(),
         },
+        remedy: None,
     });
     let waits = |waiting| Change::SetWaiting {
         task: task(1),

@@ -7,8 +7,8 @@ use swarmr_protocol::control::ControlRequest;
 use swarmr_protocol::engine::EngineRequest;
 use swarmr_protocol::session::ToManager;
 use swarmr_protocol::{
-    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
-    image,
+    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, REPLICA, RETURN, SESSION,
+    VOLUME, image,
 };
 use swarmr_spec::NodeId;
 
@@ -110,6 +110,7 @@ table! {
         // because containers on any node can connect to the service.
         Called           Member    Any
         Transfer         Member    Own
+        Protection       Member    Own
     }
     // Gossip is only a hint. A false report can briefly take another node out of load balancing,
     // but does not change the cluster state.
@@ -131,6 +132,10 @@ table! {
     // caller as the target.
     VOLUME {
         PullVolume       Member    Own
+    }
+    // Likewise, for the replications in that node's assignment.
+    REPLICA {
+        PullReplica      Member    Own
     }
     ARCHIVE {
         BackUpVolume     Manager   Any
@@ -228,6 +233,7 @@ impl From<&ToManager> for Request {
             ToManager::AskTime(_) => Self::AskTime,
             ToManager::Called(_) => Self::Called,
             ToManager::Transfer(_) => Self::Transfer,
+            ToManager::Protection(_) => Self::Protection,
         }
     }
 }
@@ -288,6 +294,7 @@ mod tests {
                 AskTime,
                 Called,
                 Transfer,
+                Protection,
                 Gossip,
                 MeasurePath,
                 FindImage,
@@ -295,6 +302,7 @@ mod tests {
                 OfferLayer,
                 SendPiece,
                 PullVolume,
+                PullReplica,
             ],
         ),
         (Rank::Voter, &[Raft]),

@@ -1,5 +1,6 @@
 //! Volumes that expose the host, and volumes of services that are reserved for admins.
 
+use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::volume::VolumeAction;
 
 use super::*;
@@ -133,4 +134,22 @@ fn volume_move_cannot_include_a_privileged_services_volume() {
     cluster.apply(create(OTHER, agent));
     let moved = cluster.authorize(&change("data", VolumeAction::Move { to: MANAGER }));
     assert_denied(moved, "service agent is reserved");
+}
+
+#[test]
+fn protection_of_a_volume_needs_access_to_its_services() {
+    let request = |change| Op::ChangeProtection(Box::new(change));
+    let sync = request(ProtectionChange::RequestSync {
+        name: "data".to_owned(),
+    });
+    let cluster = Cluster::with(&[mounting("data", false)]);
+    assert_eq!(cluster.authorize(&sync), Ok(()));
+    let reserved = Cluster::with(&[mounting("data", true)]);
+    assert_denied(reserved.authorize(&sync), "volume data affects a service");
+
+    let name = "offsite".to_owned();
+    let removal = request(ProtectionChange::RemoveDestination { name });
+    assert_denied(cluster.authorize(&removal), "backup destinations");
+    let plan = request(ProtectionChange::Plan(Vec::new()));
+    assert_denied(proposal(ClientRole::Admin, &plan, &cluster.0), "daemon");
 }

@@ -1,8 +1,10 @@
 //! Computes the nodes' assignments when the state changes, and queues those that differ.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarmr_io::rate_limit::RateLimit;
+use swarmr_spec::NodeId;
 use swarmr_state::State;
 use swarmr_state::assignment::{AssignmentCache, AssignmentParts, Stamp};
 use tokio::time::Instant;
@@ -69,7 +71,9 @@ impl Assigner {
         if std::mem::take(&mut self.has_confirmations) || self.draining.is_due() {
             self.is_requested |= self.draining.confirm(state, sessions);
         }
-        if self.is_requested || state.touched().assignments() > self.index {
+        let single = state.touched().single_assignments_since(self.index);
+        let single: Option<BTreeSet<NodeId>> = single.map(Iterator::collect);
+        if self.is_requested || state.touched().assignments() > self.index || single.is_none() {
             let now = Instant::now();
             if now < self.not_before {
                 return Some(self.not_before);
@@ -80,8 +84,21 @@ impl Assigner {
             let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
             let cost = cost.max(COST_PER_ASSIGNMENT * sent);
             self.not_before = now + self.rate.charge(cost, now);
+        } else if let Some(nodes) = single.filter(|nodes| !nodes.is_empty()) {
+            self.assign_only(&nodes, state, sessions);
         }
         self.draining.next_deadline()
+    }
+
+    /// Queues the assignments of `nodes`, after changes that affect neither the others nor the cache.
+    fn assign_only(&mut self, nodes: &BTreeSet<NodeId>, state: &State, sessions: &Sessions) {
+        self.index = state.index();
+        self.stamp.revision += 1;
+        for node in nodes {
+            if let Some(assignment) = self.cache.assignment(state, *node, self.stamp) {
+                sessions.assign(*node, assignment);
+            }
+        }
     }
 
     /// Returns the number of assignments that were queued.

@@ -91,6 +91,9 @@ impl Leader {
                     ToManager::Transfer(report) => {
                         self.transfers.report(&self.store.state(), node, report);
                     }
+                    ToManager::Protection(report) => {
+                        self.protection.report(&self.store.state(), node, report);
+                    }
                     ToManager::RequestsInFlight(tasks) => {
                         self.sessions.set_requests_in_flight(node, tasks);
                         self.assigner.confirmed();

@@ -20,6 +20,7 @@ mod liveness;
 mod members;
 mod planner;
 mod previous_managers;
+mod protection;
 mod reporter;
 mod rotation;
 mod scaling;
@@ -47,6 +48,7 @@ use self::clock_jumps::ClockJumps;
 use self::clones::CloneTracker;
 use self::heartbeats::Heartbeats;
 use self::planner::Planner;
+use self::protection::ProtectionReporter;
 use self::reporter::Reporter;
 use self::scaling::WakeRequests;
 use self::sessions::Sessions;
@@ -120,6 +122,7 @@ pub(crate) struct Leader {
     liveness: Liveness,
     reporter: Reporter,
     transfers: TransferReporter,
+    protection: ProtectionReporter,
     /// Pending lease requests for strict services, with each node's send time.
     lease_requests: BTreeMap<NodeId, u64>,
     /// Services to wake from zero replicas.
@@ -142,6 +145,9 @@ pub(crate) fn lead(
     let reporter = Reporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
     let transfers =
         TransferReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
+    let protection =
+        ProtectionReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
+    let protection_planner = protection::plan(store.clone(), failures.clone());
     tracker.spawn_critical(members::run(
         store.clone(),
         me,
@@ -198,11 +204,17 @@ pub(crate) fn lead(
         liveness,
         reporter,
         transfers,
+        protection,
         lease_requests: BTreeMap::new(),
         wake_requests,
     };
     // A pass over a large cluster computes for a long time.
-    let work = own_thread::run(leader.run(events));
+    let work = own_thread::run(async move {
+        tokio::select! {
+            () = leader.run(events) => {}
+            () = protection_planner => {}
+        }
+    });
     let work = async move {
         term_ended.run_until_cancelled(work).await;
         tracing::info!(term, "no longer the leader");

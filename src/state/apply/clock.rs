@@ -19,6 +19,7 @@ use crate::objects::drain_blocker::DrainBlocker;
 use crate::objects::job::{Job, Record};
 use crate::objects::meta::Meta;
 use crate::objects::node::Node;
+use crate::objects::protection::BackupStatus;
 use crate::objects::rejected::Rejected;
 use crate::objects::routing::RenewalReason;
 use crate::objects::service::Service;
@@ -95,6 +96,21 @@ impl State {
             );
         });
         jump.timers(&mut self.backed_up_at);
+        update_each(&mut self.destinations, |destination| {
+            jump.meta(&mut destination.meta);
+            jump.backup(&mut destination.cluster_backup);
+        });
+        // The times of snapshots are by the nodes' clocks, and identify the snapshots.
+        update_each(&mut self.protections, |protection| {
+            jump.backup(&mut protection.backup);
+            for replica in protection.replicas.values_mut() {
+                jump.timer(&mut replica.since);
+                jump.timers(&mut replica.reported_at);
+            }
+            if let Some(failover) = &mut protection.last_failover {
+                jump.record(u64::MAX, &mut failover.at);
+            }
+        });
         if jump.correction.is_none() {
             return;
         }
@@ -228,6 +244,14 @@ impl ClockJump {
             // A revocation must outlast the certificate, whichever of the two clocks is right.
             revocation.until = revocation.until + self.by.max(Nanos::ZERO);
         }
+    }
+
+    fn backup(&self, status: &mut BackupStatus) {
+        self.timers(&mut status.since);
+        self.timers(&mut status.last_verified);
+        self.timers(status.run.as_mut().map(|run| &mut run.requested_at));
+        // Schedules follow the wall clock, and must not wait for a time that it has already shown.
+        status.last_requested = status.last_requested.map(|at| at.min(self.now));
     }
 
     fn node(&self, node: &mut Node) {

@@ -40,12 +40,13 @@ impl State {
                 .collect()
             }
             Op::ChangeVolume { name, action } => {
-                let names = self.affected_volumes(name, *action);
-                let mounts_one = |service: &&Arc<Service>| {
-                    let mut specs = service.specs.values();
-                    specs.any(|spec| names.iter().any(|name| spec.may_mount_volume(name)))
-                };
-                self.services().filter(mounts_one).collect()
+                self.services_mounting(&self.affected_volumes(name, *action))
+            }
+            // A snapshot pauses the containers of the whole group.
+            Op::ChangeProtection(change) => {
+                change.requested_volume().map_or_else(Vec::new, |name| {
+                    self.services_mounting(&self.protection_group(name))
+                })
             }
             _ => {
                 if let Some(name) = self.affected_secret(op) {
@@ -55,6 +56,14 @@ impl State {
                 config.map_or_else(Vec::new, |name| self.config_users(name))
             }
         }
+    }
+
+    fn services_mounting(&self, volumes: &BTreeSet<String>) -> Vec<&Arc<Service>> {
+        let mounts_one = |service: &&Arc<Service>| {
+            let mut specs = service.specs.values();
+            specs.any(|spec| volumes.iter().any(|name| spec.may_mount_volume(name)))
+        };
+        self.services().filter(mounts_one).collect()
     }
 
     /// Returns the name of the secret that `op` changes. Creating a secret counts if a variable, a

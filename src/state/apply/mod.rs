@@ -20,6 +20,7 @@ mod nodes;
 mod ownership;
 mod placement;
 mod plan;
+mod protection;
 mod quotas;
 mod recovery;
 mod registries;
@@ -308,6 +309,7 @@ impl State {
             Op::SetTaskMetadata { task, metadata } => {
                 self.set_task_metadata(index, at, task, *metadata)
             }
+            Op::ChangeProtection(change) => self.change_protection(index, at, *change),
         };
         match applied {
             Ok(reply) => {

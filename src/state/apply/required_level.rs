@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::container::Mount;
 use swarmr_spec::extension::RollingExtension;
 use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
 
@@ -130,6 +131,8 @@ pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     match spec.autoscale() {
         _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
         _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
+        _ if spec.snapshot_command().is_some() => ClusterVersion::FOURTH,
+        _ if spec.named_volumes().any(Mount::has_protection_labels) => ClusterVersion::FOURTH,
         _ if spec.has_affinity_expressions() => ClusterVersion::FOURTH,
         _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
         _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
@@ -150,12 +153,14 @@ impl Op {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION
- || spec.default_log_driver().is_some() =>
+                    || spec.default_log_driver().is_some()
+                    || spec.backup_policy().is_some() =>
             {
                 ClusterVersion::FOURTH
             }
             Self::WriteDocuments(write)
-                if (write.changes.iter().flat_map(|it| &it.content)).any(|it| it.storage.is_some()) =>
+                if (write.changes.iter().flat_map(|it| &it.content))
+                    .any(|it| it.storage.is_some() || !it.protection.is_empty()) =>
             {
                 ClusterVersion::FOURTH
             }
@@ -165,6 +170,7 @@ impl Op {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
             } => ClusterVersion::FOURTH,
+            Self::ChangeProtection(_) => ClusterVersion::FOURTH,
             Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()

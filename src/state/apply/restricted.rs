@@ -6,6 +6,7 @@ use std::sync::Arc;
 use swarmr_spec::NetworkId;
 use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::protection::{DestinationSpec, Location};
 use swarmr_spec::secret::SecretPayload;
 
 use crate::objects::cluster::Cluster;
@@ -13,6 +14,7 @@ use crate::objects::condition::{Condition, EngineOutage};
 use crate::objects::files::{FileSpec, Files};
 use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
+use crate::objects::protection::{BackupStatus, Destination};
 use crate::objects::routing::{RouteAuthority, RouteCertificates};
 use crate::store::documents::Documents;
 use crate::{State, Table};
@@ -78,6 +80,18 @@ impl State {
                 view.volumes.insert(volume.name.clone(), volume);
             }
         }
+        for destination in self.destinations() {
+            let name = destination.name.clone();
+            view.destinations
+                .insert(name, Arc::new(without_access(destination)));
+        }
+        for protection in self.protections().filter(|it| owns(&it.name)) {
+            let mut protection = Arc::unwrap_or_clone(protection.clone());
+            protection.companions.retain(|it| owns(it));
+            protection.declarers.retain(|it| owns(it));
+            view.protections
+                .insert(protection.name.clone(), Arc::new(protection));
+        }
         view.rebuild_indexes();
 
         let serves = |host: &str| !view.routes_for_host(host).is_empty();
@@ -97,6 +111,7 @@ impl State {
             let is_object = view.service_names.contains_key(about)
                 || view.network_names.contains_key(about)
                 || view.volumes.contains_key(about)
+                || view.protections.contains_key(about)
                 || view.selector_services.contains_key(about);
             (is_object && owns(about)) || serves(about) || is_granted(about)
         });
@@ -198,6 +213,16 @@ fn without_keys(cluster: &Cluster) -> Cluster {
     cluster.unlock_key = None;
     cluster.rotation = None;
     cluster
+}
+
+/// Returns only the name of a destination, which is all that a policy needs.
+fn without_access(destination: &Destination) -> Destination {
+    Destination {
+        name: destination.name.clone(),
+        meta: destination.meta,
+        spec: DestinationSpec::new(Location::Path(String::new()), SecretPayload::default()),
+        cluster_backup: BackupStatus::default(),
+    }
 }
 
 fn filtered<K: Ord + Clone, V>(table: &Table<K, V>, keeps: impl Fn(&V) -> bool) -> Table<K, V> {

@@ -44,6 +44,7 @@ use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::members::ClusterMembers;
 use crate::objects::node::Node;
+use crate::objects::protection::{AssignedProtection, ProtectionIndex};
 use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::tunnel::AssignedTunnel;
@@ -168,6 +169,9 @@ pub struct Assignment {
     pub has_namespaces: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub manager_ports: ManagerPorts,
+    /// The replicas and backups that this node takes part in.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub protection: AssignedProtection,
 }
 
 /// The TCP ports on which managers serve clients.
@@ -192,6 +196,7 @@ struct ClusterSettings {
     trust: AssignedTrust,
     kubernetes_api: Vec<SocketAddr>,
     volumes: BTreeMap<NodeId, Vec<AssignedVolume>>,
+    protection: ProtectionIndex,
 }
 
 impl Assignment {
@@ -287,6 +292,7 @@ impl State {
             trust: self.cluster().map(|it| it.trust(self)).unwrap_or_default(),
             kubernetes_api: listeners.map(|it| it.1).collect(),
             volumes: self.assigned_volumes(),
+            protection: self.protection_index(),
         }
     }
 
@@ -312,6 +318,7 @@ impl State {
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
             volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
+            protection: self.assigned_protection(node, &shared.protection),
             volume_retention: (cluster.level >= ClusterVersion::FOURTH)
                 .then(|| cluster.spec.volume_retention()),
             default_log_driver: cluster.spec.default_log_driver(),

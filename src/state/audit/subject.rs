@@ -8,6 +8,7 @@ use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId, TaskId};
 use crate::State;
 use crate::command::{DocumentChange, Op, ServiceAction, ServiceChange};
 
+use crate::objects::protection::ProtectionChange;
 use crate::objects::rotation::RootChange;
 use crate::objects::volume::VolumeAction;
 
@@ -43,6 +44,27 @@ impl Subject {
                 .unwrap_or_default(),
             name: change.key.path(),
         }
+    }
+
+    fn of_protection(change: &ProtectionChange) -> Self {
+        let (action, name) = match change {
+            ProtectionChange::CreateDestination { name, .. } => ("backup destination create", name),
+            ProtectionChange::UpdateDestination { name, .. } => ("backup destination update", name),
+            ProtectionChange::RemoveDestination { name } => ("backup destination rm", name),
+            ProtectionChange::UpdateVolume { name, .. } => ("volume update", name),
+            ProtectionChange::Failover { name, .. } => ("volume failover", name),
+            ProtectionChange::RequestSync { name }
+            | ProtectionChange::ContentReplaced { name, .. } => ("volume sync", name),
+            ProtectionChange::RequestBackup { name, .. } => ("backup run", name),
+            ProtectionChange::RequestClusterBackup { destination, .. } => {
+                return Self::new("backup run", destination, "");
+            }
+            ProtectionChange::RepositoryPrepared { .. }
+            | ProtectionChange::ReportClusterBackup { .. }
+            | ProtectionChange::Report { .. }
+            | ProtectionChange::Plan(_) => return Self::new("manage", &"", ""),
+        };
+        Self::new(action, &"", name.as_str())
     }
 
     /// Describes a write that creates an object if it has no `version`, and otherwise updates it.
@@ -207,6 +229,8 @@ impl State {
                 };
                 Subject::new(action, &"", &**name)
             }
+
+            Op::ChangeProtection(change) => Subject::of_protection(change),
 
             // Internal operations, which no client requests.
             Op::ObserveNodes(_)

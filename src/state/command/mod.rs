@@ -30,6 +30,7 @@ use crate::objects::document::TaskMetadata;
 use crate::objects::job::Removal;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::{NodeDescription, NodeState};
+use crate::objects::protection::ProtectionChange;
 use crate::objects::registry::Credential;
 use crate::objects::registry_auth::RegistryAuth;
 use crate::objects::rejected::Rejected;
@@ -399,6 +400,8 @@ pub enum Op {
         task: TaskId,
         metadata: Box<TaskMetadata>,
     },
+    /// A change of backup destinations, or of the replicas and backups of volumes.
+    ChangeProtection(Box<ProtectionChange>),
 }
 
 /// How a user changes a service.

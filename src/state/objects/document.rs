@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmr_spec::ServiceId;
 use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::ProtectionSpec;
 use swarmr_spec::secret::SecretPayload;
 
 use super::meta::Meta;
@@ -85,6 +86,9 @@ pub struct DocumentContent {
     /// Set for PersistentVolumes, and for the claims that need one. Needs format level 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
+    /// The settings that a claim gives its volume. Needs format level 4.
+    #[serde(skip_serializing_if = "is_default")]
+    pub protection: ProtectionSpec,
 }
 
 impl DocumentContent {

@@ -26,6 +26,7 @@ pub mod network;
 pub mod network_policy;
 pub mod node;
 pub mod pod;
+pub mod protection;
 pub mod quota;
 pub mod registry;
 pub mod registry_auth;

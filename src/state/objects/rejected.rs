@@ -221,6 +221,7 @@ pub enum Kind {
     SelectorService,
     NetworkPolicy,
     Document,
+    Destination,
 }
 
 impl Kind {
@@ -244,6 +245,7 @@ impl Kind {
             Self::SelectorService => "selector service",
             Self::NetworkPolicy => "network policy",
             Self::Document => "Kubernetes object",
+            Self::Destination => "backup destination",
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
+use crate::objects::protection::VolumeProtection;
 use crate::objects::routing::RouteCertificate;
 use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
@@ -92,6 +93,13 @@ impl State {
         previous: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Volume>> {
         between(&previous.volumes, &self.volumes)
+    }
+
+    pub fn changed_protections<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, VolumeProtection>> {
+        between(&previous.protections, &self.protections)
     }
 
     /// Returns the changed certificates of routes, ordered by host.

@@ -119,6 +119,8 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::RemoveNetwork { .. }
             | Self::ChangeAttachments { .. }
             | Self::ChangeVolume { .. }
+            // Backups and failovers are needed most when a disk is in trouble.
+            | Self::ChangeProtection(_)
             | Self::ReportTransfer { .. }
             | Self::NoteSilences(_)
             | Self::SetClockOffset(_)

@@ -20,6 +20,7 @@ use crate::objects::namespace::Namespace;
 use crate::objects::network::Network;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
+use crate::objects::protection::{Destination, VolumeProtection};
 use crate::objects::registry::Registry;
 use crate::objects::routing::{
     AcmeAccount, Challenge, RouteAuthority, RouteCertificate, RouteCertificates,
@@ -97,6 +98,10 @@ struct Stored {
     document_writes: Vec<(DocumentScope, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     task_metadata: Vec<(TaskId, Arc<TaskMetadata>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    destinations: Vec<Arc<Destination>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    protections: Vec<Arc<VolumeProtection>>,
 }
 
 impl State {
@@ -143,6 +148,8 @@ impl State {
             documents: self.all_documents().cloned().collect(),
             document_writes: self.documents.writes(),
             task_metadata: self.task_metadata.clone().into_iter().collect(),
+            destinations: self.destinations.values().cloned().collect(),
+            protections: self.protections.values().cloned().collect(),
         };
         codec::encode_into(&stored, output)
     }
@@ -191,6 +198,8 @@ impl State {
             network_policies: table(stored.network_policies, |it| it.name().to_owned()),
             documents: Documents::new(stored.documents, stored.document_writes),
             task_metadata: stored.task_metadata.into_iter().collect(),
+            destinations: table(stored.destinations, |it| it.name.clone()),
+            protections: table(stored.protections, |it| it.name.clone()),
             ..Self::default()
         };
         state.rebuild_indexes();

@@ -12,6 +12,8 @@ pub struct Touched {
     services: OrdMap<ServiceId, u64>,
     order: OrdSet<(u64, ServiceId)>,
     assignments: u64,
+    /// Changes that affect the assignments of single nodes, and nothing that they share.
+    single_assignments: Journal,
     /// The service and log index that were recorded last. This is a cache, because consecutive
     /// changes mostly concern the same service.
     last: Option<(ServiceId, u64)>,
@@ -80,6 +82,16 @@ impl Touched {
         self.assignments
     }
 
+    /// Returns the nodes whose assignments can have changed after `index` for a reason that
+    /// [`Self::assignments`] does not cover. The result is as for [`Self::nodes_since`].
+    pub fn single_assignments_since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
+        self.single_assignments.since(index)
+    }
+
+    pub(crate) fn mark_assignment(&mut self, node: NodeId, index: u64) {
+        self.single_assignments.push(index, node);
+    }
+
     /// Returns the nodes that changed after `index`, possibly with duplicates, or `None` if the
     /// journal does not reach back that far.
     pub fn nodes_since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
@@ -114,6 +126,7 @@ impl Touched {
     pub fn begin(&mut self, index: u64) {
         self.nodes.begin(index);
         self.loads.begin(index);
+        self.single_assignments.begin(index);
     }
 
     pub fn service(&mut self, service: ServiceId, index: u64) {

@@ -16,6 +16,7 @@ mod kubernetes;
 mod level;
 mod monitoring;
 mod networks;
+mod protection;
 mod recovery;
 mod registries;
 mod routing;

@@ -315,8 +315,11 @@ impl<'a> ServiceReconciler<'a> {
 
     /// Returns whether a task's successors need no longer wait for it, because its node is gone or
     /// unresponsive. A strict task is waited for until its node has fenced it, and a task with a
-    /// bound volume until its node reports that it has stopped.
+    /// bound volume until its node reports that it has stopped, or the volume fails over.
     pub(crate) fn is_given_up(&self, task: &Task) -> bool {
+        if volumes::is_left_behind(self, task) {
+            return !self.state.may_run_unseen(task);
+        }
         self.is_lost(task)
             && !self.state.may_run_unseen(task)
             && volumes::pinning_volume(self, task).is_none()

@@ -51,6 +51,20 @@ pub(crate) fn pinning_volume(reconciler: &ServiceReconciler<'_>, task: &Task) ->
     pinning.map(|used| used.name)
 }
 
+/// Returns whether a task is on a failed node from which one of its volumes has failed over. Whatever
+/// it still writes goes to a copy that is no longer in use.
+pub(crate) fn is_left_behind(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let state = reconciler.state;
+    let node = task.node.and_then(|id| state.node(id));
+    node.is_some_and(|node| {
+        (!node.responds() || node.has_lost(task.id))
+            && of(reconciler, task).iter().any(|used| {
+                used.bound_node().is_some_and(|bound| bound != node.id)
+                    && state.has_failed_over_from(&used.name, node.id)
+            })
+    })
+}
+
 /// Returns whether a volume keeps a placed task from some of the other nodes.
 pub(crate) fn is_restricted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     pinning_volume(reconciler, task).is_some()

@@ -7,7 +7,9 @@ use std::fmt::Write as _;
 use swarmr_api_types::volume::render;
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::Stamp;
-use swarmr_state::objects::volume::{NodeVolume, TransferReport, TransferStatus, VolumeAction};
+use swarmr_state::objects::volume::{
+    CopyRecord, NodeVolume, TransferReport, TransferStatus, VolumeAction,
+};
 use swarmr_state::{Op, Reply};
 
 use crate::world::World;
@@ -15,6 +17,8 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     copies: BTreeMap<(NodeId, String), u64>,
+    /// The records of promoted copies.
+    pub(crate) records: BTreeMap<(NodeId, String), CopyRecord>,
     /// The highest count of each volume.
     newest: BTreeMap<String, u64>,
     /// Each time that a task ran on a copy without the newest data.
@@ -56,6 +60,7 @@ impl World {
         }
         let index = self.state.index();
         self.transfer_volumes();
+        self.run_protection();
         self.report_volumes();
         self.state.index() > index
     }
@@ -100,6 +105,7 @@ impl World {
                     driver: "local".to_owned(),
                     shared: false,
                     host_path: None,
+                    record: self.disks.records.get(&(node.id, name.clone())).copied(),
                     ..NodeVolume::default()
                 })
                 .collect();

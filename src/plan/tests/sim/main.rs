@@ -19,6 +19,7 @@ mod nodes;
 mod placement_properties;
 mod planning;
 mod properties;
+mod protection;
 mod retries;
 mod rounds;
 mod routes;

@@ -34,6 +34,8 @@
 //! watch NAME LENGTH                  one line whenever the service's slots change
 //! volume create|delete|bind|move NAME NODE · volume release|cancel NAME · volumes
 //! transfers fail|work
+//! protect destination NAME · protect cluster POLICY · protect failover NAME [force] · protection
+//! protect volume NAME [replicate=TEXT] [backup=TEXT]
 //! node unreachable NAME              its daemon stops, and its containers keep running
 //! leader crash                       another manager takes over
 //! managers N                         enables the autopilot with N managers
@@ -159,6 +161,8 @@ impl Script {
                 self.volume_verb(verb, name, node.first().copied())
             }
             ["volumes"] => return self.with_time_header(World::volumes),
+            ["protect", words @ ..] => self.world.protection_command(words),
+            ["protection"] => return self.with_time_header(World::protection),
             ["transfers", behaviour] => {
                 self.world.disks.transfer_error =
                     (*behaviour == "fail").then(|| "no space left".to_owned());

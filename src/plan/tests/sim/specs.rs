@@ -63,6 +63,10 @@ pub(crate) fn spec(name: &str, settings: &Settings) -> ServiceSpec {
         .extend(mounts.map(|(number, text)| {
             parse::mount(&format!("dst=/{number},src={text}")).expect("a mount such as data,ro")
         }));
+    if let Some(text) = word("replicate") {
+        let setting = text.parse().expect("a replication setting");
+        template.container_spec.mounts[0].set_replicate(Some(&setting));
+    }
     template.networks = word("network")
         .map(|network| NetworkAttachmentConfig {
             target: network.to_owned(),

@@ -145,6 +145,9 @@ impl World {
             self.last.push(plan.clone());
             if changes.is_empty() {
                 assert!(is_converged, "the work queue missed a pending reason");
+                if self.plan_protection() {
+                    continue;
+                }
                 return;
             }
             if let Some(observer) = &mut self.observer {

@@ -2,6 +2,7 @@
 //! tasks are placed, and updated as nodes report their volumes.
 
 mod budgets;
+mod failover;
 mod fallback;
 mod moves;
 mod recovery;
@@ -47,8 +48,13 @@ impl State {
             VolumeAction::Move { to } => self.start_move(index, at, name, to),
             VolumeAction::Remove { node } => self.check_removal(name, node).map(|()| Reply::Done),
             VolumeAction::Backup { .. } | VolumeAction::Purge => Ok(Reply::Done),
-            VolumeAction::Restore { .. } | VolumeAction::Undelete { .. } => {
-                self.check_not_moving(name).map(|()| Reply::Done)
+            VolumeAction::Restore { node } | VolumeAction::Undelete { node } => {
+                self.check_not_moving(name)?;
+                if self.volume_node(name) == Some(node) {
+                    self.check_not_promoting(name)?;
+                    self.supersede_replicas(index, at, name);
+                }
+                Ok(Reply::Done)
             }
             VolumeAction::CancelMove => {
                 let volume_move = self.volume_move(name).map(|volume_move| volume_move.id);
@@ -112,7 +118,9 @@ impl State {
             .node(node)
             .ok_or_else(|| not_found(Kind::Node, &node))?;
         self.check_not_moving(name)?;
-        if self.volume_node(name) != Some(node) {
+        if self.volume_node(name) == Some(node) {
+            self.check_not_promoting(name)?;
+        } else {
             self.check_users_fit(name, known)?;
             if self.copy_record(name, node) == Some(CopyRecord::Partial) {
                 let hostname = &known.description.hostname;
@@ -333,6 +341,9 @@ impl State {
 
     fn copy_appeared(&mut self, index: u64, at: Timestamp, copy: &NodeVolume, node: NodeId) {
         if self.volume_node(&copy.name) == Some(node) {
+            if self.track_promotion(index, at, &copy.name, copy.record) {
+                return;
+            }
             self.set_progress(index, at, &copy.name, BindProgress::Listed);
         }
         self.track_record(index, at, copy, node);
@@ -354,9 +365,11 @@ impl State {
         let mut users = self.volume_users(name).into_iter();
         let is_lost =
             users.any(|(_, used)| used.bound_node() == Some(node)) || self.is_claimed(name);
+        // A promotion begins by removing the node's old copy.
+        let is_promoting = self.is_being_promoted(name);
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
-            if !is_lost {
+            if !is_lost && !is_promoting {
                 volume.binding.take_if(|binding| binding.node == node);
                 volume.separate.retain(|_, bound| *bound != Some(node));
             }
@@ -415,6 +428,7 @@ impl State {
             },
             recovery: None,
             identity: None,
+            promoted_snapshot: None,
         };
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
@@ -469,17 +483,19 @@ impl State {
             separate: BTreeMap::new(),
             last_move: None,
         });
+        let before = volume.binding.clone();
         edit(&mut volume);
         volume.meta.write(index, at);
         let has_separate = volume.separate.values().any(Option::is_some);
         if volume.binding.is_some() || has_separate || !volume.outdated.is_empty() {
             self.volumes.insert(name.to_owned(), Arc::new(volume));
         }
+        self.track_binding(index, at, name, before.as_ref());
         self.touch_volume_users(index, name);
         self.touched.mark_all_assignments(index);
     }
 
-    fn touch_volume_users(&mut self, index: u64, name: &str) {
+    pub(super) fn touch_volume_users(&mut self, index: u64, name: &str) {
         let users = self.services_that_may_mount(name).map(|service| service.id);
         for service in users.collect::<Vec<_>>() {
             self.touched.service(service, index);
@@ -507,7 +523,7 @@ fn progress_of(task: &Task) -> BindProgress {
     }
 }
 
-fn volume_error(name: &str, problem: impl Into<String>) -> Rejected {
+pub(super) fn volume_error(name: &str, problem: impl Into<String>) -> Rejected {
     Rejected::Volume {
         name: name.to_owned(),
         problem: problem.into(),

@@ -31,8 +31,8 @@ impl State {
         Ok(self.move_targets(name)?[0])
     }
 
-    /// Returns the eligible target nodes for a volume move, those with the fewest volumes and then
-    /// the fewest tasks first. The list is never empty.
+    /// Returns the eligible target nodes for a volume move: those with a replica first, then those
+    /// with the fewest volumes and the fewest tasks. The list is never empty.
     pub fn move_targets(&self, name: &str) -> Result<Vec<NodeId>, Rejected> {
         let from = self.move_source(name)?;
         let group = self.move_group(name, from);
@@ -52,7 +52,8 @@ impl State {
                 .volume_moves()
                 .filter(|volume_move| volume_move.to == *node);
             let volumes = self.volumes_bound_to(*node).count() + incoming.count();
-            (volumes, self.usage(*node).active)
+            let snapshot = self.protection(name).and_then(|it| it.snapshot_on(*node));
+            (snapshot.is_none(), volumes, self.usage(*node).active)
         };
         if eligible.is_empty() {
             let no_node = || volume_error(name, "no other node is ready and active");
@@ -178,7 +179,7 @@ impl State {
                 "its copy on node {hostname} may be outdated, because the cluster's state was restored. \
                  Select the copy to use with `swarmr volume bind {name} NODE`"
             ),
-            Some(_) => return Ok(()),
+            Some(_) => return self.check_not_promoting(name),
         };
         Err(volume_error(name, problem))
     }
@@ -238,7 +239,7 @@ impl State {
         Ok(())
     }
 
-    fn has_capacity(&self, group: &BTreeSet<String>, target: &Node) -> bool {
+    pub(super) fn has_capacity(&self, group: &BTreeSet<String>, target: &Node) -> bool {
         let tasks = group.iter().flat_map(|member| self.volume_tasks(member));
         let tasks = tasks.filter(|(task, used)| task.is_wanted() && used.bound_node().is_some());
         let tasks: BTreeSet<_> = tasks.map(|(task, _)| task.id).collect();

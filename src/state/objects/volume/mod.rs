@@ -26,7 +26,7 @@ pub use transfer::{
     AssignedImage, AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
 pub use usage::{Affinity, VolumeUse};
-pub use wait::{VolumeProblem, VolumeWait};
+pub use wait::{VolumeProblem, VolumeRemedy, VolumeWait};
 
 /// The most volumes that a node lists in its description.
 pub const NODE_VOLUMES_MAX: usize = 2_000;
@@ -90,6 +90,10 @@ pub struct Binding {
     /// The identity of the bound copy, once its node has reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<u64>,
+    /// After a failover, the snapshot that the node must make its copy. It is cleared once the node
+    /// reports that copy as current.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted_snapshot: Option<Timestamp>,
 }
 
 /// How a volume came to be bound to its node.
@@ -102,6 +106,8 @@ pub enum BindCause {
     Upgrade,
     Move,
     User,
+    /// Its replica there was promoted.
+    Failover,
 }
 
 /// How certain it is that a bound volume exists on its node.
@@ -240,8 +246,16 @@ impl State {
     pub fn is_volume_recreated(&self, name: &str) -> bool {
         self.volume_binding(name).is_some_and(|binding| {
             let copy = self.reported_copy(name, binding.node);
-            binding.identity.is_some() && copy.is_some_and(|it| it.is_recreated)
+            binding.identity.is_some()
+                && binding.promoted_snapshot.is_none()
+                && copy.is_some_and(|it| it.is_recreated)
         })
+    }
+
+    /// Returns whether a failover has bound a volume to a node that has yet to promote its replica.
+    pub fn is_being_promoted(&self, name: &str) -> bool {
+        self.volume_binding(name)
+            .is_some_and(|it| it.promoted_snapshot.is_some())
     }
 
     /// Returns what `node` last reported about its copy.

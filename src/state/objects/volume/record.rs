@@ -62,12 +62,28 @@ impl CopyRecord {
     pub fn is_usable_with(self, binding: &Binding) -> bool {
         let is_restored = binding.recovery.is_some();
         match self {
+            _ if binding.pending_promotion(Some(self)).is_some() => false,
             Self::Current { .. } => true,
             // A state that was restored during the move does not know whether it finished.
             Self::Sending { recovery, .. } => !is_restored || recovery == binding.recovery,
             Self::Moved | Self::Released | Self::Restored => !is_restored,
             Self::Partial => !is_restored && binding.cause == BindCause::Move,
         }
+    }
+}
+
+impl Binding {
+    /// Returns the snapshot that the bound node has yet to promote, given the record of its copy.
+    pub fn pending_promotion(&self, record: Option<CopyRecord>) -> Option<Timestamp> {
+        let is_done = match record {
+            // A restored state may not know of later bindings.
+            Some(CopyRecord::Current { bound_at }) if self.recovery.is_some() => {
+                bound_at >= self.since
+            }
+            Some(CopyRecord::Current { bound_at }) => bound_at == self.since,
+            _ => false,
+        };
+        self.promoted_snapshot.filter(|_| !is_done)
     }
 }
 
@@ -91,10 +107,18 @@ impl AssignedVolume {
     /// Returns the record that the copy on `node` should have, given its present one.
     pub fn next_record(&self, node: NodeId, record: Option<CopyRecord>) -> Option<CopyRecord> {
         match &self.binding {
+            _ if self.pending_promotion(node, record).is_some() => record,
             Some(binding) if binding.node == node => Some(self.bound_record(binding, record)),
             _ if self.is_outdated => Some(self.outdated_record(record)),
             _ => record,
         }
+    }
+
+    /// Returns the snapshot that `node` must promote before it uses the volume, given the record of
+    /// its copy.
+    pub fn pending_promotion(&self, node: NodeId, record: Option<CopyRecord>) -> Option<Timestamp> {
+        let binding = self.binding.as_ref().filter(|it| it.node == node)?;
+        binding.pending_promotion(record)
     }
 
     fn bound_record(&self, binding: &Binding, record: Option<CopyRecord>) -> CopyRecord {
@@ -145,6 +169,9 @@ impl AssignedVolume {
             let is_target = record.is_some_and(|it| it.state == CopyRecord::Partial);
             binding.node == node
                 && !is_target
+                && binding
+                    .pending_promotion(record.map(|it| it.state))
+                    .is_none()
                 && binding.identity.is_some()
                 && binding.identity != record.map(|it| it.identity)
         })
@@ -177,7 +204,9 @@ impl State {
     pub fn is_binding_stale(&self, name: &str) -> bool {
         self.volume_binding(name).is_some_and(|binding| {
             let record = self.copy_record(name, binding.node);
-            binding.recovery.is_some() && record.is_some_and(|it| !it.is_usable_with(binding))
+            binding.recovery.is_some()
+                && binding.promoted_snapshot.is_none()
+                && record.is_some_and(|it| !it.is_usable_with(binding))
         })
     }
 
@@ -282,6 +311,7 @@ mod tests {
                 progress: BindProgress::Listed,
                 recovery,
                 identity: None,
+                promoted_snapshot: None,
             }),
             is_outdated: node != NODE_A,
             stopping_move: None,
@@ -320,6 +350,24 @@ mod tests {
         let moved_here = bound_to(NODE_A, BindCause::Move, None);
         let next = moved_here.next_record(NODE_A, Some(Partial));
         assert_eq!(next, Some(Current { bound_at: 10 }));
+    }
+
+    #[test]
+    fn a_failover_revives_no_old_copy() {
+        let mut volume = bound_to(NODE_A, BindCause::Failover, None);
+        volume.binding.as_mut().unwrap().promoted_snapshot = Some(Timestamp(5));
+        for record in [
+            None,
+            Some(Moved),
+            Some(Released),
+            Some(Current { bound_at: 3 }),
+        ] {
+            assert_eq!(volume.next_record(NODE_A, record), record);
+            assert_eq!(volume.pending_promotion(NODE_A, record), Some(Timestamp(5)));
+        }
+        let promoted = volume.restored_record(NODE_A);
+        assert_eq!(promoted, Some(Current { bound_at: 10 }));
+        assert_eq!(volume.pending_promotion(NODE_A, promoted), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarmr_spec::container::Mount;
 use swarmr_spec::namespace::short_name;
+use swarmr_spec::protection::ProtectionSpec;
 use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::volume::NameScope;
 use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
@@ -59,6 +60,16 @@ impl VolumeUse {
     pub const fn is_local(&self) -> bool {
         !matches!(self.affinity, Affinity::None)
     }
+
+    /// Returns the replication and backup settings of the slot's mounts of this volume.
+    pub(crate) fn mount_settings(&self, service: &Service, slot: Slot) -> ProtectionSpec {
+        let spec = &*service.spec;
+        spec.named_volumes()
+            .filter(|mount| mount.has_protection_labels())
+            .filter(|mount| volume_name(mount, service.id, spec, slot).as_ref() == Some(&self.name))
+            .map(Mount::protection)
+            .fold(ProtectionSpec::default(), ProtectionSpec::or)
+    }
 }
 
 impl State {
@@ -110,7 +121,7 @@ impl State {
     }
 
     /// Returns one representative slot for each distinct set of volumes that the service mounts.
-    fn volume_slots(&self, service: ServiceId, spec: &ServiceSpec) -> BTreeSet<Slot> {
+    pub(crate) fn volume_slots(&self, service: ServiceId, spec: &ServiceSpec) -> BTreeSet<Slot> {
         let mut mounts = spec.named_volumes();
         if mounts.any(|it| it.name_scope() == NameScope::Slot) {
             let numbers = match &spec.mode {

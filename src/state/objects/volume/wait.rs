@@ -18,6 +18,16 @@ pub struct VolumeWait {
     pub node: NodeId,
     pub hostname: String,
     pub problem: VolumeProblem,
+    /// Always `None` below format level 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<VolumeRemedy>,
+}
+
+/// Where the data of a volume can be recovered from without its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeRemedy {
+    Replica,
+    Backup,
 }
 
 /// Why the node of a volume cannot run the task.
@@ -61,6 +71,15 @@ impl State {
             node,
             hostname: self.volume_host(name, node),
             problem,
+            remedy: self.volume_remedy(name),
+        }
+    }
+
+    pub(crate) fn volume_remedy(&self, name: &str) -> Option<VolumeRemedy> {
+        if self.protection(name)?.newest_snapshot().is_some() {
+            Some(VolumeRemedy::Replica)
+        } else {
+            self.may_have_backup(name).then_some(VolumeRemedy::Backup)
         }
     }
 
@@ -135,6 +154,40 @@ impl VolumeWait {
 
     /// Suggests the commands that resolve the problem.
     pub fn advice(&self) -> String {
+        self.recovery_advice()
+            .unwrap_or_else(|| self.general_advice())
+    }
+
+    /// Suggests a replica or a backup, if the volume has one and its node has failed or lost it.
+    fn recovery_advice(&self) -> Option<String> {
+        let Self {
+            volume, hostname, ..
+        } = self;
+        let remedy = self.remedy?;
+        let recovery = match remedy {
+            VolumeRemedy::Replica => {
+                format!("switch to its replica with `swarmr volume failover {volume}`")
+            }
+            VolumeRemedy::Backup => {
+                "restore its backup with `swarmr volume restore --lost`".to_owned()
+            }
+        };
+        match (&self.problem, remedy) {
+            (VolumeProblem::Down, VolumeRemedy::Replica) => {
+                Some(format!("bring the node back, or {recovery}"))
+            }
+            (VolumeProblem::Down, VolumeRemedy::Backup) => Some(format!(
+                "bring the node back, or run `swarmr node rm {hostname}` and {recovery}"
+            )),
+            (VolumeProblem::Removed | VolumeProblem::Missing, _) => Some(recovery),
+            (VolumeProblem::Recreated, _) => Some(format!(
+                "{recovery}, or accept the new volume with `swarmr volume bind {volume} {hostname}`"
+            )),
+            _ => None,
+        }
+    }
+
+    fn general_advice(&self) -> String {
         let Self {
             volume, hostname, ..
         } = self;

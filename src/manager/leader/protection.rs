@@ -1,0 +1,155 @@
+//! Proposes the planned changes of replicas and backups, and the nodes' reports on them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use swarmr_net::critical::SpawnCritical as _;
+use swarmr_plan::plan_protection;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::protection::{
+    BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport,
+};
+use swarmr_state::{Op, Reply, State};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::failures::Failures;
+use super::{RETRY_AFTER, batch};
+use crate::store::{LocalProposeError, Store};
+
+const PLANNING: &str = "planning replicas and backups";
+const RECORDING: &str = "recording the results of replicas and backups";
+/// The minimum time between two passes, each of which reads all services.
+const PASS_INTERVAL: Duration = Duration::from_millis(100);
+/// Sleep time when no timer is pending, so that only a state change can create new work.
+const IDLE_WAIT: Duration = Duration::from_secs(3_600);
+/// Maximum length in bytes of a report's text in the replicated state.
+const TEXT_BYTES_MAX: usize = 1 << 10;
+
+/// Plans whenever the state changes or a timer expires. Ends when the store is closed.
+pub(super) async fn plan(store: Store, failures: Failures) {
+    let mut states = store.watch();
+    loop {
+        let state = states.borrow_and_update().clone();
+        let now = store.cluster_time(&state);
+        let planned = plan_protection(&state, now);
+        drop(state);
+        if planned.changes.is_empty() {
+            failures.clear(PLANNING);
+            let wait = planned.wake_at.map_or(IDLE_WAIT, |at| (at - now).to_std());
+            tokio::select! {
+                changed = states.changed() => if changed.is_err() { return },
+                () = sleep(wait) => {}
+            }
+        } else if store.raft().read_barrier().await.is_ok() {
+            // Decide only on a state that includes all earlier leaders' changes.
+            let state = store.state();
+            let planned = plan_protection(&state, store.cluster_time(&state));
+            propose_plan(&store, planned.changes, &failures).await;
+        }
+        sleep(PASS_INTERVAL).await;
+    }
+}
+
+async fn propose_plan(store: &Store, changes: Vec<PlannedProtection>, failures: &Failures) {
+    for change in &changes {
+        if let PlannedProtection::Failover { volume } = change {
+            tracing::warn!(
+                volume,
+                "failing over to a replica, because the volume's node is gone"
+            );
+        }
+    }
+    let mut queue = VecDeque::from(changes);
+    while !queue.is_empty() {
+        let change = ProtectionChange::Plan(batch::take(&mut queue));
+        // No retry is needed, because the next pass reaches the same decisions.
+        match store
+            .propose_local(Op::ChangeProtection(Box::new(change)))
+            .await
+        {
+            Ok((Reply::Rejected(rejection), _)) => return failures.failed(PLANNING, rejection),
+            Ok(_) => {}
+            Err(error) => return failures.failed(PLANNING, error),
+        }
+    }
+}
+
+/// What a report is about.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Replica(Vec<String>),
+    Backup(String),
+}
+
+/// The reports that wait to be proposed. Only the newest of each node on each of its subjects is
+/// kept, which bounds the queue.
+type Pending = BTreeMap<(NodeId, Subject), ProtectionReport>;
+
+/// Proposes the nodes' reports, without holding up the leader's loop.
+#[derive(Debug)]
+pub(super) struct ProtectionReporter {
+    pending: watch::Sender<Pending>,
+}
+
+impl ProtectionReporter {
+    pub(super) fn start(
+        store: Store,
+        failures: Failures,
+        tracker: &TaskTracker,
+        term_ended: CancellationToken,
+    ) -> Self {
+        let pending = watch::Sender::new(Pending::new());
+        let work = propose_reports(store, pending.clone(), failures);
+        tracker.spawn_critical(term_ended.run_until_cancelled_owned(work));
+        Self { pending }
+    }
+
+    /// Queues a report to be proposed, unless it is stale or about another node's work.
+    pub(super) fn report(&self, state: &State, node: NodeId, mut report: ProtectionReport) {
+        if !state.accepts_report(node, &report) {
+            return;
+        }
+        let (subject, text) = match &mut report {
+            ProtectionReport::Replica { volumes, error, .. } => {
+                (Subject::Replica(volumes.clone()), error.as_mut())
+            }
+            ProtectionReport::Backup {
+                volume, outcome, ..
+            } => {
+                let text = match outcome {
+                    BackupOutcome::Succeeded { warning, .. } => warning.as_mut(),
+                    BackupOutcome::Failed { error } => Some(error),
+                };
+                (Subject::Backup(volume.clone()), text)
+            }
+        };
+        if let Some(text) = text {
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        }
+        self.pending.send_modify(|pending| {
+            pending.insert((node, subject), report);
+        });
+    }
+}
+
+async fn propose_reports(store: Store, pending: watch::Sender<Pending>, failures: Failures) {
+    let mut changes = pending.subscribe();
+    while changes.wait_for(|it| !it.is_empty()).await.is_ok() {
+        for ((node, _), report) in pending.send_replace(Pending::new()) {
+            let op = Op::ChangeProtection(Box::new(ProtectionChange::Report { node, report }));
+            // Retry until the report is committed, because the node does not repeat it within a
+            // session.
+            loop {
+                match store.propose_local(op.clone()).await {
+                    Ok(_) => break failures.clear(RECORDING),
+                    Err(LocalProposeError::NotLeader) => return,
+                    Err(error) => failures.failed(RECORDING, error),
+                }
+                sleep(RETRY_AFTER).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Starts backup runs according to their schedules.
+
+use swarmr_spec::Timestamp;
+use swarmr_spec::protection::BackupPolicy;
+use swarmr_state::State;
+use swarmr_state::objects::protection::{BackupStatus, PlannedProtection, VolumeProtection};
+use swarmr_state::objects::volume::BindProgress;
+
+use super::ProtectionPlan;
+
+pub(super) fn schedule_volume(
+    state: &State,
+    record: &VolumeProtection,
+    now: Timestamp,
+    plan: &mut ProtectionPlan,
+) {
+    let name = &record.name;
+    let Some(policy) = state.backup_policy(name) else {
+        if record.backup.since.is_some() {
+            let volume = name.clone();
+            plan.changes
+                .push(PlannedProtection::CancelBackup { volume });
+        }
+        return;
+    };
+    let binding = state.volume_binding(name);
+    let exists = binding.is_some_and(|it| it.progress == BindProgress::Listed);
+    if !exists || state.destination(&policy.destination).is_none() {
+        return;
+    }
+    let first = BackupStatus::default();
+    let is_same_destination = record.destination.as_ref() == Some(&policy.destination);
+    let status = if is_same_destination {
+        &record.backup
+    } else {
+        &first
+    };
+    if is_due(status, &policy, now, plan) {
+        plan.changes.push(PlannedProtection::StartBackup {
+            volume: name.clone(),
+            verify: needs_verification(status, &policy, now),
+        });
+    }
+}
+
+pub(super) fn schedule_cluster(state: &State, now: Timestamp, plan: &mut ProtectionPlan) {
+    let Some(policy) = state.cluster().and_then(|it| it.spec.backup_policy()) else {
+        return;
+    };
+    if let Some(destination) = state.destination(&policy.destination)
+        && is_due(&destination.cluster_backup, policy, now, plan)
+    {
+        plan.changes.push(PlannedProtection::StartClusterBackup {
+            destination: destination.name.clone(),
+            verify: needs_verification(&destination.cluster_backup, policy, now),
+        });
+    }
+}
+
+/// Returns whether a run must start. All times that were missed result in one run, and a run that
+/// takes longer than its interval is not interrupted.
+fn is_due(
+    status: &BackupStatus,
+    policy: &BackupPolicy,
+    now: Timestamp,
+    plan: &mut ProtectionPlan,
+) -> bool {
+    let Some(last) = status.last_requested else {
+        return true;
+    };
+    if status.is_in_progress() {
+        return false;
+    }
+    let clocks = [policy.schedule_clock(), policy.verify_clock()];
+    let times = clocks
+        .iter()
+        .flatten()
+        .filter_map(|clock| clock.after(last));
+    let Some(next) = times.min() else {
+        return false;
+    };
+    if next > now {
+        plan.wake(next);
+    }
+    next <= now
+}
+
+fn needs_verification(status: &BackupStatus, policy: &BackupPolicy, now: Timestamp) -> bool {
+    let last = status.last_verified.or(status.since);
+    let next = last.and_then(|last| policy.verify_clock().ok()?.after(last));
+    next.is_some_and(|next| next <= now)
+}

@@ -1,0 +1,181 @@
+//! Chooses the nodes that hold the replicas of a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Timestamp};
+use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
+use swarmr_state::{ClusterVersion, Node, State, Usage};
+
+use super::groups::Users;
+use super::{ProtectionPlan, RECHECK_INTERVAL};
+use crate::nodes::filters::Requirements;
+
+/// How long a holder may be down before another node is sent a complete copy.
+const REPLACE_AFTER: Nanos = Nanos::from_secs(5 * 60);
+
+/// Chooses the holders of one group after another, and spreads them over the nodes.
+#[derive(Debug)]
+pub(super) struct Chooser<'a> {
+    state: &'a State,
+    users: &'a Users<'a>,
+    now: Timestamp,
+    /// The number of replicas on each node, including those chosen in this pass.
+    replica_counts: BTreeMap<NodeId, usize>,
+}
+
+/// The holders of a group.
+#[derive(Debug, Default)]
+struct Holders {
+    active: BTreeSet<NodeId>,
+    retiring: BTreeSet<NodeId>,
+}
+
+impl<'a> Chooser<'a> {
+    pub(super) fn new(state: &'a State, users: &'a Users<'a>, now: Timestamp) -> Self {
+        let mut replica_counts = BTreeMap::new();
+        for node in state.protections().flat_map(|it| it.replicas.keys()) {
+            *replica_counts.entry(*node).or_default() += 1;
+        }
+        Self {
+            state,
+            users,
+            now,
+            replica_counts,
+        }
+    }
+
+    /// Plans the holders of the group of `first`. Returns a description of a shortage of nodes.
+    pub(super) fn choose(
+        &mut self,
+        first: &VolumeProtection,
+        plan: &mut ProtectionPlan,
+    ) -> Option<String> {
+        let state = self.state;
+        let group = first.group();
+        let members = group.iter().filter_map(|name| state.protection(name));
+        let members: Vec<&VolumeProtection> = members.map(|it| &**it).collect();
+        let source = state.volume_node(&first.name);
+        let policy = state
+            .replication_policy(&first.name)
+            .filter(|_| source.is_some());
+        let copies = policy.map_or(0, |it| it.copies as usize);
+        let holders = match source {
+            Some(source) if copies > 0 => self.holders(&members, source, copies, plan),
+            _ => Holders::default(),
+        };
+        let nodes = &holders.active | &holders.retiring;
+        for member in members {
+            let mut replicas = member.replicas.iter();
+            let is_current = member.replicas.keys().eq(&nodes)
+                && replicas.all(|(node, it)| it.is_retiring == holders.retiring.contains(node));
+            if !is_current {
+                plan.changes.push(PlannedProtection::SetReplicas {
+                    volume: member.name.clone(),
+                    epoch: member.epoch,
+                    nodes: nodes.clone(),
+                    retiring: holders.retiring.clone(),
+                });
+            }
+        }
+        let found = holders.active.len();
+        (found < copies).then(|| {
+            let shortage = match found {
+                0 => "no other node can hold a replica".to_owned(),
+                _ => format!("only {found} of its {copies} replicas can be placed"),
+            };
+            format!(
+                "{shortage}. A replica needs a node that is ready and active, runs a current swarmr, \
+                 could run the volume's tasks, and has no other volume of this name"
+            )
+        })
+    }
+
+    fn holders(
+        &mut self,
+        members: &[&VolumeProtection],
+        source: NodeId,
+        copies: usize,
+        plan: &mut ProtectionPlan,
+    ) -> Holders {
+        let state = self.state;
+        let users = self.users;
+        let services = members.iter().flat_map(|it| users.following(&it.name));
+        let specs = BTreeMap::from_iter(services.map(|it| (it.id, &*it.spec)));
+        let requirements = Vec::from_iter(specs.values().map(|it| Requirements::of(state, it)));
+        // Present tasks are ignored, because they may be gone by the time of a failover.
+        let idle = Usage::default();
+        let is_eligible = |node: &Node| {
+            node.id != source
+                && node.takes_tasks()
+                && node.description.level() >= ClusterVersion::FOURTH
+                && requirements
+                    .iter()
+                    .all(|it| it.reject(node, &idle, 0).is_none())
+                && !members
+                    .iter()
+                    .any(|it| state.has_unrelated_volume(&it.name, node.id))
+        };
+        let has_snapshot = |node: NodeId| members.iter().any(|it| it.snapshot_on(node).is_some());
+        let is_complete = |node: NodeId| members.iter().all(|it| it.snapshot_on(node).is_some());
+        let is_retiring = |node: NodeId| {
+            let mut replicas = members.iter().filter_map(|it| it.replicas.get(&node));
+            replicas.any(|it| it.is_retiring)
+        };
+
+        let present =
+            BTreeSet::from_iter(members.iter().flat_map(|it| it.replicas.keys().copied()));
+        let present = present.into_iter().filter_map(|id| state.node(id));
+        let mut present =
+            Vec::from_iter(present.filter(|it| it.id != source && !it.status.has_left()));
+        let source_zone = state.node(source).map(|it| zone(it));
+        present.sort_by_key(|node| {
+            let is_near = source_zone == Some(zone(node));
+            (!has_snapshot(node.id), is_retiring(node.id), is_near)
+        });
+        let mut holders = Holders::default();
+        for node in present {
+            let is_awaited = has_snapshot(node.id) && self.may_return(node);
+            if is_awaited {
+                plan.wake(self.now + RECHECK_INTERVAL);
+            }
+            if holders.active.len() < copies && (is_awaited || is_eligible(node)) {
+                holders.active.insert(node.id);
+            } else if has_snapshot(node.id) {
+                holders.retiring.insert(node.id);
+            }
+        }
+
+        while holders.active.len() < copies {
+            let used = holders.active.iter().chain([&source]);
+            let zones: Vec<&str> = used.filter_map(|id| Some(zone(state.node(*id)?))).collect();
+            let candidates = state
+                .nodes()
+                .filter(|it| !holders.active.contains(&it.id) && is_eligible(it));
+            let best = candidates.min_by_key(|node| {
+                let in_zone = zones.iter().filter(|it| **it == zone(node)).count();
+                (in_zone, self.replica_counts.get(&node.id).copied())
+            });
+            let Some(node) = best.map(|it| it.id) else {
+                break;
+            };
+            holders.active.insert(node);
+            *self.replica_counts.entry(node).or_default() += members.len();
+        }
+        if holders.active.iter().filter(|it| is_complete(**it)).count() == copies {
+            holders.retiring.clear();
+        }
+        holders
+    }
+
+    /// Returns whether a holder has only just failed, or is being rebooted.
+    fn may_return(&self, node: &Node) -> bool {
+        let is_recent = node.silent_since() + REPLACE_AFTER > self.now;
+        node.spec.availability == Availability::Active
+            && !node.takes_tasks()
+            && (is_recent || node.is_expected_back(self.now))
+    }
+}
+
+fn zone(node: &Node) -> &str {
+    Autopilot::zone(&node.spec.labels)
+}

@@ -1,0 +1,227 @@
+//! Starts backup runs, and records their outcomes.
+
+use std::sync::Arc;
+
+use swarmr_spec::Timestamp;
+
+use crate::State;
+use crate::apply::not_found;
+use crate::apply::volumes::volume_error;
+use crate::objects::protection::{BackupOutcome, BackupRun, BackupStatus};
+use crate::objects::rejected::{Kind, Rejected};
+
+impl BackupStatus {
+    /// Makes a run due. It replaces an earlier one, and takes over its verification.
+    pub(super) fn start(&mut self, index: u64, at: Timestamp, verify: bool) {
+        self.run = Some(BackupRun {
+            id: index,
+            requested_at: at,
+            verify: verify || self.run.is_some_and(|it| it.verify),
+        });
+        if self.since.is_none() {
+            self.since = Some(at);
+            self.first_run = index;
+        }
+        self.last_requested = Some(at);
+    }
+
+    /// Records an attempt at the run that is due, or at one that it has replaced.
+    fn record(&mut self, at: Timestamp, run: u64, outcome: BackupOutcome) {
+        if !self.awaits(run) {
+            return;
+        }
+        match outcome {
+            BackupOutcome::Succeeded {
+                snapshot_at,
+                verified,
+                warning,
+            } => {
+                self.run.take_if(|due| due.id == run);
+                self.completed_run = run;
+                self.last_success = Some(snapshot_at);
+                if verified {
+                    self.last_verified = Some(at);
+                }
+                self.warning = warning;
+                self.error = None;
+                self.failures = 0;
+            }
+            BackupOutcome::Failed { error } => self.record_failure(run, error),
+        }
+    }
+
+    fn record_failure(&mut self, run: u64, error: String) {
+        self.failed_run = self.failed_run.max(run);
+        self.failures = self.failures.saturating_add(1);
+        self.error = Some(error);
+    }
+}
+
+impl State {
+    pub(super) fn request_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        verify: bool,
+    ) -> Result<(), Rejected> {
+        self.check_snapshot_source(name)?;
+        let Some(policy) = self.backup_policy(name) else {
+            let problem = format!(
+                "it has no backup policy. Set one with `swarmr volume update {name} --backup \
+                 to=DESTINATION`"
+            );
+            return Err(volume_error(name, problem));
+        };
+        self.start_cluster_backup(index, at, &policy.destination, verify)?;
+        for member in self.protection_group(name) {
+            if self.backup_policy(&member).as_ref() == Some(&policy) {
+                self.start_volume_backup(index, at, &member, &policy.destination, verify);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn start_scheduled_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        verify: bool,
+    ) {
+        let Some(policy) = self.backup_policy(name) else {
+            return;
+        };
+        let started = self.start_cluster_backup(index, at, &policy.destination, verify);
+        if started.is_ok() {
+            self.start_volume_backup(index, at, name, &policy.destination, verify);
+        }
+    }
+
+    fn start_volume_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        destination: &str,
+        verify: bool,
+    ) {
+        self.create_protection(index, name);
+        self.set_backup_destination(index, name, Some(destination));
+        self.edit_protection(name, |record| {
+            // The repository may have been deleted, or have lost the volume's key.
+            if record.backup.error.is_some() {
+                record.prepared_version = None;
+            }
+            record.backup.start(index, at, verify);
+        });
+    }
+
+    /// Sets the destination that a volume's status is about. A different one has no backups yet.
+    pub(super) fn set_backup_destination(&mut self, index: u64, name: &str, to: Option<&str>) {
+        self.edit_protection(name, |record| {
+            if record.destination.as_deref() != to {
+                record.destination = to.map(str::to_owned);
+                record.prepared_version = None;
+                record.backup = BackupStatus::default();
+            }
+        });
+        self.touch_volume_users(index, name);
+        self.touched.mark_all_assignments(index);
+    }
+
+    pub(super) fn cancel_backup(&mut self, index: u64, name: &str) {
+        if self.backup_policy(name).is_some() {
+            return;
+        }
+        self.edit_protection(name, |record| {
+            record.backup = BackupStatus {
+                completed_run: record.backup.completed_run,
+                last_success: record.backup.last_success,
+                last_verified: record.backup.last_verified,
+                ..BackupStatus::default()
+            };
+        });
+        self.touched.mark_all_assignments(index);
+    }
+
+    pub(super) fn start_cluster_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        destination: &str,
+        verify: bool,
+    ) -> Result<(), Rejected> {
+        let stored = self.destinations.get_mut(destination);
+        let stored = stored.ok_or_else(|| not_found(Kind::Destination, &destination))?;
+        Arc::make_mut(stored)
+            .cluster_backup
+            .start(index, at, verify);
+        Ok(())
+    }
+
+    pub(super) fn record_cluster_backup(
+        &mut self,
+        at: Timestamp,
+        destination: &str,
+        run: u64,
+        outcome: BackupOutcome,
+    ) {
+        let Some(stored) = self.destinations.get_mut(destination) else {
+            return;
+        };
+        let status = &mut Arc::make_mut(stored).cluster_backup;
+        status.record(at, run, outcome);
+        if status.completed_run == run {
+            let taken_at = status.last_success.map(|it| it.min(at));
+            self.backed_up_at = self.backed_up_at.max(taken_at);
+        }
+    }
+
+    pub(super) fn record_volume_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        run: u64,
+        outcome: BackupOutcome,
+    ) {
+        self.edit_protection(name, |record| record.backup.record(at, run, outcome));
+        self.mark_source_assignment(index, name);
+    }
+
+    pub(super) fn record_repository(
+        &mut self,
+        index: u64,
+        destination: &str,
+        version: u64,
+        name: &str,
+        error: Option<String>,
+    ) {
+        let stored = self.destination(destination);
+        if stored.is_none_or(|it| it.meta.version != version) {
+            return;
+        }
+        self.edit_protection(name, |record| {
+            if record.destination.as_deref() != Some(destination) {
+                return;
+            }
+            match (error, record.backup.run) {
+                (Some(error), Some(run)) => record.backup.record_failure(run.id, error),
+                (Some(error), None) => record.backup.error = Some(error),
+                (None, Some(_)) => record.prepared_version = Some(version),
+                (None, None) => {
+                    record.prepared_version = Some(version);
+                    record.backup.error = None;
+                }
+            }
+        });
+        self.mark_source_assignment(index, name);
+    }
+
+    pub(super) fn mark_source_assignment(&mut self, index: u64, name: &str) {
+        if let Some(node) = self.volume_node(name) {
+            self.touched.mark_assignment(node, index);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Creates, updates and removes backup destinations.
+
+use std::sync::Arc;
+
+use swarmr_spec::Timestamp;
+use swarmr_spec::protection::{DestinationSpec, validate_destination_name};
+
+use crate::State;
+use crate::apply::not_found;
+use crate::objects::meta::Meta;
+use crate::objects::protection::{BackupStatus, Destination};
+use crate::objects::rejected::{Kind, Rejected};
+
+/// Maximum number of destinations in a cluster.
+const DESTINATIONS_MAX: usize = 32;
+
+impl State {
+    pub(super) fn create_destination(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: String,
+        spec: DestinationSpec,
+    ) -> Result<(), Rejected> {
+        validate_destination_name(&name).map_err(|error| invalid(&error))?;
+        spec.validate().map_err(|error| invalid(&error))?;
+        if self.destinations.contains_key(&name) {
+            let kind = Kind::Destination;
+            return Err(Rejected::NameTaken { kind, name });
+        }
+        // The retention of each would remove the other's backups.
+        if let Some(other) = self
+            .destinations()
+            .find(|it| it.spec.location == spec.location)
+        {
+            let problem = format!("destination {} already has this location", other.name);
+            return Err(Rejected::Conflict { problem });
+        }
+        if self.destinations.len() >= DESTINATIONS_MAX {
+            let problem =
+                format!("a cluster has at most {DESTINATIONS_MAX} destinations; remove one first");
+            return Err(Rejected::Conflict { problem });
+        }
+        let mut cluster_backup = BackupStatus::default();
+        cluster_backup.start(index, at, false);
+        let destination = Destination {
+            name: name.clone(),
+            meta: Meta::new(index, at),
+            spec,
+            cluster_backup,
+        };
+        self.destinations.insert(name, Arc::new(destination));
+        Ok(())
+    }
+
+    pub(super) fn update_destination(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        spec: DestinationSpec,
+    ) -> Result<(), Rejected> {
+        spec.validate().map_err(|error| invalid(&error))?;
+        let stored = self.destinations.get_mut(name);
+        let stored = stored.ok_or_else(|| not_found(Kind::Destination, &name))?;
+        if stored.spec.location != spec.location {
+            return Err(invalid(
+                &"its location cannot change; create another destination",
+            ));
+        }
+        let destination = Arc::make_mut(stored);
+        destination.spec = spec;
+        destination.meta.write(index, at);
+        self.touched.mark_all_assignments(index);
+        Ok(())
+    }
+
+    pub(super) fn remove_destination(&mut self, index: u64, name: &str) -> Result<(), Rejected> {
+        if self.destination(name).is_none() {
+            return Err(not_found(Kind::Destination, &name));
+        }
+        if let Some(by) = self.destination_user(name) {
+            return Err(Rejected::InUse {
+                kind: Kind::Destination,
+                name: name.to_owned(),
+                by,
+            });
+        }
+        self.destinations.remove(name);
+        let records = self.protections();
+        let former = records.filter(|it| it.destination.as_deref() == Some(name));
+        for volume in former.map(|it| it.name.clone()).collect::<Vec<_>>() {
+            self.set_backup_destination(index, &volume, None);
+        }
+        Ok(())
+    }
+
+    /// Describes a policy that sends backups to a destination.
+    fn destination_user(&self, name: &str) -> Option<String> {
+        let policy = self.cluster().and_then(|it| it.spec.backup_policy());
+        if policy.is_some_and(|it| it.destination == name) {
+            return Some("the cluster's backup policy".to_owned());
+        }
+        let volume = self.protections().find(|record| {
+            let policy = self.backup_policy(&record.name);
+            policy.is_some_and(|it| it.destination == name)
+        })?;
+        Some(format!("the backup policy of volume {}", volume.name))
+    }
+}
+
+fn invalid(problem: &impl ToString) -> Rejected {
+    Rejected::Invalid {
+        field: "destination".to_owned(),
+        problem: problem.to_string(),
+    }
+}

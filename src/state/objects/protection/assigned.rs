@@ -1,0 +1,248 @@
+//! The replicas and backups that each node is assigned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::{Retention, SnapshotCommand};
+use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
+
+use super::{BackupRun, RepositoryAccess, VolumeProtection};
+use crate::State;
+
+/// One node's part in replicas and backups. Empty below format level 4.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AssignedProtection {
+    /// The groups that this node sends or receives.
+    pub replications: Vec<AssignedReplication>,
+    /// The replicas that this node keeps, in the order of their names. They include those whose source
+    /// is gone, and those that are being promoted. The node deletes all others.
+    pub replicas: Vec<AssignedReplica>,
+    /// The backup runs that are due.
+    pub backups: Vec<AssignedBackup>,
+}
+
+/// The replication of one group to one node. Both nodes are assigned it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedReplication {
+    pub group: SnapshotGroup,
+    /// A round starts at once when it changes, and a round of an earlier epoch is abandoned.
+    pub epoch: u64,
+    /// A snapshot that was received in an earlier epoch is superseded, for example by a restore. It
+    /// must not be reported, but the next round may start from it.
+    pub oldest_valid_epoch: u64,
+    pub source: NodeId,
+    pub source_addr: String,
+    pub target: NodeId,
+    pub every: Nanos,
+    /// A round with a new snapshot starts at once when it changes.
+    pub sync_request: u64,
+    /// The snapshot that the state has recorded, which the target must keep.
+    pub recorded_snapshot: Option<Timestamp>,
+}
+
+/// A replica that a node keeps.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedReplica {
+    pub volume: String,
+    /// The snapshot that the state has recorded, or that is being promoted.
+    pub recorded_snapshot: Option<Timestamp>,
+}
+
+/// The volumes that one snapshot covers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotGroup {
+    /// In order.
+    pub volumes: Vec<String>,
+    pub max_pause: Nanos,
+    /// The current snapshot commands of the services that mount them. Changing one replaces no task,
+    /// so a task's own spec may have another. Only the node that takes the snapshot gets them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub commands: BTreeMap<ServiceId, SnapshotCommand>,
+}
+
+/// A backup run that is due. A group has several if its volumes differ in their runs or policies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedBackup {
+    pub group: SnapshotGroup,
+    pub run: BackupRun,
+    pub retention: Retention,
+    /// One for each volume whose run has not succeeded yet.
+    pub repositories: Vec<RepositoryAccess>,
+}
+
+/// What takes a scan of the cluster to find. Reports do not change it.
+#[derive(Debug, Default)]
+pub(crate) struct ProtectionIndex {
+    /// The protected volumes that each node has, or has a replica of.
+    volumes: BTreeMap<NodeId, Vec<String>>,
+    /// The services that have a snapshot command.
+    services: Vec<ServiceId>,
+}
+
+impl State {
+    pub(crate) fn protection_index(&self) -> ProtectionIndex {
+        let mut index = ProtectionIndex::default();
+        if self.protections.is_empty() {
+            return index;
+        }
+        for record in self.protections() {
+            let holders = record.replicas.keys().copied();
+            for node in BTreeSet::from_iter(holders.chain(self.volume_node(&record.name))) {
+                index
+                    .volumes
+                    .entry(node)
+                    .or_default()
+                    .push(record.name.clone());
+            }
+        }
+        let services = self.services();
+        let with_command = services.filter(|it| it.spec.snapshot_command().is_some());
+        index.services = with_command.map(|it| it.id).collect();
+        index
+    }
+
+    pub(crate) fn assigned_protection(
+        &self,
+        node: NodeId,
+        index: &ProtectionIndex,
+    ) -> AssignedProtection {
+        let mut assigned = AssignedProtection::default();
+        let names = index.volumes.get(&node).into_iter().flatten();
+        for record in names
+            .filter_map(|name| self.protection(name))
+            .map(Arc::as_ref)
+        {
+            assigned
+                .replicas
+                .extend(self.assigned_replica(node, record));
+            let Some(source) = self.snapshot_source(&record.name) else {
+                continue;
+            };
+            let group = |max_pause| {
+                let volumes = record.group();
+                let commands = if source == node {
+                    self.snapshot_commands(&volumes, index)
+                } else {
+                    BTreeMap::new()
+                };
+                SnapshotGroup {
+                    volumes,
+                    max_pause,
+                    commands,
+                }
+            };
+            self.assign_replications(node, record, &group, &mut assigned.replications);
+            if source == node {
+                self.assign_backup(record, &group, &mut assigned.backups);
+            }
+        }
+        assigned
+    }
+
+    fn assigned_replica(&self, node: NodeId, record: &VolumeProtection) -> Option<AssignedReplica> {
+        let binding = self
+            .volume_binding(&record.name)
+            .filter(|it| it.node == node);
+        let recorded_snapshot = match binding {
+            Some(binding) => Some(binding.promoted_snapshot?),
+            None => record.replicas.get(&node)?.snapshot_at,
+        };
+        Some(AssignedReplica {
+            volume: record.name.clone(),
+            recorded_snapshot,
+        })
+    }
+
+    /// Adds the replications of a group in which `node` takes part, if `record` is the group's first.
+    fn assign_replications(
+        &self,
+        node: NodeId,
+        record: &VolumeProtection,
+        group: &dyn Fn(Nanos) -> SnapshotGroup,
+        assigned: &mut Vec<AssignedReplication>,
+    ) -> Option<()> {
+        let name = &record.name;
+        if record.companions.first().is_some_and(|other| other < name) {
+            return None;
+        }
+        let policy = self.replication_policy(name)?;
+        let source = self.node(self.volume_node(name)?)?;
+        let latest = |value: fn(&VolumeProtection) -> u64| {
+            self.group_members(name)
+                .map(value)
+                .max()
+                .unwrap_or_default()
+        };
+        let targets = record.replicas.keys().copied();
+        for target in targets.filter(|target| node == source.id || node == *target) {
+            let snapshots = self
+                .group_members(name)
+                .filter_map(|it| it.snapshot_on(target));
+            assigned.push(AssignedReplication {
+                group: group(policy.max_pause),
+                epoch: self.group_epoch(name),
+                oldest_valid_epoch: latest(|it| it.oldest_valid_epoch),
+                source: source.id,
+                source_addr: source.addr.clone(),
+                target,
+                every: policy.every,
+                sync_request: latest(|it| it.sync_request),
+                recorded_snapshot: snapshots.min(),
+            });
+        }
+        Some(())
+    }
+
+    /// Adds a volume's run if it is due, and its repository is prepared.
+    fn assign_backup(
+        &self,
+        record: &VolumeProtection,
+        group: &dyn Fn(Nanos) -> SnapshotGroup,
+        assigned: &mut Vec<AssignedBackup>,
+    ) -> Option<()> {
+        let run = record.backup.run?;
+        let policy = self.backup_policy(&record.name)?;
+        // The volumes of a run share one snapshot, so it waits for those that are being prepared.
+        let is_awaited = |other: &VolumeProtection| {
+            other.backup.run == Some(run)
+                && other.backup.is_in_progress()
+                && !self.is_prepared(other)
+        };
+        if record.destination.as_ref() != Some(&policy.destination)
+            || !self.is_prepared(record)
+            || self.group_members(&record.name).any(is_awaited)
+        {
+            return None;
+        }
+        let repository = self.repository_access(&policy.destination, &record.name)?;
+        let group = group(policy.max_pause);
+        let same = assigned
+            .iter()
+            .position(|it| it.group == group && it.run == run && it.retention == policy.retention);
+        match same {
+            Some(position) => assigned[position].repositories.push(repository),
+            None => assigned.push(AssignedBackup {
+                group,
+                run,
+                retention: policy.retention,
+                repositories: vec![repository],
+            }),
+        }
+        Some(())
+    }
+
+    fn snapshot_commands(
+        &self,
+        volumes: &[String],
+        index: &ProtectionIndex,
+    ) -> BTreeMap<ServiceId, SnapshotCommand> {
+        let services = index.services.iter().filter_map(|id| self.service(*id));
+        services
+            .filter(|it| volumes.iter().any(|name| it.spec.may_mount_volume(name)))
+            .filter_map(|it| Some((it.id, it.spec.snapshot_command()?.clone())))
+            .collect()
+    }
+}

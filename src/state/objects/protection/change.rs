@@ -1,0 +1,207 @@
+//! The operations on destinations, replicas and backups.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+
+use crate::State;
+
+/// The content of [`crate::Op::ChangeProtection`]. Each request replies with its log index as the
+/// version, which is also the ID of the backup run that it starts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProtectionChange {
+    CreateDestination {
+        name: String,
+        spec: DestinationSpec,
+    },
+    /// Replaces a destination's credentials. Its location cannot change.
+    UpdateDestination {
+        name: String,
+        spec: DestinationSpec,
+    },
+    /// Rejected while a policy names the destination.
+    RemoveDestination {
+        name: String,
+    },
+    /// Replaces both of a volume's own settings.
+    UpdateVolume {
+        name: String,
+        overrides: ProtectionSpec,
+    },
+    /// Promotes the replica on `node`. Rejected if its snapshot is older than `snapshot_at`.
+    Failover {
+        name: String,
+        node: NodeId,
+        snapshot_at: Timestamp,
+        force: bool,
+    },
+    RequestSync {
+        name: String,
+    },
+    /// Starts a run for the volume, and for the others of its group that have the same policy.
+    RequestBackup {
+        name: String,
+        verify: bool,
+    },
+    RequestClusterBackup {
+        destination: String,
+        verify: bool,
+    },
+    /// The leader's report on its attempt to prepare a volume's repository.
+    RepositoryPrepared {
+        destination: String,
+        destination_version: u64,
+        volume: String,
+        error: Option<String>,
+    },
+    /// The leader's report on its attempt to back up the cluster's state.
+    ReportClusterBackup {
+        destination: String,
+        run: u64,
+        outcome: BackupOutcome,
+    },
+    /// A node's report. It is ignored unless the node has that role for the volume.
+    Report {
+        node: NodeId,
+        report: ProtectionReport,
+    },
+    /// Records that `node` has finished a restore or an undelete. A snapshot that was taken since the
+    /// request was recorded may still have the previous content.
+    ContentReplaced {
+        name: String,
+        node: NodeId,
+    },
+    /// The planner's changes. Each is skipped if it is stale.
+    Plan(Vec<PlannedProtection>),
+}
+
+/// A node's report on a replica or a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProtectionReport {
+    /// What the holder of a replica has on its disk after a round.
+    Replica {
+        /// The assigned group.
+        volumes: Vec<String>,
+        /// The assigned epoch.
+        epoch: u64,
+        /// The newest snapshot that covers the whole group and is not superseded; see
+        /// [`super::AssignedReplication::oldest_valid_epoch`].
+        snapshot_at: Option<Timestamp>,
+        error: Option<String>,
+        bytes_sent: u64,
+        pause: Nanos,
+        /// The assigned `sync_request` when the round began, or 0 if no round has ended.
+        sync_request: u64,
+    },
+    Backup {
+        volume: String,
+        run: u64,
+        outcome: BackupOutcome,
+    },
+}
+
+/// The result of one attempt at a backup run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupOutcome {
+    Succeeded {
+        snapshot_at: Timestamp,
+        verified: bool,
+        warning: Option<String>,
+    },
+    /// The run stays due, and the node that performs it retries with a growing delay.
+    Failed { error: String },
+}
+
+/// An edit by the planner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PlannedProtection {
+    /// Records the settings and the group that a volume's mounts or its claim declare.
+    Declare {
+        volume: String,
+        declared: ProtectionSpec,
+        declarers: BTreeSet<String>,
+        companions: Vec<String>,
+    },
+    /// Removes the record of a volume that no longer exists.
+    Forget {
+        volume: String,
+    },
+    /// Sets the nodes that hold replicas of a volume. Skipped if its epoch has changed.
+    SetReplicas {
+        volume: String,
+        epoch: u64,
+        nodes: BTreeSet<NodeId>,
+        /// Those of `nodes` that are kept only until their successors have a snapshot.
+        retiring: BTreeSet<NodeId>,
+    },
+    SetProblem {
+        volume: String,
+        problem: Option<String>,
+    },
+    StartBackup {
+        volume: String,
+        verify: bool,
+    },
+    /// Withdraws the run of a volume that is no longer backed up.
+    CancelBackup {
+        volume: String,
+    },
+    StartClusterBackup {
+        destination: String,
+        verify: bool,
+    },
+    /// Skipped unless [`crate::State::automatic_failover`] allows it.
+    Failover {
+        volume: String,
+    },
+}
+
+impl ProtectionChange {
+    /// Returns the volume that a client's request is about.
+    pub fn requested_volume(&self) -> Option<&str> {
+        match self {
+            Self::UpdateVolume { name, .. }
+            | Self::Failover { name, .. }
+            | Self::RequestSync { name }
+            | Self::ContentReplaced { name, .. }
+            | Self::RequestBackup { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Returns whether only the leader proposes it.
+    pub const fn is_internal(&self) -> bool {
+        matches!(
+            self,
+            Self::RepositoryPrepared { .. }
+                | Self::ReportClusterBackup { .. }
+                | Self::Report { .. }
+                | Self::Plan(_)
+        )
+    }
+}
+
+impl State {
+    /// Returns whether `node` holds the replica or performs the backup that its report is about, and
+    /// the report is not stale.
+    pub fn accepts_report(&self, node: NodeId, report: &ProtectionReport) -> bool {
+        match report {
+            ProtectionReport::Replica { volumes, epoch, .. } => {
+                let record = volumes.first().and_then(|name| self.protection(name));
+                record.is_some_and(|record| {
+                    record.replicas.contains_key(&node)
+                        && record.group() == *volumes
+                        && self.group_epoch(&record.name) == *epoch
+                })
+            }
+            ProtectionReport::Backup { volume, run, .. } => {
+                self.volume_node(volume) == Some(node)
+                    && self
+                        .protection(volume)
+                        .is_some_and(|it| it.backup.awaits(*run))
+            }
+        }
+    }
+}

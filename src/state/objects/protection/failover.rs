@@ -1,0 +1,80 @@
+//! The choice of the replica that a failover promotes, and of the volumes that need a backup instead.
+
+use std::cmp::Reverse;
+
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+
+use super::VolumeProtection;
+use crate::State;
+use crate::objects::node::NodeState;
+
+/// What a failover would do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailoverPlan {
+    pub volumes: Vec<String>,
+    pub from: NodeId,
+    pub to: NodeId,
+    /// Writes after this time are lost.
+    pub snapshot_at: Timestamp,
+}
+
+impl VolumeProtection {
+    /// Returns the time of the snapshot that `node` could promote.
+    pub fn snapshot_on(&self, node: NodeId) -> Option<Timestamp> {
+        self.replicas.get(&node)?.snapshot_at
+    }
+
+    /// Returns the nodes that could promote a snapshot, the one with the newest first.
+    pub(crate) fn holders(&self) -> Vec<NodeId> {
+        let nodes = self.replicas.keys().copied();
+        let mut holders: Vec<NodeId> = nodes.filter(|it| self.snapshot_on(*it).is_some()).collect();
+        holders.sort_by_key(|node| Reverse(self.snapshot_on(*node)));
+        holders
+    }
+}
+
+impl State {
+    /// Returns whether a volume's node is working and has its data, so that a move loses nothing.
+    pub(crate) fn is_volume_available(&self, name: &str) -> bool {
+        let node = self.volume_node(name).and_then(|id| self.node(id));
+        node.is_some_and(|it| it.status.state == NodeState::Ready && !it.is_engine_down())
+            && !self.is_volume_missing(name)
+    }
+
+    /// Returns how much time a failover loses: from its snapshot until its node stopped responding,
+    /// or else until `now`.
+    pub(crate) fn lost_time(&self, plan: &FailoverPlan, now: Timestamp) -> Nanos {
+        let silent = self.node(plan.from).filter(|node| !node.responds());
+        let until = silent.map_or(now, |node| node.silent_since());
+        (until - plan.snapshot_at).max(Nanos::ZERO)
+    }
+
+    /// Returns whether a volume may have a backup. A restored state may be older than the first
+    /// one, so a run that was requested counts.
+    pub(crate) fn may_have_backup(&self, name: &str) -> bool {
+        self.protection(name)
+            .is_some_and(|it| it.destination.is_some())
+    }
+
+    /// Returns whether the node of a bound volume was removed, or has lost it.
+    pub fn is_volume_lost(&self, name: &str) -> bool {
+        self.volume_node(name).is_some_and(|id| {
+            self.node(id).is_none_or(|node| node.status.has_left()) || self.is_volume_missing(name)
+        })
+    }
+
+    /// Returns whether `node` has a volume of this name that was never a copy of the bound one.
+    pub fn has_unrelated_volume(&self, name: &str, node: NodeId) -> bool {
+        self.volume_node(name) != Some(node)
+            && self.reported_copy(name, node).is_some()
+            && !self.is_outdated_copy(name, node)
+    }
+
+    /// Returns whether a failover has taken a volume away from `node`, and it has not returned.
+    pub fn has_failed_over_from(&self, name: &str, node: NodeId) -> bool {
+        let record = self.protection(name);
+        record.is_some_and(|it| it.last_failover.is_some())
+            && self.is_outdated_copy(name, node)
+            && self.volume_node(name).is_some()
+    }
+}

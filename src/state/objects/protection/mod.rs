@@ -1,0 +1,205 @@
+//! Replicas and backups of bound volumes, and the destinations that backups are sent to.
+//!
+//! A group is the bound volumes that tasks mount together. A snapshot covers a whole group, so its
+//! volumes are replicated and failed over together.
+
+mod assigned;
+mod change;
+mod declared;
+mod failover;
+mod policy;
+mod repository;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+
+use super::meta::Meta;
+use crate::State;
+
+pub(crate) use assigned::ProtectionIndex;
+pub use assigned::{
+    AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, SnapshotGroup,
+};
+pub use change::{BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport};
+pub use declared::DeclaredVolume;
+pub use failover::FailoverPlan;
+pub use repository::{RepositoryAccess, UnpreparedRepository};
+
+/// A place outside the cluster that stores backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    pub name: String,
+    /// Its version changes only with `spec`.
+    pub meta: Meta,
+    pub spec: DestinationSpec,
+    /// The backups of the cluster's state.
+    pub cluster_backup: BackupStatus,
+}
+
+/// The settings, replicas and backups of one volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeProtection {
+    pub name: String,
+    /// The settings from `volume update`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overrides: ProtectionSpec,
+    /// The settings of the volume's mounts or its claim. They are kept while it has neither.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declared: ProtectionSpec,
+    /// The services or the claim that `declared` comes from.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declarers: BTreeSet<String>,
+    /// The other volumes of its group, in order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub companions: Vec<String>,
+    /// The log index at which the bound copy last changed its node or its content. Reports of
+    /// another epoch are ignored.
+    pub epoch: u64,
+    /// The epoch that began when the content was last replaced. Older snapshots are superseded.
+    pub oldest_valid_epoch: u64,
+    /// The log index of the last `volume sync`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sync_request: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub replicas: BTreeMap<NodeId, Replica>,
+    /// Why a policy cannot take effect, for example because no node can hold a replica.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problem: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup: BackupStatus,
+    /// The destination that `backup` is about. It is kept when backups are turned off.
+    #[serde(skip_serializing_if = "is_default")]
+    pub destination: Option<String>,
+    /// The version of that destination for which the leader has prepared the repository.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prepared_version: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_failover: Option<Failover>,
+}
+
+/// A recent snapshot of a volume on another node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Replica {
+    /// When its node was chosen, or its snapshot was superseded.
+    pub since: Timestamp,
+    /// The time of the snapshot that can be promoted, by the clock of the node that took it.
+    pub snapshot_at: Option<Timestamp>,
+    /// The error of the last round, if that failed.
+    pub error: Option<String>,
+    /// When its node last reported a round.
+    pub reported_at: Option<Timestamp>,
+    /// The bytes sent in the last successful round.
+    pub bytes_sent: u64,
+    /// How long the containers were paused for the snapshot.
+    pub pause: Nanos,
+    /// The last `volume sync` that a round has completed.
+    pub completed_sync: u64,
+    /// The last `volume sync` for which a round has failed.
+    pub failed_sync: u64,
+    /// Whether it is kept only until its successor has a snapshot.
+    pub is_retiring: bool,
+}
+
+/// The progress of the backups of a volume or of the cluster's state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupStatus {
+    /// The run that is due. It stays due until it succeeds, or a later one replaces it.
+    pub run: Option<BackupRun>,
+    /// When the first run was requested.
+    pub since: Option<Timestamp>,
+    /// When the latest run was requested. The schedule continues from here.
+    pub last_requested: Option<Timestamp>,
+    /// The ID of the first run. Earlier ones were cancelled, or went to another destination.
+    pub first_run: u64,
+    /// The ID of the last run that succeeded.
+    pub completed_run: u64,
+    /// The time of the snapshot in the last successful backup.
+    pub last_success: Option<Timestamp>,
+    pub last_verified: Option<Timestamp>,
+    /// The error of the last attempt, if that failed.
+    pub error: Option<String>,
+    /// What was wrong with the last successful backup, without making it fail.
+    pub warning: Option<String>,
+    /// The ID of the last run of which an attempt failed.
+    pub failed_run: u64,
+    /// The number of attempts that have failed since the last success.
+    pub failures: u32,
+}
+
+/// A request for one backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRun {
+    /// The log index of the request. Runs of different volumes can have the same ID.
+    pub id: u64,
+    pub requested_at: Timestamp,
+    /// Whether the repository is checked afterwards.
+    pub verify: bool,
+}
+
+/// The promotion of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    pub from: NodeId,
+    pub to: NodeId,
+    /// Writes after this time were lost.
+    pub snapshot_at: Timestamp,
+    pub at: Timestamp,
+    pub is_automatic: bool,
+}
+
+impl VolumeProtection {
+    /// Returns the volumes of its group, including itself, in order.
+    pub fn group(&self) -> Vec<String> {
+        let mut group = self.companions.clone();
+        group.push(self.name.clone());
+        group.sort();
+        group
+    }
+
+    /// Returns the time of the newest snapshot that a replica has.
+    pub fn newest_snapshot(&self) -> Option<Timestamp> {
+        self.replicas.values().filter_map(|it| it.snapshot_at).max()
+    }
+}
+
+impl BackupStatus {
+    /// Returns whether a run is due, and no attempt at it has failed.
+    pub fn is_in_progress(&self) -> bool {
+        self.run.is_some_and(|run| run.id > self.failed_run)
+    }
+
+    /// Returns whether `run` is due, or was replaced by the one that is.
+    pub(crate) fn awaits(&self, run: u64) -> bool {
+        run >= self.first_run
+            && run > self.completed_run
+            && self.run.is_some_and(|due| run <= due.id)
+    }
+}
+
+impl State {
+    pub fn destination(&self, name: &str) -> Option<&Arc<Destination>> {
+        self.destinations.get(name)
+    }
+
+    /// Returns all backup destinations, by name.
+    pub fn destinations(&self) -> impl Iterator<Item = &Arc<Destination>> {
+        self.destinations.values()
+    }
+
+    pub fn protection(&self, name: &str) -> Option<&Arc<VolumeProtection>> {
+        self.protections.get(name)
+    }
+
+    /// Returns the volumes that have a setting, a replica or a backup, by name.
+    pub fn protections(&self) -> impl Iterator<Item = &Arc<VolumeProtection>> {
+        self.protections.values()
+    }
+}

@@ -1,0 +1,408 @@
+//! Backup destinations, backup runs, replicas and failover.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::Nanos;
+use swarmr_spec::namespace::{NamespaceRoles, NamespaceSpec};
+use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::secret::SecretPayload;
+
+use super::*;
+use crate::assignment::Stamp;
+use crate::command::NodeObservation;
+use crate::objects::node::NodeState;
+use crate::objects::protection::{
+    AssignedProtection, BackupOutcome, BackupStatus, PlannedProtection, ProtectionChange,
+    ProtectionReport,
+};
+use crate::objects::volume::{BindProgress, CopyRecord, NodeVolume, VolumeAction};
+
+const SNAPSHOT_AT: Timestamp = Timestamp(500);
+
+impl Log {
+    /// Three nodes, and the volume `rows` on node 1 with a replica on node 2 and a backup policy.
+    fn protected() -> Self {
+        let mut log = Self::started();
+        log.worker(2);
+        log.worker(3);
+        log.protect(ProtectionChange::CreateDestination {
+            name: "offsite".to_owned(),
+            spec: destination("password"),
+        });
+        log.act_on_rows(VolumeAction::Bind { node: node(1) });
+        log.list_rows(1, Some(log.current_record()));
+        log.protect(ProtectionChange::UpdateVolume {
+            name: "rows".to_owned(),
+            overrides: ProtectionSpec {
+                replicate: Some("every=1m".parse().unwrap()),
+                backup: Some("to=offsite".parse().unwrap()),
+            },
+        });
+        log.protect(ProtectionChange::Plan(vec![
+            PlannedProtection::SetReplicas {
+                volume: "rows".to_owned(),
+                epoch: log.epoch(),
+                nodes: [node(2)].into(),
+                retiring: BTreeSet::new(),
+            },
+        ]));
+        log.report_replica(2, log.epoch(), SNAPSHOT_AT);
+        log
+    }
+
+    #[track_caller]
+    fn protect(&mut self, change: ProtectionChange) -> u64 {
+        match self.apply(Op::ChangeProtection(Box::new(change))) {
+            Reply::Written { version } => version,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[track_caller]
+    fn protection_error(&mut self, change: ProtectionChange) -> String {
+        match self.apply(Op::ChangeProtection(Box::new(change))) {
+            Reply::Rejected(rejected) => rejected.to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn act_on_rows(&mut self, action: VolumeAction) -> Reply {
+        let name = "rows".to_owned();
+        self.apply(Op::ChangeVolume { name, action })
+    }
+
+    fn current_record(&self) -> CopyRecord {
+        let bound_at = self.state.volume_binding("rows").unwrap().since;
+        CopyRecord::Current { bound_at }
+    }
+
+    /// Reports a node's copy of `rows`, or that it has none.
+    fn list_rows(&mut self, id: u128, record: Option<CopyRecord>) {
+        let copy = record.map(|record| NodeVolume {
+            name: "rows".to_owned(),
+            record: Some(record),
+            identity: Some(7),
+            ..NodeVolume::default()
+        });
+        let mut description = self.state.node(node(id)).unwrap().description.clone();
+        description.volumes = Some(copy.into_iter().collect());
+        self.apply(Op::ObserveNodes(vec![NodeObservation {
+            node: node(id),
+            state: None,
+            description: Some(description),
+            addr: None,
+        }]));
+    }
+
+    fn epoch(&self) -> u64 {
+        self.state.protection("rows").unwrap().epoch
+    }
+
+    fn report_replica(&mut self, id: u128, epoch: u64, snapshot_at: Timestamp) {
+        let report = ProtectionReport::Replica {
+            volumes: vec!["rows".to_owned()],
+            epoch,
+            snapshot_at: Some(snapshot_at),
+            error: None,
+            bytes_sent: 1,
+            pause: Nanos::ZERO,
+            sync_request: 0,
+        };
+        self.protect(ProtectionChange::Report {
+            node: node(id),
+            report,
+        });
+    }
+
+    fn newest_snapshot(&self) -> Option<Timestamp> {
+        self.state.protection("rows").unwrap().newest_snapshot()
+    }
+
+    fn request_backup(&mut self) -> u64 {
+        self.protect(ProtectionChange::RequestBackup {
+            name: "rows".to_owned(),
+            verify: false,
+        })
+    }
+
+    fn prepare_repositories(&mut self) {
+        for repository in self.state.unprepared_repositories() {
+            self.protect(ProtectionChange::RepositoryPrepared {
+                destination: repository.destination,
+                destination_version: repository.destination_version,
+                volume: repository.volume,
+                error: None,
+            });
+        }
+    }
+
+    fn report_backup(&mut self, id: u128, run: u64, outcome: BackupOutcome) {
+        let volume = "rows".to_owned();
+        let report = ProtectionReport::Backup {
+            volume,
+            run,
+            outcome,
+        };
+        self.protect(ProtectionChange::Report {
+            node: node(id),
+            report,
+        });
+    }
+
+    fn backup_status(&self) -> &BackupStatus {
+        &self.state.protection("rows").unwrap().backup
+    }
+
+    fn protection_of(&self, id: u128) -> AssignedProtection {
+        let assignment = self
+            .state
+            .assignment(node(id), Stamp::default(), &BTreeSet::new());
+        assignment.unwrap().protection
+    }
+}
+
+fn destination(password: &'static str) -> DestinationSpec {
+    DestinationSpec::new("/backups".parse().unwrap(), SecretPayload::new(password))
+}
+
+fn failover(force: bool) -> ProtectionChange {
+    ProtectionChange::Failover {
+        name: "rows".to_owned(),
+        node: node(2),
+        snapshot_at: SNAPSHOT_AT,
+        force,
+    }
+}
+
+const fn success() -> BackupOutcome {
+    BackupOutcome::Succeeded {
+        snapshot_at: SNAPSHOT_AT,
+        verified: false,
+        warning: None,
+    }
+}
+
+#[test]
+fn only_the_holder_reports_a_replica_and_only_in_the_current_epoch() {
+    let mut log = Log::protected();
+    log.report_replica(3, log.epoch(), Timestamp(600));
+    log.report_replica(2, log.epoch() - 1, Timestamp(600));
+    assert_eq!(log.newest_snapshot(), Some(SNAPSHOT_AT));
+    assert_eq!(log.protection_of(3), AssignedProtection::default());
+}
+
+#[test]
+fn a_replica_report_changes_only_the_assignments_of_its_two_nodes() {
+    let mut log = Log::protected();
+    let before = log.state.index();
+    log.report_replica(2, log.epoch(), Timestamp(600));
+    let touched = log.state.touched();
+    assert!(touched.assignments() <= before);
+    let nodes: BTreeSet<NodeId> = touched.single_assignments_since(before).unwrap().collect();
+    assert_eq!(nodes, BTreeSet::from([node(1), node(2)]));
+    let assigned = log.protection_of(2);
+    assert_eq!(
+        assigned.replications[0].recorded_snapshot,
+        Some(Timestamp(600))
+    );
+    assert_eq!(assigned.replicas[0].recorded_snapshot, Some(Timestamp(600)));
+}
+
+#[test]
+fn replaced_content_supersedes_replicas() {
+    for action in [
+        VolumeAction::Restore { node: node(1) },
+        VolumeAction::Undelete { node: node(1) },
+        VolumeAction::Bind { node: node(3) },
+        VolumeAction::Release,
+    ] {
+        let mut log = Log::protected();
+        let epoch = log.epoch();
+        log.act_on_rows(action);
+        log.report_replica(2, epoch, SNAPSHOT_AT);
+        assert_eq!(log.newest_snapshot(), None, "{action:?}");
+        assert!(log.state.failover_plan("rows", None, true).is_err());
+    }
+    let mut log = Log::protected();
+    log.act_on_rows(VolumeAction::Restore { node: node(3) });
+    assert_eq!(
+        log.newest_snapshot(),
+        Some(SNAPSHOT_AT),
+        "tasks do not use that copy"
+    );
+}
+
+#[test]
+fn a_failover_is_pending_until_the_target_reports_the_promoted_copy() {
+    let mut log = Log::protected();
+    log.list_rows(2, Some(CopyRecord::Moved));
+    let error = log.protection_error(failover(false));
+    assert!(
+        error.contains("node n1 is ready and has its data"),
+        "{error}"
+    );
+    log.observe(1, NodeState::Down);
+    log.protect(failover(false));
+    assert!(log.state.is_outdated_copy("rows", node(1)));
+
+    // The old copy disappears first. The replica must outlive that.
+    log.list_rows(2, None);
+    let binding = log.state.volume_binding("rows").unwrap();
+    assert_eq!(binding.node, node(2));
+    assert_eq!(binding.identity, Some(7));
+    assert_eq!(binding.promoted_snapshot, Some(SNAPSHOT_AT));
+    assert_eq!(log.state.bound_copy_problem("rows"), None);
+    assert_eq!(
+        log.protection_of(2).replicas[0].recorded_snapshot,
+        Some(SNAPSHOT_AT)
+    );
+    let restored = log.act_on_rows(VolumeAction::Restore { node: node(2) });
+    assert!(matches!(restored, Reply::Rejected(_)), "{restored:?}");
+
+    log.list_rows(2, Some(log.current_record()));
+    let binding = log.state.volume_binding("rows").unwrap();
+    assert_eq!(binding.promoted_snapshot, None);
+    assert_eq!(binding.progress, BindProgress::Listed);
+    assert_eq!(log.protection_of(2), AssignedProtection::default());
+}
+
+#[test]
+fn a_restored_state_does_not_promote_over_a_later_copy() {
+    let mut log = Log::protected();
+    let index = log.state.index();
+    let recovery = crate::command::Recovery {
+        node: add_node(3, Role::Manager),
+        raft_id: 9,
+    };
+    log.apply(Op::Recover(Box::new(recovery)));
+    log.observe(1, NodeState::Down);
+    assert!(log.state.failover_plan("rows", None, false).is_ok());
+    log.list_rows(
+        2,
+        Some(CopyRecord::Current {
+            bound_at: index + 50,
+        }),
+    );
+    let error = log.protection_error(failover(true));
+    assert!(error.contains("swarmr volume bind rows n2"), "{error}");
+    assert!(log.protection_of(2).replications.is_empty());
+}
+
+#[test]
+fn a_move_prefers_the_node_with_a_replica() {
+    let mut log = Log::protected();
+    let bind = VolumeAction::Bind { node: node(2) };
+    log.apply(Op::ChangeVolume {
+        name: "other".to_owned(),
+        action: bind,
+    });
+    assert_eq!(log.state.move_targets("rows").unwrap(), [node(2), node(3)]);
+}
+
+#[test]
+fn a_node_gets_only_the_derived_password_and_only_while_a_run_is_due() {
+    let mut log = Log::protected();
+    let run = log.request_backup();
+    assert!(
+        log.protection_of(1).backups.is_empty(),
+        "it is not prepared"
+    );
+    log.prepare_repositories();
+    let backups = log.protection_of(1).backups;
+    assert_eq!(backups[0].run.id, run);
+    let password = &backups[0].repositories[0].spec.password;
+    assert_eq!(
+        password,
+        &SecretPayload::new("h0ZCFH-KBzzg3EzTVyPYFZD0jr7oXjLKoMRs6SCRuI4")
+    );
+    assert!(log.protection_of(2).backups.is_empty());
+    log.report_backup(1, run, success());
+    assert!(log.protection_of(1).backups.is_empty());
+}
+
+#[test]
+fn a_run_stays_due_until_its_own_success() {
+    let mut log = Log::protected();
+    let first = log.request_backup();
+    let second = log.request_backup();
+    log.report_backup(2, second, success());
+    assert_eq!(
+        log.backup_status().completed_run,
+        0,
+        "another node's report"
+    );
+    log.report_backup(1, first, success());
+    assert_eq!(log.backup_status().completed_run, first);
+    let error = "unreachable".to_owned();
+    log.report_backup(1, second, BackupOutcome::Failed { error });
+    let status = log.backup_status();
+    assert_eq!(status.run.map(|it| it.id), Some(second));
+    assert_eq!(status.failed_run, second);
+    log.report_backup(1, second, success());
+    assert_eq!(log.backup_status().run, None);
+    assert_eq!(log.backup_status().error, None);
+}
+
+#[test]
+fn new_credentials_need_the_repositories_to_be_prepared_again() {
+    let mut log = Log::protected();
+    log.request_backup();
+    log.prepare_repositories();
+    assert!(log.state.unprepared_repositories().is_empty());
+    let version = log.protect(ProtectionChange::UpdateDestination {
+        name: "offsite".to_owned(),
+        spec: destination("another"),
+    });
+    assert_eq!(
+        log.state.unprepared_repositories()[0].destination_version,
+        version
+    );
+}
+
+#[test]
+fn a_destination_in_use_cannot_be_removed() {
+    let name = "offsite".to_owned();
+    assert_eq!(
+        Log::protected().protection_error(ProtectionChange::RemoveDestination { name }),
+        "backup destination offsite is in use by the backup policy of volume rows; remove that first"
+    );
+}
+
+#[test]
+fn the_volume_of_a_removed_node_is_lost_and_gets_a_target() {
+    let mut log = Log::protected();
+    log.act_on_rows(VolumeAction::Bind { node: node(3) });
+    log.request_backup();
+    assert!(!log.state.is_volume_lost("rows"));
+    log.apply(Op::RemoveNode {
+        id: node(3),
+        force: true,
+    });
+    log.state = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
+    assert!(log.state.is_volume_lost("rows"));
+    assert_eq!(
+        log.state.restore_target("rows"),
+        Ok(node(2)),
+        "node 1 has an old copy"
+    );
+}
+
+#[test]
+fn a_namespace_sees_no_credential_and_no_other_volume() {
+    let mut log = Log::protected();
+    let spec = NamespaceSpec {
+        name: "shop".to_owned(),
+        ..NamespaceSpec::default()
+    };
+    log.apply(Op::WriteNamespace {
+        version: None,
+        spec: Box::new(spec),
+    });
+    let roles = NamespaceRoles([("shop".to_owned(), ClientRole::Operator)].into());
+    let view = log.state.restricted_to(&roles);
+    assert_eq!(view.protections().count(), 0);
+    let spec = &view.destination("offsite").unwrap().spec;
+    assert!(spec.password.expose().is_empty());
+    assert_eq!(spec.location.to_string(), "");
+}

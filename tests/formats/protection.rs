@@ -1,0 +1,288 @@
+//! Samples of backup destinations, replicas and backup runs, from level 4 on.
+
+use golden::{Form, Group};
+use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
+use swarmr_spec::protection::{DestinationSpec, ProtectionSpec, Retention, SnapshotCommand};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::protection::{
+    AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupOutcome,
+    BackupRun, BackupStatus, Destination, Failover, PlannedProtection, ProtectionChange,
+    ProtectionReport, Replica, RepositoryAccess, SnapshotGroup, VolumeProtection,
+};
+use swarmr_state::objects::volume::NamespaceIdentity;
+use swarmr_state::{Meta, Op};
+
+use super::samples::{WEB, node};
+use super::{check_all_variants, check_sample};
+
+const CHANGES: &str = "state/objects/protection/change.rs";
+const SNAPSHOT_AT: Timestamp = Timestamp(5_000);
+const RUN: BackupRun = BackupRun {
+    id: 9,
+    requested_at: Timestamp(4_000),
+    verify: true,
+};
+
+fn volume() -> String {
+    "rows".to_owned()
+}
+
+fn destination() -> String {
+    "offsite".to_owned()
+}
+
+fn destination_spec() -> DestinationSpec {
+    let location = "s3:https://storage.test/bucket/shop".parse().unwrap();
+    DestinationSpec {
+        access_key_id: Some("id".to_owned()),
+        secret_access_key: Some(SecretPayload::new("key")),
+        ..DestinationSpec::new(location, SecretPayload::new("password"))
+    }
+}
+
+fn settings() -> ProtectionSpec {
+    ProtectionSpec {
+        replicate: Some("every=1m,copies=2,auto-failover=5m".parse().unwrap()),
+        backup: Some("to=offsite,keep-last=3".parse().unwrap()),
+    }
+}
+
+pub(super) fn replica_report() -> ProtectionReport {
+    ProtectionReport::Replica {
+        volumes: vec![volume()],
+        epoch: 7,
+        snapshot_at: Some(SNAPSHOT_AT),
+        error: None,
+        bytes_sent: 100,
+        pause: Nanos::from_millis(50),
+        sync_request: 8,
+    }
+}
+
+pub(super) fn operations() -> Vec<Op> {
+    let change = ProtectionChange::RequestSync { name: volume() };
+    vec![Op::ChangeProtection(Box::new(change))]
+}
+
+fn planned() -> Vec<PlannedProtection> {
+    vec![
+        PlannedProtection::Declare {
+            volume: volume(),
+            declared: settings(),
+            declarers: ["db".to_owned()].into(),
+            companions: vec!["wal".to_owned()],
+        },
+        PlannedProtection::Forget { volume: volume() },
+        PlannedProtection::SetReplicas {
+            volume: volume(),
+            epoch: 7,
+            nodes: [node(2), node(3)].into(),
+            retiring: [node(2)].into(),
+        },
+        PlannedProtection::SetProblem {
+            volume: volume(),
+            problem: Some("a problem".to_owned()),
+        },
+        PlannedProtection::StartBackup {
+            volume: volume(),
+            verify: true,
+        },
+        PlannedProtection::CancelBackup { volume: volume() },
+        PlannedProtection::StartClusterBackup {
+            destination: destination(),
+            verify: true,
+        },
+        PlannedProtection::Failover { volume: volume() },
+    ]
+}
+
+fn changes() -> Vec<ProtectionChange> {
+    vec![
+        ProtectionChange::CreateDestination {
+            name: destination(),
+            spec: destination_spec(),
+        },
+        ProtectionChange::UpdateDestination {
+            name: destination(),
+            spec: destination_spec(),
+        },
+        ProtectionChange::RemoveDestination {
+            name: destination(),
+        },
+        ProtectionChange::UpdateVolume {
+            name: volume(),
+            overrides: settings(),
+        },
+        ProtectionChange::Failover {
+            name: volume(),
+            node: node(2),
+            snapshot_at: SNAPSHOT_AT,
+            force: true,
+        },
+        ProtectionChange::RequestSync { name: volume() },
+        ProtectionChange::RequestBackup {
+            name: volume(),
+            verify: true,
+        },
+        ProtectionChange::RequestClusterBackup {
+            destination: destination(),
+            verify: true,
+        },
+        ProtectionChange::RepositoryPrepared {
+            destination: destination(),
+            destination_version: 3,
+            volume: volume(),
+            error: Some("an error".to_owned()),
+        },
+        ProtectionChange::ReportClusterBackup {
+            destination: destination(),
+            run: 9,
+            outcome: BackupOutcome::Failed {
+                error: "an error".to_owned(),
+            },
+        },
+        ProtectionChange::Report {
+            node: node(2),
+            report: ProtectionReport::Backup {
+                volume: volume(),
+                run: 9,
+                outcome: BackupOutcome::Succeeded {
+                    snapshot_at: SNAPSHOT_AT,
+                    verified: true,
+                    warning: Some("a warning".to_owned()),
+                },
+            },
+        },
+        ProtectionChange::ContentReplaced {
+            name: volume(),
+            node: node(1),
+        },
+        ProtectionChange::Plan(Vec::new()),
+    ]
+}
+
+fn status() -> BackupStatus {
+    BackupStatus {
+        run: Some(RUN),
+        last_success: Some(SNAPSHOT_AT),
+        ..BackupStatus::default()
+    }
+}
+
+fn protection() -> VolumeProtection {
+    let replica = Replica {
+        snapshot_at: Some(SNAPSHOT_AT),
+        ..Replica::default()
+    };
+    VolumeProtection {
+        name: volume(),
+        overrides: settings(),
+        declared: settings(),
+        declarers: ["db".to_owned()].into(),
+        companions: vec!["wal".to_owned()],
+        epoch: 7,
+        oldest_valid_epoch: 6,
+        sync_request: 8,
+        replicas: [(node(2), replica)].into(),
+        problem: Some("a problem".to_owned()),
+        backup: status(),
+        destination: Some(destination()),
+        prepared_version: Some(3),
+        last_failover: Some(Failover {
+            from: node(3),
+            to: node(1),
+            snapshot_at: Timestamp(1_000),
+            at: Timestamp(2_000),
+            is_automatic: true,
+        }),
+    }
+}
+
+pub(super) fn repository() -> RepositoryAccess {
+    RepositoryAccess {
+        volume: volume(),
+        destination: destination(),
+        spec: destination_spec(),
+        namespace: NamespaceIdentity {
+            name: "default".to_owned(),
+            created_at: None,
+        },
+    }
+}
+
+fn assigned() -> AssignedProtection {
+    let command = SnapshotCommand {
+        command: vec!["sync".to_owned()],
+        ..SnapshotCommand::default()
+    };
+    let group = SnapshotGroup {
+        volumes: vec![volume()],
+        max_pause: Nanos::from_secs(2),
+        commands: [(WEB, command)].into(),
+    };
+    AssignedProtection {
+        replications: vec![AssignedReplication {
+            group: group.clone(),
+            epoch: 7,
+            oldest_valid_epoch: 6,
+            source: node(1),
+            source_addr: "192.0.2.1:2377".to_owned(),
+            target: node(2),
+            every: Nanos::from_secs(60),
+            sync_request: 8,
+            recorded_snapshot: Some(SNAPSHOT_AT),
+        }],
+        replicas: vec![AssignedReplica {
+            volume: volume(),
+            recorded_snapshot: Some(SNAPSHOT_AT),
+        }],
+        backups: vec![AssignedBackup {
+            group,
+            run: RUN,
+            retention: Retention::DEFAULT,
+            repositories: vec![repository()],
+        }],
+    }
+}
+
+#[test]
+fn protection_formats_are_compatible_with_releases() {
+    let mut group = Group::open("protection", Form::Named);
+    check_all_variants(&mut group, (CHANGES, "ProtectionChange"), &changes());
+    check_all_variants(&mut group, (CHANGES, "PlannedProtection"), &planned());
+    let stored = Destination {
+        name: destination(),
+        meta: Meta::new(3, Timestamp(1_000)),
+        spec: destination_spec(),
+        cluster_backup: status(),
+    };
+    check_sample(&mut group, "destination", &stored);
+    check_sample(&mut group, "volume", &protection());
+    check_sample(&mut group, "assigned", &assigned());
+    let request = ReplicaRequest {
+        volumes: vec![volume()],
+        epoch: 7,
+        sync_request: 8,
+    };
+    check_sample(&mut group, "request", &request);
+    let replicated = ReplicatedVolume {
+        identity: Some(11),
+        ..ReplicatedVolume::default()
+    };
+    let replies = [
+        ReplicaReply::Preparing,
+        ReplicaReply::Accepted(OfferedSnapshot {
+            taken_at: SNAPSHOT_AT,
+            pause: Nanos::from_millis(50),
+            volumes: [(volume(), replicated)].into(),
+        }),
+        ReplicaReply::Refused("a reason".to_owned()),
+    ];
+    check_all_variants(
+        &mut group,
+        ("protocol/replica.rs", "ReplicaReply"),
+        &replies,
+    );
+    group.finish();
+}
