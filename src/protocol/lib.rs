@@ -13,6 +13,7 @@
 //! | `swarmr/engine/1`   | HTTP/1.1 to the node's engine, for the tasks' containers  |
 //! | `swarmr/image/1`    | calls: image lookup and chunks of layers                  |
 //! | `swarmr/volume/1`   | a stream for each round of a volume move                  |
+//! | `swarmr/replica/1`  | a stream for each snapshot that a replica receives        |
 //! | `swarmr/archive/1`  | a stream for each backup or restore of a volume           |
 //! | `swarmr/raft/1`     | Raft, in the wire format of the `raft` crate              |
 
@@ -24,6 +25,7 @@ pub mod image;
 pub mod join;
 pub mod load;
 pub mod logs;
+pub mod replica;
 pub mod session;
 #[doc(hidden)]
 pub mod shared_codecs;
@@ -40,6 +42,7 @@ pub const PATH: &str = "swarmr/path/1";
 pub const ENGINE: &str = "swarmr/engine/1";
 pub const IMAGE: &str = "swarmr/image/1";
 pub const VOLUME: &str = "swarmr/volume/1";
+pub const REPLICA: &str = "swarmr/replica/1";
 pub const ARCHIVE: &str = "swarmr/archive/1";
 pub const RAFT: &str = "swarmr/raft/1";
 

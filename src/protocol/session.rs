@@ -9,6 +9,7 @@ use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp};
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::protection::ProtectionReport;
 use swarmr_state::objects::volume::TransferReport;
 
 /// A message from the agent to the leader.
@@ -46,6 +47,9 @@ pub enum ToManager {
     /// The tasks that this node's proxy has removed as backends, but to which it still has requests in
     /// flight. Replaces the previous list. Sent from level 4.
     RequestsInFlight(BTreeSet<TaskId>),
+    /// The state of a replica that this node holds, or the result of a backup. Sent only for work in
+    /// the node's assignment, and therefore from level 4.
+    Protection(ProtectionReport),
 }
 
 /// A message from the leader to the agent.

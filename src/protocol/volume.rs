@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::TaskId;
+use swarmr_state::objects::protection::RepositoryAccess;
 use swarmr_state::objects::volume::Pass;
 
 /// Maximum number of archive bytes in one message.
@@ -119,6 +120,20 @@ pub enum ArchiveMessage {
     Data(Bytes),
     End,
     Error(ArchiveError),
+    /// Like `Restore`, but the node reads a backup from a repository. It sends `Progress` between its
+    /// two `Ready`, in place of the manager's `Data` and `End`.
+    RestoreBackup {
+        volume: String,
+        repository: Box<RepositoryAccess>,
+        backup: String,
+        stop: bool,
+        force: bool,
+    },
+    /// Bytes restored so far. `total` is 0 if it is unknown.
+    Progress {
+        done: u64,
+        total: u64,
+    },
 }
 
 /// How the containers that use a volume are kept from writing during a backup.

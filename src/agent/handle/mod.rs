@@ -136,6 +136,7 @@ impl Agent {
                 self.volumes
                     .assign_copies(assignment.volume_retention, &assignment.volumes);
                 self.volumes.assign(&assignment.volume_transfers);
+                self.volumes.assign_protection(&assignment.protection);
             }
             let newer = known
                 .as_ref()

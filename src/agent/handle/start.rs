@@ -163,6 +163,7 @@ impl Agent {
             config.state_dir.join("agent"),
             work.stop.clone(),
         ));
+        volumes.connect_snapshots(driver.clone(), assignment.subscribe());
         if let Some(known) = &known {
             volumes.assign_copies(known.volume_retention, &known.volumes);
         }
@@ -215,6 +216,8 @@ impl Agent {
         volumes.fetch_images_with(parts.supervisor.shared.image_fetcher());
         work.tasks
             .spawn_critical(volumes.clone().receive_transfers());
+        work.tasks.spawn_critical(volumes.clone().run_replicas());
+        work.tasks.spawn_critical(volumes.clone().run_backups());
         work.tasks.spawn_critical(volumes.clone().recover());
         work.spawn_until_stopped(monitor::routes::run(
             meter.clone(),

@@ -359,6 +359,7 @@ async fn send_loop(
     let mut calls = config.agent.calls();
     let mut held = config.agent.held_requests();
     let mut transfers = config.agent.volume_service().reports();
+    let mut protection = config.agent.volume_service().protection_reports();
     let mut wake_report_timer = tokio::time::interval(WAKE_REPORT_INTERVAL);
     wake_report_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Also report an assignment that took effect while the opening messages were being sent.
@@ -432,6 +433,7 @@ async fn send_loop(
                 ToManager::Called(config.agent.called())
             }
             report = transfers.next() => ToManager::Transfer(report),
+            attempt = protection.next() => ToManager::Protection(attempt.report),
             _ = heartbeat.tick() => ToManager::Heartbeat,
         };
         if send_message(sender, &message).await.is_none() {

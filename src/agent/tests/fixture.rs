@@ -323,6 +323,7 @@ impl Fixture {
             volume_transfers: Vec::new(),
             volumes: Vec::new(),
             volume_retention: None,
+            protection: Default::default(),
             node_addresses: Vec::new(),
             local_networks: Vec::new(),
             attachments: None,

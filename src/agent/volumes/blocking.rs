@@ -34,6 +34,14 @@ impl Waiter {
         waited.unwrap_or_else(|| Err(cancelled()))
     }
 
+    /// Fails once the work is cancelled.
+    pub(super) fn check(&self) -> io::Result<()> {
+        if self.cancel.is_cancelled() {
+            return Err(cancelled());
+        }
+        Ok(())
+    }
+
     pub(super) fn stream<S>(&self, stream: S) -> BlockingStream<S> {
         BlockingStream {
             stream,

@@ -14,7 +14,7 @@ use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use super::{Volumes, trash};
+use super::{Volumes, replica, trash};
 use crate::backoff::Backoff;
 
 /// Interval between volume listings when no event arrives, in case an event was lost.
@@ -74,7 +74,8 @@ async fn named_volumes(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, Runti
     let mut volumes = runtime.list_volumes().await?;
     // An anonymous volume can be mounted by its generated name too.
     volumes.retain(|volume| !volume.is_anonymous() || exposes_host(volume));
-    volumes.retain(|volume| volume.name != trash::DIRECTORY);
+    volumes
+        .retain(|volume| ![trash::DIRECTORY, replica::DIRECTORY].contains(&volume.name.as_str()));
     volumes.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(volumes)
 }

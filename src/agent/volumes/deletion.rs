@@ -10,7 +10,9 @@ use swarmr_protocol::volume::{DeletionRequest, VolumeUser};
 use swarmr_runtime::{EngineVolume, RuntimeError};
 use swarmr_spec::Nanos;
 use swarmr_state::objects::node::NodeDescription;
-use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason};
+use swarmr_state::objects::volume::{
+    CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity,
+};
 use swarmr_volume::archive::Staged;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -56,8 +58,7 @@ impl Volumes {
 
     async fn remove_volume(&self, name: &str, keep_data: bool) -> Result<(), RuntimeError> {
         self.check_not_moving(name)?;
-        let claim = self.claims.claim(name, Purpose::Write);
-        let _claim = claim?;
+        let _claim = self.claim_for_writing(name).await?;
         self.remove_ended_containers(name).await?;
         let volume = self.runtime.inspect_volume(name).await?;
         let manifest = match &volume {
@@ -192,9 +193,17 @@ impl Volumes {
 
     /// Empties a volume that a move is about to overwrite, and sets its content aside.
     pub(super) async fn clear_outdated(&self, volume: &EngineVolume) -> Result<(), RuntimeError> {
+        let _listing_guard = self.listing.lock().await;
+        self.set_content_aside(volume).await
+    }
+
+    /// Like [`Self::clear_outdated`], for a caller that holds the lock on the listing.
+    pub(super) async fn set_content_aside(
+        &self,
+        volume: &EngineVolume,
+    ) -> Result<(), RuntimeError> {
         let manifest = self.manifest(volume, DeletionReason::Outdated).await;
         let root = volume.mountpoint.clone();
-        let _listing_guard = self.listing.lock().await;
         self.with_trash(move |trash| {
             trash.add(manifest, |data| fs::rename(&root, data))?;
             fs::create_dir(&root)
@@ -204,13 +213,30 @@ impl Volumes {
         Ok(())
     }
 
+    /// Moves the directory of a replica to the trash. Returns `false` if the disk is too full even for
+    /// that, in which case the caller must delete it.
+    pub(super) async fn trash_replica(
+        &self,
+        replica: &EngineVolume,
+        namespace: Option<NamespaceIdentity>,
+    ) -> Result<bool, RuntimeError> {
+        let mut manifest = self.manifest(replica, DeletionReason::Outdated).await;
+        manifest.volume.namespace = namespace;
+        let root = replica.mountpoint.clone();
+        let entry = self
+            .with_trash(move |trash| move_to_trash(trash, manifest, &root))
+            .await?;
+        self.trash_changed();
+        Ok(entry.is_some())
+    }
+
     async fn undelete(&self, id: String, replace: bool) -> Result<(), RuntimeError> {
         let Entry { manifest, .. } = self.find_entry(id.clone()).await?;
         let name = manifest.volume.name.as_str();
         self.check_not_moving(name)?;
+        let _claim = self.claim_for_writing(name).await?;
         // A task that waits for the volume must not start between its creation and the exchange.
-        let claims = [Purpose::Write, Purpose::HoldTasks].map(|it| self.claims.claim(name, it));
-        let _claims: Vec<_> = claims.into_iter().collect::<Result<_, _>>()?;
+        let _hold = self.claims.claim(name, Purpose::HoldTasks)?;
         self.check_unused(name).await?;
 
         let _listing_guard = self.listing.lock().await;

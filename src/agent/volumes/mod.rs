@@ -4,11 +4,15 @@
 //! To move a volume, `receive` on the target node pulls the data from `send` on the source node: in a
 //! live pass while the tasks run, and a final pass after they have stopped. Each pass consists of one
 //! or more rounds of incremental copying.
-//! `archive` serves backups and restores. `records` decides whether a copy may be used or
+//! `snapshot` captures volumes at one instant, for `replica`, which keeps copies on other nodes, and
+//! for `backup`, which uploads them with restic. `reports` passes the results to the session.
+//! `archive` serves tar archives and restores. `records` decides whether a copy may be used or
 //! overwritten, and `claims` keeps conflicting operations apart. The file operations are in the
 //! `volume` crate, which `blocking` connects to async streams.
 
 mod archive;
+mod backup;
+mod backup_restore;
 mod blocking;
 mod catalog;
 mod claims;
@@ -17,7 +21,10 @@ mod deletion;
 mod pause;
 mod receive;
 mod records;
+mod replica;
+mod reports;
 mod send;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod trash;
@@ -34,6 +41,7 @@ use swarmr_protocol::volume::VolumeUser;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::{EngineVolume, Phase, Runtime};
 use swarmr_spec::NodeId;
+use swarmr_state::objects::protection::AssignedProtection;
 use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
 use tokio::sync::{Notify, OnceCell, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -74,7 +82,11 @@ pub struct Volumes {
     transfers: watch::Sender<Vec<AssignedTransfer>>,
     /// The latest status of each volume that this node receives.
     reports: watch::Sender<BTreeMap<String, TransferReport>>,
+    protection_reports: watch::Sender<BTreeMap<reports::Subject, reports::Attempt>>,
     sources: send::Sources,
+    snapshots: snapshot::Snapshots,
+    replicas: replica::Replicas,
+    backups: backup::Backups,
     live_passes: Semaphore,
     claims: Claims,
     assigned: Mutex<AssignedVolumes>,
@@ -120,7 +132,11 @@ impl Volumes {
             pool,
             transfers: watch::Sender::default(),
             reports: watch::Sender::default(),
+            protection_reports: watch::Sender::default(),
             sources: send::Sources::default(),
+            snapshots: snapshot::Snapshots::default(),
+            replicas: replica::Replicas::default(),
+            backups: backup::Backups::default(),
             live_passes: Semaphore::new(LIVE_PASSES),
             claims: Claims::default(),
             assigned: Mutex::default(),
@@ -152,13 +168,12 @@ impl Volumes {
         sources.retain(|key, _| find(transfers, key).is_some());
     }
 
-    /// Returns the transfer reports for a new session with the leader, beginning with the latest
-    /// report of each volume.
-    pub(crate) fn reports(&self) -> TransferReports {
-        TransferReports {
-            latest: self.reports.subscribe(),
-            sent: BTreeMap::new(),
-        }
+    /// Sets the replicas and backups from an assignment that was just received from a leader. Call
+    /// [`Self::assign_copies`] first.
+    pub(crate) fn assign_protection(&self, protection: &AssignedProtection) {
+        self.forget_withdrawn_reports(protection);
+        self.assign_replicas(protection);
+        self.backups.assign(&protection.backups);
     }
 
     /// Unpauses the containers that a previous process left paused. At shutdown, also unpauses
@@ -184,12 +199,17 @@ impl Volumes {
             protected.insert(transfer.volume.clone(), "a move".to_owned());
         }
         protected.extend(self.assigned.lock().owners());
-        if self
-            .directory
-            .get()
-            .is_some_and(|it| it.join(trash::DIRECTORY).exists())
-        {
-            protected.insert(trash::DIRECTORY.to_owned(), "deleted volumes".to_owned());
+        for (name, content) in [
+            (trash::DIRECTORY, "deleted volumes"),
+            (replica::DIRECTORY, "replicas"),
+        ] {
+            if self
+                .directory
+                .get()
+                .is_some_and(|it| it.join(name).exists())
+            {
+                protected.insert(name.to_owned(), content.to_owned());
+            }
         }
         protected
     }
@@ -227,36 +247,6 @@ impl Volumes {
             }),
             None => Ok(()),
         }
-    }
-}
-
-/// The transfer reports that one session has not sent yet.
-#[derive(Debug)]
-pub(crate) struct TransferReports {
-    latest: watch::Receiver<BTreeMap<String, TransferReport>>,
-    sent: BTreeMap<String, TransferReport>,
-}
-
-impl TransferReports {
-    /// Waits for the next unsent report. Cancel safe.
-    pub(crate) async fn next(&mut self) -> TransferReport {
-        loop {
-            if let Some(report) = self.take_unsent() {
-                return report;
-            }
-            if self.latest.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
-    }
-
-    fn take_unsent(&mut self) -> Option<TransferReport> {
-        let latest = self.latest.borrow_and_update();
-        self.sent
-            .retain(|name, sent| latest.get(name) == Some(sent));
-        let (name, report) = latest.iter().find(|it| !self.sent.contains_key(it.0))?;
-        self.sent.insert(name.clone(), report.clone());
-        Some(report.clone())
     }
 }
 

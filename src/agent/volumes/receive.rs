@@ -12,17 +12,17 @@ use swarmr_net::quic::Duplex;
 use swarmr_protocol::VOLUME;
 use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
 use swarmr_runtime::{EngineVolume, RuntimeError};
-use swarmr_state::objects::volume::{Pass, TransferReport, TransferStatus};
+use swarmr_state::objects::volume::{CopyRecord, Pass, TransferReport, TransferStatus};
 use swarmr_volume::Error;
-use swarmr_volume::sync::{Progress, Summary, Target};
+use swarmr_volume::sync::{Mirror, Progress, Summary, Target};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Purpose, TransferKey, Volumes, blocking, data_directory, find};
+use super::{Purpose, TransferKey, Volumes, blocking, data_directory, find, replica};
 use crate::backoff::Backoff;
 
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Deadline for the source node to accept the request for a round of copying. It includes the
 /// source's calls to its engine.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -149,6 +149,13 @@ impl Volumes {
     }
 }
 
+/// The directory that a round writes to.
+struct Destination {
+    root: PathBuf,
+    /// Whether it has data from an earlier round, which may be newer than this node's replica.
+    is_resumed: bool,
+}
+
 /// One pass of one transfer.
 #[derive(Clone)]
 struct PassRunner {
@@ -262,11 +269,26 @@ impl PassRunner {
             .await
             .map_err(|conflict| busy(conflict.to_string()))?;
         let (stream, desired) = self.request().await?;
-        let root = self.prepare(&desired).await?;
+        let Destination { root, is_resumed } = self.prepare(&desired).await?;
+        let replica = if is_resumed {
+            None
+        } else {
+            volumes.replica_tree(name).await
+        };
         let runner = self.clone();
         let summary = blocking::run(move |waiter| {
+            // Locals are dropped first, so the claim ends before the index is unlocked.
+            let _claim = claim;
+            if let Some(replica) = replica {
+                let mut mirror = Mirror::new(rand::random());
+                target.expect_changes();
+                // The round has its own checks for space and for cancellation.
+                if let Err(error) = replica::copy_locally(&mut mirror, &replica, &root, &waiter) {
+                    tracing::warn!(%error, "cannot start a move from this node's replica");
+                }
+            }
             let mut reported = Instant::now();
-            let received = target.receive(&root, waiter.stream(stream), &mut |progress| {
+            target.receive(&root, waiter.stream(stream), &mut |progress| {
                 // This callback runs before every change to a file. Abort if the pass is no longer
                 // assigned, because tasks may start on the volume once the transfer is over.
                 if !runner.is_assigned() || runner.volumes.stop.is_cancelled() {
@@ -279,9 +301,7 @@ impl PassRunner {
                     reported = Instant::now();
                 }
                 Ok(())
-            });
-            drop(claim);
-            received
+            })
         });
         let summary = summary.await?;
         if self.pass == Pass::Final {
@@ -350,7 +370,7 @@ impl PassRunner {
     }
 
     /// Creates the volume unless it exists, marks it as incomplete, and returns its directory.
-    async fn prepare(&self, desired: &EngineVolume) -> Result<PathBuf, Failure> {
+    async fn prepare(&self, desired: &EngineVolume) -> Result<Destination, Failure> {
         // Refuse mount options: with them, the source node could make this node write to any path
         // of its host.
         if !desired.is_plain() {
@@ -364,9 +384,12 @@ impl PassRunner {
         };
         let refused = |reason: String| Failure::Permanent(on_target(reason));
         let root = data_directory(&volume).map_err(|conflict| refused(conflict.to_string()))?;
+        let record = self.volumes.update_record(&volume).await.ok().flatten();
+        let is_resumed = record.is_some_and(|it| it.state == CopyRecord::Partial)
+            && !swarmr_volume::is_empty(&root).unwrap_or(false);
         let begun = self.volumes.begin_overwrite(&volume).await;
         begun.map_err(RuntimeError::from)?;
-        Ok(root)
+        Ok(Destination { root, is_resumed })
     }
 }
 

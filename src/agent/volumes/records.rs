@@ -9,8 +9,8 @@ use std::{fs, io};
 
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_runtime::{EngineVolume, RuntimeError};
-use swarmr_spec::Nanos;
 use swarmr_spec::container::Mount;
+use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::objects::volume::{AssignedVolume, CopyRecord, NodeVolume, StoredRecord};
 use tokio::task::spawn_blocking;
 
@@ -45,6 +45,10 @@ pub(crate) enum CopyError {
         "its copy of volume {0} may hold data that no other copy has, so it is not overwritten"
     )]
     NotDisposable(String),
+    #[error("waiting for the replica of volume {0} to be promoted")]
+    Promoting(String),
+    #[error("cannot promote the replica of volume {volume}: {reason}")]
+    NotPromoted { volume: String, reason: String },
     #[error("cannot use the record {}: {error}", path.display())]
     Record { path: PathBuf, error: io::Error },
     #[error(transparent)]
@@ -74,6 +78,15 @@ impl AssignedVolumes {
         self.by_name
             .values()
             .filter_map(|volume| Some((volume.name.clone(), volume.owner.clone()?)))
+    }
+
+    /// Returns the volumes that have failed over to `node`, and whose promotion the state awaits.
+    pub(super) fn promotions(&self, node: NodeId) -> BTreeMap<String, AssignedVolume> {
+        self.by_name
+            .iter()
+            .filter(|(_, volume)| volume.pending_promotion(node, None).is_some())
+            .map(|(name, volume)| (name.clone(), volume.clone()))
+            .collect()
     }
 }
 
@@ -116,6 +129,7 @@ impl Volumes {
         if self.claims.holds_tasks(&name) {
             return Err(CopyError::Held(name));
         }
+        self.check_promoted(&name).await?;
         let Some(assigned) = self.assigned(&name) else {
             return Ok(());
         };
@@ -261,6 +275,23 @@ impl Volumes {
         } else {
             access(&path, remove).await?;
         }
+        self.report_changed.notify_one();
+        Ok(())
+    }
+
+    /// Replaces the record of a copy that is being promoted.
+    pub(super) async fn write_record(
+        &self,
+        volume: &EngineVolume,
+        state: CopyRecord,
+        identity: Option<u64>,
+    ) -> Result<(), CopyError> {
+        let _recording = self.recording.lock().await;
+        let path = self.record_path(volume).ok_or_else(|| CopyError::Record {
+            path: volume.mountpoint.clone(),
+            error: io::Error::other("the engine does not keep the volume in a `_data` directory"),
+        })?;
+        self.store(&path, state, identity).await?;
         self.report_changed.notify_one();
         Ok(())
     }

@@ -22,7 +22,7 @@ use super::{TransferKey, Volumes, blocking, data_directory, find};
 
 /// Deadline for receiving a request, and then for the requested transfer to appear in this node's
 /// assignment, which may arrive later than the target's.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without streams is closed after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
@@ -50,6 +50,15 @@ impl RoundRequest {
 impl Volumes {
     /// Serves a target node's connection, with one stream for each round of copying.
     pub async fn serve_transfers(self: Arc<Self>, connection: Connection) {
+        self.serve_streams(connection, Self::serve_round).await;
+    }
+
+    /// Runs `serve` for each stream that another node opens, until the connection is closed or idle.
+    pub(super) async fn serve_streams<F: Future<Output = ()> + Send + 'static>(
+        self: Arc<Self>,
+        connection: Connection,
+        serve: fn(Arc<Self>, NodeId, Duplex) -> F,
+    ) {
         let Some(peer) = connection.peer().node_id().and_then(|id| id.parse().ok()) else {
             return connection.close("the peer is not a node");
         };
@@ -59,7 +68,7 @@ impl Volumes {
                 let accepted = timeout(IDLE_MAX, connection.accept_duplex()).await;
                 while rounds.try_join_next().is_some() {}
                 match accepted {
-                    Ok(Ok(stream)) => drop(rounds.spawn(self.clone().serve_round(peer, stream))),
+                    Ok(Ok(stream)) => drop(rounds.spawn(serve(self.clone(), peer, stream))),
                     Ok(Err(_)) => return,
                     Err(_) if rounds.is_empty() => return connection.close("idle"),
                     Err(_) => {}

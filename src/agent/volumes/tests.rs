@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
 use swarmr_net::quic::{Access, Credentials, Endpoint, PoolOptions, Router};
-use swarmr_protocol::VOLUME;
+use swarmr_protocol::{REPLICA, VOLUME};
 use swarmr_runtime::LABEL_TASK;
 use swarmr_runtime::container::{DesiredContainer, Networking};
 use swarmr_runtime::fake::FakeRuntime;
@@ -21,14 +21,14 @@ use super::*;
 use crate::task::pod::record::{Instance, MemberRecord, PodRecord};
 use crate::task::record::TaskRecord;
 
-struct Node {
-    volumes: Arc<Volumes>,
-    engine: FakeRuntime,
-    endpoint: Endpoint,
+pub(super) struct Node {
+    pub(super) volumes: Arc<Volumes>,
+    pub(super) engine: FakeRuntime,
+    pub(super) endpoint: Endpoint,
     directory: tempfile::TempDir,
 }
 
-fn nodes<const COUNT: usize>() -> [Node; COUNT] {
+pub(super) fn nodes<const COUNT: usize>() -> [Node; COUNT] {
     let cluster = ClusterId::from_bits(7).to_string();
     let now = SystemTime::now();
     let ca = Ca::create(&cluster, now).unwrap();
@@ -55,9 +55,14 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
         tokio::spawn(volumes.clone().receive_transfers());
         let serving = volumes.clone();
         let serve = move |connection| serving.clone().serve_transfers(connection);
-        endpoint
-            .serve(Router::new().route(VOLUME, Access::Node, serve))
-            .unwrap();
+        let serving = volumes.clone();
+        let serve_replicas = move |connection| serving.clone().serve_replicas(connection);
+        let router = Router::new().route(VOLUME, Access::Node, serve).route(
+            REPLICA,
+            Access::Node,
+            serve_replicas,
+        );
+        endpoint.serve(router).unwrap();
         Node {
             volumes,
             engine,
@@ -68,7 +73,7 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
 }
 
 impl Node {
-    async fn create(&self, volume: &EngineVolume) -> PathBuf {
+    pub(super) async fn create(&self, volume: &EngineVolume) -> PathBuf {
         self.engine.create_volume(volume).await.unwrap().mountpoint
     }
 
@@ -89,7 +94,7 @@ impl Node {
     }
 
     /// Waits, as a new session would, for a status of the pass whose text contains `expected`.
-    async fn reports(&self, pass: Pass, expected: &str) -> TransferStatus {
+    pub(super) async fn reports(&self, pass: Pass, expected: &str) -> TransferStatus {
         let mut reports = self.volumes.reports();
         let mut seen = Vec::new();
         let waiting = async {
@@ -107,7 +112,7 @@ impl Node {
 }
 
 /// Returns a container that mounts the volume.
-fn container(name: &str) -> DesiredContainer {
+pub(super) fn container(name: &str) -> DesiredContainer {
     DesiredContainer {
         name: name.to_owned(),
         labels: BTreeMap::new(),
@@ -144,7 +149,7 @@ fn transfer(source: &Node, target: &Node, pass: Option<Pass>) -> [AssignedTransf
     }]
 }
 
-fn assign(source: &Node, target: &Node, pass: Option<Pass>) {
+pub(super) fn assign(source: &Node, target: &Node, pass: Option<Pass>) {
     for node in [target, source] {
         node.volumes.assign(&transfer(source, target, pass));
     }
@@ -337,6 +342,7 @@ fn bind(node: &Node, bound: &Node) {
             progress: BindProgress::Listed,
             recovery: None,
             identity: None,
+            promoted_snapshot: None,
         }),
         is_outdated: node.volumes.node != bound.volumes.node,
         stopping_move: None,
@@ -351,7 +357,7 @@ fn bind(node: &Node, bound: &Node) {
         .assign_copies(Some(ClusterSpec::VOLUME_RETENTION), &[volume]);
 }
 
-async fn check_mounts(node: &Node) -> Result<(), String> {
+pub(super) async fn check_mounts(node: &Node) -> Result<(), String> {
     let mounts = container("task").spec.mounts;
     let checked = node.volumes.check_mounts(&mounts).await;
     checked.map_err(|error| error.to_string())

@@ -31,6 +31,7 @@ use swarmr_protocol::status::{
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::protection::FailoverPlan;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 use tokio_util::context::TokioContext;
@@ -370,6 +371,10 @@ impl Control for Daemon {
 
     fn check_move(&self, state: &State, name: &str, to: NodeId) -> Result<(), Rejected> {
         swarmr_plan::check_move(state, name, to, self.cluster_time(state))
+    }
+
+    fn check_failover(&self, state: &State, plan: &FailoverPlan) -> Result<(), Rejected> {
+        swarmr_plan::check_failover(state, plan, self.cluster_time(state))
     }
 
     async fn reach_volumes(&self, node: NodeId) -> Result<Pipe, String> {

@@ -17,7 +17,8 @@ use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
 use swarmr_net::quic::{Access, Connection, Peer, Router, be_measured, serve_calls};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{
-    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
+    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, REPLICA, RETURN, SESSION,
+    VOLUME,
 };
 use swarmr_spec::{NodeId, Role};
 use swarmr_state::encoding::codec;
@@ -98,6 +99,10 @@ impl Node {
             .route(VOLUME, access(VOLUME), {
                 let volumes = self.agent.volume_service().clone();
                 move |connection| volumes.clone().serve_transfers(connection)
+            })
+            .route(REPLICA, access(REPLICA), {
+                let volumes = self.agent.volume_service().clone();
+                move |connection| volumes.clone().serve_replicas(connection)
             })
             .route(ARCHIVE, access(ARCHIVE), {
                 let volumes = self.agent.volume_service().clone();

@@ -143,6 +143,7 @@ fn node(cluster: ClusterId, id: NodeId, endpoint: Endpoint, members: &[ClusterMe
         volume_transfers: Vec::new(),
         volumes: Vec::new(),
         volume_retention: None,
+        protection: Default::default(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

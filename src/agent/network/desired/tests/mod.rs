@@ -165,6 +165,7 @@ pub(crate) fn assignment() -> Assignment {
         volume_transfers: Vec::new(),
         volumes: Vec::new(),
         volume_retention: None,
+        protection: Default::default(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

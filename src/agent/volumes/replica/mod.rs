@@ -1,0 +1,258 @@
+//! Replicas: recent snapshots of a group of volumes, kept on other nodes.
+//!
+//! `pull` on the holder receives each snapshot from `serve` on the volumes' node into a `spare` tree,
+//! and adds it to the `store` as a generation. After a failover, `promote` turns a generation into the volumes.
+//! `retention` retires the generations that are no longer needed.
+
+mod promote;
+mod pull;
+mod retention;
+mod serve;
+mod spare;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_runtime::RuntimeError;
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::protection::{AssignedProtection, AssignedReplication};
+use swarmr_state::objects::volume::AssignedVolume;
+use tokio::sync::{Mutex, Notify, OnceCell, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use self::store::Store;
+use super::Volumes;
+use super::conflict::Conflict;
+use super::records::CopyError;
+use super::snapshot::SnapshotUse;
+use crate::backoff::Backoff;
+
+pub(super) use spare::copy_locally;
+pub(super) use store::DIRECTORY;
+
+const RETRY_MIN: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// Why the holder of a replica cannot update, promote or retire it.
+#[derive(Debug, thiserror::Error)]
+enum ReplicaError {
+    #[error("no connection to the source node: {0}")]
+    Unreachable(String),
+    #[error("on the source node: {0}")]
+    Refused(String),
+    #[error(
+        "the source node offered other volumes than were requested, or some with mount options"
+    )]
+    WrongVolumes,
+    #[error("waiting for other replicas that this node is receiving")]
+    Busy,
+    #[error(transparent)]
+    Transfer(#[from] swarmr_volume::Error),
+    #[error("cannot access the replicas in the engine's data directory: {0}")]
+    Store(#[from] io::Error),
+    #[error("the engine's directory of volumes is unknown; check that the engine is running")]
+    NoDirectory,
+    #[error(
+        "this node does not have the snapshot of {0}: fail over to another node, or restore a backup"
+    )]
+    NoGeneration(Timestamp),
+    #[error(
+        "the cluster's state was restored, and this failover may have finished long ago: select the \
+         copy to use with `swarmr volume bind`, or fail over again"
+    )]
+    RestoredFailover,
+    #[error(
+        "volume {0} was removed or changed during its promotion: fail over to another node, or restore \
+         a backup"
+    )]
+    Disturbed(String),
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
+    #[error(transparent)]
+    Copy(#[from] CopyError),
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+}
+
+/// This node's part in replicas.
+#[derive(Debug, PartialEq, Eq)]
+struct DesiredReplicas {
+    /// The groups that this node sends.
+    outgoing: Vec<AssignedReplication>,
+    /// The groups that this node receives.
+    incoming: Vec<AssignedReplication>,
+    /// The volumes whose replicas are kept, each with the snapshot that the state has recorded.
+    kept: BTreeMap<String, Option<Timestamp>>,
+    /// The volumes that have failed over to this node, until the state has learned of their promotion.
+    promotions: BTreeMap<String, AssignedVolume>,
+}
+
+impl DesiredReplicas {
+    fn receives(&self, volume: &str) -> bool {
+        self.incoming
+            .iter()
+            .flat_map(|it| &it.group.volumes)
+            .any(|name| name == volume)
+    }
+
+    fn sent_volumes(&self) -> BTreeSet<String> {
+        self.outgoing
+            .iter()
+            .flat_map(|it| it.group.volumes.clone())
+            .collect()
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Replicas {
+    /// `None` until a leader has sent an assignment to this process. The assignment on disk is not
+    /// used: it may be older than the replicas, or name a failover that has finished.
+    desired: watch::Sender<Option<Arc<DesiredReplicas>>>,
+    store: OnceCell<Arc<Mutex<Store>>>,
+    holder: pull::Holder,
+    senders: serve::Senders,
+    /// Why the last attempt to promote each volume failed. Set after every attempt.
+    promotion_errors: watch::Sender<BTreeMap<String, String>>,
+    /// Wakes the retention after a round.
+    store_changed: Notify,
+    garbage_added: Notify,
+}
+
+impl Replicas {
+    fn desired(&self) -> Option<Arc<DesiredReplicas>> {
+        self.desired.borrow().clone()
+    }
+}
+
+impl Volumes {
+    pub(super) fn assign_replicas(&self, protection: &AssignedProtection) {
+        // Below format level 4, an assignment does not say which replicas to keep.
+        if self.assigned.lock().retention.is_none() {
+            return;
+        }
+        let replications = protection.replications.iter();
+        let outgoing = replications.clone().filter(|it| it.source == self.node);
+        let incoming = replications.filter(|it| it.target == self.node);
+        let kept = protection.replicas.iter();
+        let desired = DesiredReplicas {
+            outgoing: outgoing.cloned().collect(),
+            incoming: incoming.cloned().collect(),
+            kept: kept
+                .map(|it| (it.volume.clone(), it.recorded_snapshot))
+                .collect(),
+            promotions: self.assigned.lock().promotions(self.node),
+        };
+        self.replicas.holder.retain(&desired);
+        self.replicas.senders.retain(&desired);
+        self.replicas.desired.send_if_modified(|known| {
+            let is_changed = known.as_deref() != Some(&desired);
+            if is_changed {
+                *known = Some(Arc::new(desired));
+            }
+            is_changed
+        });
+    }
+
+    /// Receives, promotes and retires this node's replicas until the agent stops.
+    pub(crate) async fn run_replicas(self: Arc<Self>) {
+        let running = async {
+            tokio::join!(
+                self.pull_replicas(),
+                self.maintain_store(),
+                self.delete_replica_garbage(),
+                self.discard_unsent_snapshots(),
+            )
+        };
+        self.stop.run_until_cancelled(running).await;
+    }
+
+    /// Runs promotions and the retention. They take turns, because both remove trees from generations.
+    async fn maintain_store(&self) {
+        let mut changes = self.replicas.desired.subscribe();
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        loop {
+            let desired = changes.borrow_and_update().clone();
+            let mut is_done = true;
+            if let Some(desired) = desired {
+                is_done = self.promote_all(&desired).await;
+                match self.retire_replicas(&desired).await {
+                    Ok(()) => {}
+                    Err(ReplicaError::NoDirectory) => is_done = false,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot remove old replicas");
+                        is_done = false;
+                    }
+                }
+            }
+            let woken = async {
+                tokio::select! {
+                    _ = changes.changed() => {}
+                    () = self.replicas.store_changed.notified() => {}
+                }
+            };
+            if is_done {
+                backoff.reset();
+                woken.await;
+            } else {
+                let _ = timeout(backoff.pause(), woken).await;
+            }
+        }
+    }
+
+    /// Deletes the local snapshots of volumes that this node no longer replicates.
+    async fn discard_unsent_snapshots(&self) {
+        let mut changes = self.replicas.desired.subscribe();
+        let mut previous = None;
+        loop {
+            let sent = changes
+                .borrow_and_update()
+                .as_ref()
+                .map(|it| it.sent_volumes());
+            if let Some(keep) = sent.as_ref().filter(|_| sent != previous) {
+                self.discard_snapshots(SnapshotUse::Replication, keep).await;
+            }
+            previous = sent;
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns the tree of a volume's newest replica, from which a move to this node can start. It may
+    /// be retired at any time, so a copy of it must be verified.
+    pub(super) async fn replica_tree(&self, volume: &str) -> Option<PathBuf> {
+        let generations = self.with_store(Store::generations).await.ok()?;
+        generations
+            .iter()
+            .find_map(|it| it.trees.get(volume).cloned())
+    }
+
+    /// Runs `work` on a blocking thread, with exclusive access to the store.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, ReplicaError> {
+        let locate = || async {
+            let directory = self.runtime.volumes_directory().await;
+            let directory = directory.ok_or(ReplicaError::NoDirectory)?;
+            let store = on_blocking_thread(move || Ok(Store::locate(&directory))).await?;
+            Ok::<_, ReplicaError>(Arc::new(Mutex::new(store)))
+        };
+        let store = self.replicas.store.get_or_try_init(locate).await?;
+        let store = store.clone().lock_owned().await;
+        Ok(on_blocking_thread(move || work(&store)).await?)
+    }
+}
+
+async fn on_blocking_thread<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await.map_err(io::Error::other)?
+}

@@ -1,0 +1,419 @@
+//! The holder's side of replication. It pulls each group's snapshots on schedule, adds them to the
+//! store, and reports what is on its disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::framing;
+use swarmr_net::in_words;
+use swarmr_net::quic::Duplex;
+use swarmr_protocol::REPLICA;
+use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
+use swarmr_runtime::EngineVolume;
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+use swarmr_state::objects::protection::{AssignedReplication, ProtectionReport};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::spare::{Spare, is_out_of_space};
+use super::store::{Generation, Manifest, SpareTree, Store, promotable};
+use super::{DesiredReplicas, ReplicaError, Volumes};
+use crate::backoff::Backoff;
+use crate::volumes::receive::DIAL_TIMEOUT;
+use crate::volumes::{blocking, data_directory};
+
+/// Maximum number of groups that a node receives concurrently.
+const ROUNDS_MAX: usize = 4;
+/// Deadline for each reply of the source, which sends one while it takes a snapshot too.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay after a failure doubles from the first of these, and never exceeds the interval.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(900);
+/// How long the next round waits for the state to record a snapshot. Until then the previous
+/// generation is kept, so a round needs space for a third tree.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct Holder {
+    /// A round locks the spares of its volumes until its last thread has ended, so a cancelled round
+    /// cannot write to a tree that its successor has verified.
+    spares: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<Spare>>>>,
+    rounds: Semaphore,
+}
+
+impl Default for Holder {
+    fn default() -> Self {
+        Self {
+            spares: parking_lot::Mutex::default(),
+            rounds: Semaphore::new(ROUNDS_MAX),
+        }
+    }
+}
+
+impl Holder {
+    pub(super) fn retain(&self, desired: &DesiredReplicas) {
+        let mut spares = self.spares.lock();
+        spares.retain(|volume, spare| desired.receives(volume) || Arc::strong_count(spare) > 1);
+    }
+
+    async fn lock_spare(&self, volume: &str) -> OwnedMutexGuard<Spare> {
+        let volume = volume.to_owned();
+        let spare = self.spares.lock().entry(volume).or_default().clone();
+        spare.lock_owned().await
+    }
+}
+
+/// The parts of a replication whose change abandons its round and starts another.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct PullKey {
+    volumes: Vec<String>,
+    epoch: u64,
+    source: NodeId,
+}
+
+impl PullKey {
+    fn of(replication: &AssignedReplication) -> Self {
+        Self {
+            volumes: replication.group.volumes.clone(),
+            epoch: replication.epoch,
+            source: replication.source,
+        }
+    }
+
+    fn find<'a>(&self, desired: Option<&'a DesiredReplicas>) -> Option<&'a AssignedReplication> {
+        desired?.incoming.iter().find(|it| {
+            it.group.volumes == self.volumes && it.epoch == self.epoch && it.source == self.source
+        })
+    }
+}
+
+/// One volume in a round.
+struct Receiver {
+    spare: OwnedMutexGuard<Spare>,
+    tree: SpareTree,
+    /// This node's own copy, from before a move or a failover.
+    outdated_copy: Option<PathBuf>,
+}
+
+/// The part of a report that describes a round.
+#[derive(Debug, Default)]
+struct RoundResult {
+    sync_request: u64,
+    error: Option<String>,
+    bytes_sent: u64,
+    pause: Nanos,
+}
+
+impl Volumes {
+    /// Runs each assigned replication whose holder is this node.
+    pub(super) async fn pull_replicas(self: &Arc<Self>) {
+        let mut changes = self.replicas.desired.subscribe();
+        let mut pullers = JoinSet::new();
+        let mut started = BTreeSet::new();
+        loop {
+            let desired = changes.borrow_and_update().clone();
+            for replication in desired.iter().flat_map(|it| &it.incoming) {
+                let key = PullKey::of(replication);
+                if started.insert(key.clone()) {
+                    let volumes = self.clone();
+                    pullers.spawn(Puller { volumes, key }.run());
+                }
+            }
+            tokio::select! {
+                _ = changes.changed() => {}
+                Some(ended) = pullers.join_next() => match ended {
+                    Ok(key) => drop(started.remove(&key)),
+                    Err(error) => tracing::error!(%error, "a replication panicked"),
+                },
+            }
+        }
+    }
+}
+
+/// The replication of one group in one epoch.
+struct Puller {
+    volumes: Arc<Volumes>,
+    key: PullKey,
+}
+
+impl Puller {
+    /// Runs rounds until the replication is withdrawn.
+    async fn run(self) -> PullKey {
+        let mut changes = self.volumes.replicas.desired.subscribe();
+        let withdrawn = async {
+            let is_withdrawn = changes.wait_for(|it| self.key.find(it.as_deref()).is_none());
+            drop(is_withdrawn.await);
+        };
+        tokio::select! {
+            biased;
+            () = withdrawn => {}
+            () = self.repeat_rounds() => {}
+        }
+        self.key
+    }
+
+    fn assigned(&self) -> Option<AssignedReplication> {
+        let desired = self.volumes.replicas.desired();
+        self.key.find(desired.as_deref()).cloned()
+    }
+
+    async fn repeat_rounds(&self) {
+        // The first round can take long. Meanwhile the state must not count on a replica that this
+        // node has lost, or miss one that it received just before a kill.
+        if let Some(replication) = self.assigned()
+            && self.stored_snapshot(&replication).await != replication.recorded_snapshot
+        {
+            self.report(RoundResult::default()).await;
+        }
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        while let Some(replication) = self.assigned() {
+            let began = Instant::now();
+            match self.round(&replication).await {
+                Ok(result) => {
+                    backoff.reset();
+                    let reported = self.report(result).await;
+                    self.wait_until_recorded(reported).await;
+                    self.wait_for_next_round(&replication, began, Duration::MAX)
+                        .await;
+                }
+                Err(error) => {
+                    tracing::warn!(volumes = ?self.key.volumes, %error, "cannot update a replica");
+                    if matches!(&error, ReplicaError::Transfer(error) if is_out_of_space(error)) {
+                        self.discard_spares().await;
+                    }
+                    self.report(RoundResult {
+                        sync_request: replication.sync_request,
+                        error: Some(error.to_string()),
+                        ..RoundResult::default()
+                    })
+                    .await;
+                    self.wait_for_next_round(&replication, Instant::now(), backoff.pause())
+                        .await;
+                }
+            }
+        }
+    }
+
+    async fn wait_until_recorded(&self, snapshot_at: Option<Timestamp>) {
+        let mut changes = self.volumes.replicas.desired.subscribe();
+        let recorded = changes.wait_for(|desired| {
+            let assigned = self.key.find(desired.as_deref());
+            assigned.is_none_or(|it| it.recorded_snapshot == snapshot_at)
+        });
+        let _ = timeout(RECORD_TIMEOUT, recorded).await;
+    }
+
+    /// Waits until the interval or `delay_max` has passed `since`, or a sync is requested.
+    async fn wait_for_next_round(
+        &self,
+        last: &AssignedReplication,
+        since: Instant,
+        delay_max: Duration,
+    ) {
+        let mut changes = self.volumes.replicas.desired.subscribe();
+        while let Some(current) = self.assigned() {
+            if current.sync_request != last.sync_request {
+                return;
+            }
+            tokio::select! {
+                () = sleep_until(since + current.every.to_std().min(delay_max)) => return,
+                _ = changes.changed() => {}
+            }
+        }
+    }
+
+    /// Returns the time of the snapshot that the state may count on.
+    async fn stored_snapshot(&self, replication: &AssignedReplication) -> Option<Timestamp> {
+        match self.volumes.with_store(Store::generations).await {
+            Ok(generations) => reportable_snapshot(&generations, replication),
+            // An engine that is down does not mean that the replica is gone.
+            Err(_) => replication.recorded_snapshot,
+        }
+    }
+
+    /// Reports a round together with the stored snapshot, and returns the time of that.
+    async fn report(&self, result: RoundResult) -> Option<Timestamp> {
+        let snapshot_at = self.stored_snapshot(&self.assigned()?).await;
+        self.volumes.report_protection(ProtectionReport::Replica {
+            volumes: self.key.volumes.clone(),
+            epoch: self.key.epoch,
+            snapshot_at,
+            error: result.error,
+            bytes_sent: result.bytes_sent,
+            pause: result.pause,
+            sync_request: result.sync_request,
+        });
+        snapshot_at
+    }
+
+    /// Gives the space of the spare trees back to a full disk.
+    async fn discard_spares(&self) {
+        let names = self.key.volumes.clone();
+        let discard = move |store: &Store| names.iter().try_for_each(|it| store.discard_spare(it));
+        if let Err(error) = self.volumes.with_store(discard).await {
+            tracing::warn!(%error, "cannot discard an incomplete replica");
+        }
+        self.volumes.replicas.garbage_added.notify_one();
+    }
+
+    async fn round(&self, replication: &AssignedReplication) -> Result<RoundResult, ReplicaError> {
+        let replicas = &self.volumes.replicas;
+        let permit = timeout(replication.every.to_std(), replicas.holder.rounds.acquire()).await;
+        let _permit = permit.map_err(|_| ReplicaError::Busy)?;
+        let mut receivers = self.open_receivers(replication).await?;
+        let seeding = blocking::run(move |waiter| {
+            for receiver in receivers.values_mut() {
+                let outdated_copy = receiver.outdated_copy.as_deref();
+                receiver
+                    .spare
+                    .seed(&receiver.tree, outdated_copy, &waiter)?;
+            }
+            Ok(receivers)
+        });
+        let mut receivers = seeding.await?;
+
+        let (stream, offered) = self.request(replication).await?;
+        let is_plain = |volume: &ReplicatedVolume| {
+            let options = volume.options.clone();
+            EngineVolume {
+                options,
+                ..EngineVolume::local("")
+            }
+            .is_plain()
+        };
+        // With mount options, the source could make a promotion write to any path of this host.
+        if !offered.volumes.keys().eq(receivers.keys()) || !offered.volumes.values().all(is_plain) {
+            return Err(ReplicaError::WrongVolumes);
+        }
+        let receiving = blocking::run(move |waiter| {
+            let mut stream = waiter.stream(stream);
+            let mut bytes = 0;
+            for Receiver { spare, tree, .. } in receivers.values_mut() {
+                bytes += spare.receive(tree, &mut stream, &waiter)?;
+            }
+            Ok((receivers, bytes))
+        });
+        let (mut receivers, bytes_sent) = receiving.await?;
+
+        let manifest = Manifest {
+            snapshot_at: offered.taken_at,
+            epoch: replication.epoch,
+            oldest_valid_epoch: replication.oldest_valid_epoch,
+            volumes: offered.volumes,
+            promoted_for: None,
+        };
+        let commit = move |store: &Store| {
+            store.commit(&manifest, receivers.values().map(|it| &it.tree))?;
+            for receiver in receivers.values_mut() {
+                receiver.spare.committed();
+            }
+            Ok(())
+        };
+        self.volumes.with_store(commit).await?;
+        replicas.store_changed.notify_one();
+        tracing::debug!(volumes = ?self.key.volumes, bytes_sent, "received a replica");
+        Ok(RoundResult {
+            sync_request: replication.sync_request,
+            error: None,
+            bytes_sent,
+            pause: offered.pause,
+        })
+    }
+
+    async fn open_receivers(
+        &self,
+        replication: &AssignedReplication,
+    ) -> Result<BTreeMap<String, Receiver>, ReplicaError> {
+        let volumes = &self.volumes;
+        let recorded = replication.recorded_snapshot;
+        let mut receivers = BTreeMap::new();
+        for name in &self.key.volumes {
+            let spare = volumes.replicas.holder.lock_spare(name).await;
+            let volume = name.clone();
+            let open = move |store: &Store| store.open_spare(&volume, recorded);
+            let tree = volumes.with_store(open).await?;
+            let outdated_copy = match tree.base {
+                Some(_) => None,
+                None => self.outdated_copy(name).await,
+            };
+            let receiver = Receiver {
+                spare,
+                tree,
+                outdated_copy,
+            };
+            receivers.insert(name.clone(), receiver);
+        }
+        Ok(receivers)
+    }
+
+    async fn outdated_copy(&self, name: &str) -> Option<PathBuf> {
+        self.volumes.assigned(name).filter(|it| it.is_outdated)?;
+        let volume = self.volumes.runtime.inspect_volume(name).await.ok()??;
+        data_directory(&volume).ok()
+    }
+
+    /// Asks the source for a snapshot. Returns the stream that carries its files.
+    async fn request(
+        &self,
+        replication: &AssignedReplication,
+    ) -> Result<(Duplex, OfferedSnapshot), ReplicaError> {
+        let pool = self.volumes.pool.as_ref();
+        let pool = pool.ok_or_else(|| unreachable_source(&blocking::cancelled()))?;
+        let source = replication.source.to_string();
+        pool.set_address(&source, replication.source_addr.as_str());
+        let connection = pool.get(&source, REPLICA, DIAL_TIMEOUT).await;
+        let connection = connection.map_err(|error| unreachable_source(&error))?;
+        let request = ReplicaRequest {
+            volumes: self.key.volumes.clone(),
+            epoch: self.key.epoch,
+            sync_request: replication.sync_request,
+        };
+        let mut stream = within_reply_timeout(async {
+            let mut stream = connection.open_duplex().await.map_err(io::Error::other)?;
+            framing::send(&mut stream, &request).await?;
+            Ok(stream)
+        })
+        .await?;
+        loop {
+            match within_reply_timeout(framing::receive(&mut stream)).await? {
+                ReplicaReply::Preparing => {}
+                ReplicaReply::Accepted(offered) => return Ok((stream, offered)),
+                ReplicaReply::Refused(reason) => return Err(ReplicaError::Refused(reason)),
+            }
+        }
+    }
+}
+
+/// Returns the newest snapshot of the whole group that is not superseded.
+pub(super) fn reportable_snapshot(
+    generations: &[Generation],
+    replication: &AssignedReplication,
+) -> Option<Timestamp> {
+    let mut complete = generations
+        .iter()
+        .filter(|it| it.covers(&replication.group.volumes));
+    // A restored state cannot tell what happened in an epoch after its own. Such a generation still
+    // fulfils the snapshot that the state has recorded.
+    let recorded = replication
+        .recorded_snapshot
+        .filter(|at| promotable(complete.clone(), *at).is_some());
+    let epochs = replication.oldest_valid_epoch..=replication.epoch;
+    let valid = complete.find(|it| epochs.contains(&it.manifest.epoch));
+    valid.map(|it| it.manifest.snapshot_at).or(recorded)
+}
+
+async fn within_reply_timeout<T>(
+    exchange: impl Future<Output = io::Result<T>>,
+) -> Result<T, ReplicaError> {
+    let exchanged = timeout(REPLY_TIMEOUT, exchange).await;
+    let exchanged = exchanged.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    exchanged.map_err(|error| unreachable_source(&error))
+}
+
+fn unreachable_source(error: &(impl std::error::Error + 'static)) -> ReplicaError {
+    ReplicaError::Unreachable(in_words(error))
+}

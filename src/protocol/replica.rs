@@ -1,0 +1,45 @@
+//! The messages with which the holder of a replica pulls a snapshot from the volumes' node.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::volume::NamespaceIdentity;
+
+/// The first message of a stream, from the holder. The source serves it only if its own assignment
+/// has the same group and epoch for that node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaRequest {
+    pub volumes: Vec<String>,
+    pub epoch: u64,
+    /// The snapshot must be taken after the source has learned of this `volume sync`.
+    pub sync_request: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaReply {
+    /// The snapshot is still being taken. Another reply follows.
+    Preparing,
+    /// One round in the format of the `volume` crate follows for each volume, in the order of
+    /// their names.
+    Accepted(OfferedSnapshot),
+    Refused(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfferedSnapshot {
+    pub taken_at: Timestamp,
+    /// How long the containers were paused for it.
+    pub pause: Nanos,
+    pub volumes: BTreeMap<String, ReplicatedVolume>,
+}
+
+/// What is needed, besides its files, to create a volume from a replica. Holders also store it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicatedVolume {
+    /// The identity in the source's record of its copy.
+    pub identity: Option<u64>,
+    pub namespace: Option<NamespaceIdentity>,
+    pub labels: BTreeMap<String, String>,
+    pub options: BTreeMap<String, String>,
+}
