@@ -51,7 +51,12 @@ impl State {
             return Err(volume_error(name, problem));
         }
         for member in self.protection_group(name) {
-            self.edit_protection(&member, |record| record.sync_request = index);
+            self.edit_protection(&member, |record| {
+                record.sync_request = index;
+                // The client must not see a problem that has just been solved. The planner sets it
+                // again if it still holds.
+                record.problem = None;
+            });
         }
         self.touched.mark_all_assignments(index);
         Ok(())
