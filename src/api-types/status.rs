@@ -32,6 +32,9 @@ pub struct StatusReport {
     /// Current problems, each with a suggested fix.
     pub problems: Vec<StatusProblem>,
     pub warnings: Vec<String>,
+    /// The bound volumes that have neither a backup nor a replica. They do not make the cluster unhealthy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unprotected_volumes: Vec<UnprotectedVolume>,
     /// The firing alerts, most severe first.
     #[serde(default)]
     pub alerts: Vec<Alert>,
@@ -68,6 +71,13 @@ pub struct StatusNode {
 pub struct StatusProblem {
     pub what: String,
     pub next: String,
+}
+
+/// A volume whose data is lost with the disk of its node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnprotectedVolume {
+    pub name: String,
+    pub node: String,
 }
 
 impl StatusReport {

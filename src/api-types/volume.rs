@@ -12,6 +12,7 @@ use swarmr_state::objects::volume::{
 use swarmr_state::{State, Task};
 
 use crate::image::NodeError;
+use crate::protection::{self, LastFailover, VolumeBackups, VolumeReplication};
 
 /// `GET /swarmr/v1/volumes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +41,22 @@ pub struct Volume {
     pub moving: Option<MoveProgress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_move: Option<MoveOutcome>,
+    /// Absent if the volume has no replication policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<VolumeReplication>,
+    /// Absent if the volume has no backup policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<VolumeBackups>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_failover: Option<LastFailover>,
+}
+
+impl Volume {
+    /// Returns whether the node that the volume is bound to has been removed, or has lost it.
+    pub fn is_lost(&self) -> bool {
+        let mut statuses = self.copies.iter().map(|copy| copy.status);
+        statuses.any(|status| matches!(status, CopyStatus::Missing | CopyStatus::Stranded))
+    }
 }
 
 /// A volume on one node.
@@ -266,6 +283,9 @@ fn render_with(name: &str, users: Users<'_>, state: &State) -> Volume {
             .volume_move(name)
             .map(|moving| progress(name, moving, state)),
         last_move: record.and_then(|it| it.last_move.as_ref()).map(outcome),
+        replication: protection::render_replication(name, state),
+        backups: protection::render_backups(name, state),
+        last_failover: protection::render_last_failover(name, state),
     }
 }
 

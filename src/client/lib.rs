@@ -4,12 +4,14 @@
 //!
 //! `connection` has the transports, `exchange` sends a request, and `streamed` reads long responses.
 //! `write` adds idempotency keys, `stale` reads without a quorum, and `deploy` deploys stacks.
+//! `protection` has the requests for backups and replicas.
 
 mod connection;
 pub mod deploy;
 mod error;
 mod exchange;
 mod json;
+mod protection;
 #[doc(hidden)]
 pub mod shared_decoders;
 mod stale;

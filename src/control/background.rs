@@ -13,11 +13,11 @@ use crate::request::caller::Caller;
 use crate::request::traces::Tracer;
 use crate::request::{RequestContext, denials};
 use crate::status::alerts;
-use crate::{certificates, webhooks};
+use crate::{backups, certificates, webhooks};
 
-/// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer and the audit
-/// of denied requests on `tasks`, until `shutdown`. Call it once per daemon, and give each front end
-/// a clone of the result, whose caller is a local administrator.
+/// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer, the leader's
+/// part in backups and the audit of denied requests on `tasks`, until `shutdown`. Call it once per
+/// daemon, and give each front end a clone of the result, whose caller is a local administrator.
 pub fn start(
     control: Arc<dyn Control>,
     tasks: &TaskTracker,
@@ -33,6 +33,7 @@ pub fn start(
     tasks.spawn_critical(denials::commit(denied, control.clone(), shutdown.clone()));
     tasks.spawn_critical(alerts::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));
+    tasks.spawn_critical(backups::follow(control.clone(), shutdown.clone()));
     let context = RequestContext {
         tracer: control
             .traces()

@@ -23,6 +23,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
+use swarmr_state::objects::protection::FailoverPlan;
 use swarmr_state::objects::standalone::AttachRequest;
 use swarmr_state::{Node, Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
@@ -249,6 +250,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
 
     /// Checks that the scheduler would run a volume's tasks on `to` after a move.
     fn check_move(&self, _state: &State, _name: &str, _to: NodeId) -> Result<(), Rejected> {
+        Ok(())
+    }
+
+    /// Checks that the scheduler would run the tasks of `plan`'s volumes on its node.
+    fn check_failover(&self, _state: &State, _plan: &FailoverPlan) -> Result<(), Rejected> {
         Ok(())
     }
 

@@ -59,6 +59,7 @@ pub fn body(bytes: &[u8]) -> Option<()> {
     let config = admit::config(bytes).ok();
     let secret = admit::secret(bytes).ok();
     let user = admit::user(bytes).is_ok() | admit::user_update(bytes).is_ok();
+    let destination = admit::destination(bytes).is_ok() | admit::cluster_restore(bytes).is_ok();
     service.iter().for_each(again_in_json);
     cluster.iter().for_each(again_in_json);
     network.iter().for_each(again_in_json);
@@ -70,6 +71,7 @@ pub fn body(bytes: &[u8]) -> Option<()> {
         || node.is_some()
         || config.is_some()
         || secret.is_some()
-        || user;
+        || user
+        || destination;
     is_accepted.then_some(())
 }

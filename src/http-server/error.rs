@@ -5,6 +5,7 @@ use hyper::{Method, Response, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::{ErrorBody, ErrorCode};
 use swarmr_control::admission::AdmissionError;
+use swarmr_control::backups::{BackupError, BackupErrorKind};
 use swarmr_control::daemon::LifecycleError;
 use swarmr_control::request::WriteError;
 use swarmr_control::request::caller::Forbidden;
@@ -276,6 +277,22 @@ impl From<Rejected> for ApiError {
             _ => None,
         };
         error
+    }
+}
+
+impl From<BackupError> for ApiError {
+    fn from(error: BackupError) -> Self {
+        let message = error.to_string();
+        match error.kind() {
+            BackupErrorKind::Invalid => Self::bad_request(message),
+            BackupErrorKind::NotFound => Self::new(StatusCode::NOT_FOUND, message),
+            BackupErrorKind::Unavailable => Self::coded(
+                StatusCode::SERVICE_UNAVAILABLE,
+                ErrorCode::Unreachable,
+                message,
+            ),
+            BackupErrorKind::Failed => Self::new(StatusCode::INTERNAL_SERVER_ERROR, message),
+        }
     }
 }
 

@@ -31,6 +31,7 @@ mod operations;
 mod pass_through;
 pub(crate) mod planning;
 pub(crate) mod pods;
+pub(crate) mod protection;
 pub(crate) mod receiver;
 pub(crate) mod remote;
 mod remote_docker;

@@ -1,7 +1,8 @@
-//! Moving and backing up volumes in the web UI.
+//! Moving and backing up volumes in the web UI, and their replicas and scheduled backups.
 
 use std::fs;
 
+use serde_json::json;
 use swarmr::spec::NodeId;
 use swarmr_state::Op;
 use swarmr_state::command::NodeObservation;
@@ -13,6 +14,7 @@ use testhosts::Local;
 use super::ui_client::{UiClient, assert_shows, text};
 use super::upgrade;
 use crate::api::harness::{Recorded, Server};
+use crate::api::protection::Protected;
 
 const WORKER: NodeId = NodeId::from_bits(77);
 const PAGE: &str = "/page/volumes/data";
@@ -102,6 +104,38 @@ async fn viewers_find_volumes_but_cannot_move_or_download_them() {
         operator.get(&missing).await.expect(404);
     }
     assert!(server.control.state().volume_move("data").is_none());
+}
+
+#[tokio::test]
+async fn the_ages_and_errors_of_backups_and_replicas_are_shown() {
+    let cluster = Protected::start();
+    let viewer = UiClient::with_role(&cluster.server, "viewer").await;
+    let overview = text(&viewer.get("/page").await.expect(200));
+    assert_shows(&overview, &["exists only on node eco2"]);
+    let page = text(&viewer.get(PAGE).await.expect(200));
+    assert!(!page.contains("Last backup"), "{page}");
+
+    let settings = json!({"Replicate": "every=1m", "Backup": "to=offsite"});
+    cluster.update(settings).await.expect(200);
+    cluster.replicate(5 * 60, None);
+    cluster.back_up(3 * 3600, None).await;
+    let list = text(&viewer.get("/page/volumes").await.expect(200));
+    assert_shows(&list, &["5 minutes ago", "3 hours ago"]);
+    assert!(!list.contains("failing"), "{list}");
+
+    cluster.replicate(5 * 60, Some("the <disk> is full"));
+    cluster.back_up(0, Some("the bucket is gone")).await;
+    let list = text(&viewer.get("/page/volumes").await.expect(200));
+    assert_eq!(list.matches(">failing<").count(), 2, "{list}");
+    let page = text(&viewer.get(PAGE).await.expect(200));
+    let replicas = [
+        "every=1m",
+        "eco3",
+        "5 minutes ago",
+        "the &lt;disk&gt; is full",
+    ];
+    assert_shows(&page, &replicas);
+    assert_shows(&page, &["to=offsite", "3 hours ago", "the bucket is gone"]);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ pub mod namespace;
 pub mod natural;
 pub mod planning;
 pub mod ports;
+pub mod protection;
 pub mod selector;
 pub mod service;
 pub mod task;

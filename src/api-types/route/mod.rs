@@ -107,6 +107,14 @@ pub enum Route {
     Backup,
     BackupCheck,
     Restore,
+    /// Restores the cluster from the location of a backup destination.
+    RestoreFromLocation,
+    DestinationList,
+    DestinationCreate,
+    DestinationUpdate(String),
+    DestinationRemove(String),
+    ClusterBackupList(String),
+    ClusterBackupRun(String),
     TokenList,
     TokenCreate,
     TokenRemove(String),
@@ -142,6 +150,13 @@ pub enum Route {
     DeletedVolumeList,
     VolumeUndelete(String),
     VolumePurge(String),
+    VolumeUpdate(String),
+    VolumeSync(String),
+    VolumeFailoverPlan(String),
+    VolumeFailover(String),
+    VolumeBackupList(String),
+    VolumeBackupRun(String),
+    VolumeRestoreBackup(String),
     ServiceExplain(String),
     /// `None` for a service that does not exist yet.
     ServicePlan(Option<String>),
@@ -193,6 +208,14 @@ impl Route {
                 | Self::VolumeChange(..)
                 | Self::VolumeUndelete(_)
                 | Self::VolumePurge(_)
+                | Self::VolumeUpdate(_)
+                | Self::VolumeSync(_)
+                | Self::VolumeFailover(_)
+                | Self::VolumeBackupRun(_)
+                | Self::DestinationCreate
+                | Self::DestinationUpdate(_)
+                | Self::DestinationRemove(_)
+                | Self::ClusterBackupRun(_)
                 | Self::Object(
                     _,
                     ObjectAction::Create | ObjectAction::Update(_) | ObjectAction::Remove(_)
@@ -230,6 +253,9 @@ impl Route {
                 | Self::VolumeList
                 | Self::DeletedVolumeList
                 | Self::VolumeInspect(_)
+                | Self::VolumeBackupList(_)
+                | Self::DestinationList
+                | Self::ClusterBackupList(_)
                 | Self::Operation(_)
                 | Self::Audit
                 | Self::AuditCheck

@@ -12,6 +12,9 @@ use super::volume_action::Verb as VolumeVerb;
 use super::{Route, filters};
 use crate::backup::{BACKUP_KEY_HEADER, Contents, Restored};
 use crate::client::{Client, ClientCreate, ClientCreated};
+use crate::destination::{
+    ClusterRestore, Destination, DestinationCreate, DestinationUpdate, StoredBackup,
+};
 use crate::doctor::NodeReport;
 use crate::http_route::{CertificateRenewal, RouteCa, RouteInfo};
 use crate::image::{ImageList, ImageRemoved, ImagesPruned};
@@ -21,6 +24,7 @@ use crate::network::Pruned;
 use crate::network_policy::NetworkPolicy;
 use crate::page::{PageLinks, PageOpen};
 use crate::planning::{DryRun, Explanation};
+use crate::protection::{BackupRestore, FailoverPlan, Requested, RestoreEvent, VolumeUpdate};
 use crate::registry::{Registry, RegistryLogin};
 use crate::revision::Revision;
 use crate::selector::SelectorService;
@@ -43,6 +47,9 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ClusterSpec, ConfigSpec, NodeSpec, SecretSpec, ServiceSpec};
 
 const VOLUME_SIZES: &str = "Queries the nodes for sizes, mount points and labels.";
+const VERIFY: &str = "Also reads the stored data and checks it.";
+const FAILOVER_NODE: &str = "The node whose replica is used. By default, the one with the newest.";
+const FAILOVER_FORCE: &str = "Fails over even if the volume's node is ready and has the volume.";
 const BACKUP_KEY: &str = "The backup's encryption key: SWMBAK-1-….";
 const REGISTRY_AUTH: &str = "X-Registry-Auth";
 const KEEP_IMAGE: &str = "Do not resolve the tag again in a forced update.";
@@ -67,6 +74,7 @@ pub(super) fn all() -> Vec<Endpoint> {
         containers,
         images,
         volumes,
+        protection,
     ];
     groups.into_iter().flat_map(|group| group()).collect()
 }
@@ -610,6 +618,62 @@ fn volumes() -> Vec<Endpoint> {
                 .returns::<Vec<crate::volume::DeletedVolume>>()),
         get("/plugins", Viewer),
         get("/plugins/{..}/json", Viewer),
+    ]
+}
+
+#[rustfmt::skip]
+fn protection() -> Vec<Endpoint> {
+    vec![
+        get("/swarmr/v1/backup-destinations", Admin).to(|_| Route::DestinationList,
+            || summary("Lists the backup destinations, without their credentials.").returns::<Vec<Destination>>()),
+        post("/swarmr/v1/backup-destinations", Admin).to(|_| Route::DestinationCreate,
+            || summary("Tests a backup destination, stores it, and starts a backup of the cluster's state to it.")
+                .accepts::<DestinationCreate>()
+                .status(StatusCode::CREATED)),
+        post("/swarmr/v1/backup-destinations/{}/update", Admin).to(|it| Route::DestinationUpdate(it.name()),
+            || summary("Tests new credentials for a backup destination, and stores them.").accepts::<DestinationUpdate>()),
+        delete("/swarmr/v1/backup-destinations/{}", Admin).to(|it| Route::DestinationRemove(it.name()),
+            || summary("Removes a backup destination that no policy uses. Its backups are not deleted.")
+                .status(StatusCode::NO_CONTENT)),
+        get("/swarmr/v1/backup-destinations/{}/backups", Admin).to(|it| Route::ClusterBackupList(it.name()),
+            || summary("Lists the backups of the cluster's state at a destination, oldest first.")
+                .returns::<Vec<StoredBackup>>()),
+        post("/swarmr/v1/backup-destinations/{}/backups", Admin).to(|it| Route::ClusterBackupRun(it.name()),
+            || summary("Starts a backup of the cluster's state. The destination's ClusterBackup shows the progress.")
+                .flag("verify", VERIFY)
+                .returns::<Requested>()),
+        post("/swarmr/v1/restore-backup", Admin).to(|_| Route::RestoreFromLocation,
+            || summary("Restores a cluster from a backup destination, with this node as its manager.")
+                .accepts::<ClusterRestore>()
+                .returns::<Restored>()),
+        post("/swarmr/v1/volumes/{}/update", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeUpdate(it.name()),
+            || summary("Sets a volume's own policies for replicas and backups.").accepts::<VolumeUpdate>()),
+        post("/swarmr/v1/volumes/{}/sync", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeSync(it.name()),
+            || summary("Starts to update a volume's replicas. The volume's Replication shows the progress.")
+                .returns::<Requested>()),
+        get("/swarmr/v1/volumes/{}/failover", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeFailoverPlan(it.name()),
+            || summary("Returns what a failover would do and lose.")
+                .text("node", FAILOVER_NODE)
+                .flag("force", FAILOVER_FORCE)
+                .returns::<FailoverPlan>()),
+        post("/swarmr/v1/volumes/{}/failover", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeFailover(it.name()),
+            || summary("Binds a volume to a replica. The writes since the replica's snapshot are lost.")
+                .text("node", FAILOVER_NODE)
+                .flag("force", FAILOVER_FORCE)
+                .text("not-before", "Refuses a replica from before this time. Same format as for events.")
+                .returns::<FailoverPlan>()),
+        get("/swarmr/v1/volumes/{}/backups", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeBackupList(it.name()),
+            || summary("Lists the backups of a volume, oldest first. The volume need not exist.")
+                .text("destination", "By default, the one in the volume's policy, or the only one.")
+                .returns::<Vec<StoredBackup>>()),
+        post("/swarmr/v1/volumes/{}/backups", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeBackupRun(it.name()),
+            || summary("Starts a backup of a volume to the destination in its policy. The volume's Backups shows the progress.")
+                .flag("verify", VERIFY)
+                .returns::<Requested>()),
+        post("/swarmr/v1/volumes/{}/restore-backup", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::VolumeRestoreBackup(it.name()),
+            || summary("Replaces a volume's content with a backup, completely or not at all. Streams the progress, one JSON object per line.")
+                .accepts::<BackupRestore>()
+                .returns::<RestoreEvent>()),
     ]
 }
 

@@ -97,6 +97,7 @@ const NON_PROPOSAL_WRITES: &[&str] = &[
     "/swarmr/v1/backup",
     "/swarmr/v1/backup/check",
     "/swarmr/v1/restore",
+    "/swarmr/v1/restore-backup",
     "/swarmr/v1/nodes/a/lead",
     "/swarmr/v1/network/doctor",
     "/swarmr/v1/page",
@@ -106,6 +107,7 @@ const NON_PROPOSAL_WRITES: &[&str] = &[
     // These are audited, but a stream cannot be replayed under an idempotency key.
     "/swarmr/v1/volumes/a/backup",
     "/swarmr/v1/volumes/a/restore",
+    "/swarmr/v1/volumes/a/restore-backup",
     "/swarmr/v1/webhooks/a/test",
 ];
 

@@ -70,6 +70,7 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
     events.extend(policies.filter_map(|it| {
         named_object_event(NETWORK_POLICY, it, now, |it| (&it.spec.name, it.meta))
     }));
+    events.extend(failovers(previous, state));
     for event in &mut events {
         let has_object = if event.action == "remove" {
             previous
@@ -148,6 +149,39 @@ fn evicted_volumes(previous: &State, state: &State) -> Vec<Event> {
             let id = volume.id.clone();
             events.push(new_event("volume", "purge", id, state.clock(), attributes));
         }
+    }
+    events
+}
+
+/// Returns an event for each volume that has failed over. An automatic failover has no audit record.
+fn failovers(previous: &State, state: &State) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (old, new) in state.changed_protections(previous) {
+        // A clock jump changes only `at`.
+        let known = old.and_then(|it| it.last_failover);
+        let known = known.map(|it| (it.to, it.snapshot_at));
+        let Some((name, failover)) = new
+            .and_then(|it| Some((&it.name, it.last_failover?)))
+            .filter(|(_, failover)| Some((failover.to, failover.snapshot_at)) != known)
+        else {
+            continue;
+        };
+        let attributes = [
+            ("name", name.clone()),
+            ("node.old", previous.volume_host(name, failover.from)),
+            ("node.new", state.volume_host(name, failover.to)),
+            ("snapshot", failover.snapshot_at.to_string()),
+            ("automatic", failover.is_automatic.to_string()),
+        ];
+        let attributes = attributes.map(|(key, value)| (key.to_owned(), value));
+        let id = name.clone();
+        events.push(new_event(
+            "volume",
+            "failover",
+            id,
+            failover.at,
+            attributes.into(),
+        ));
     }
     events
 }

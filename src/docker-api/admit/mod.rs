@@ -4,6 +4,7 @@
 //! back unchanged is not a change. Unimplemented features are rejected by name.
 
 mod cluster;
+mod destination;
 mod file;
 mod network;
 mod registry;
@@ -19,6 +20,9 @@ use swarmr_spec::validate::{self, Problem};
 use crate::http::lenient::{decode, is_trivial, parse};
 
 pub(crate) use cluster::{cluster, init, join};
+pub(crate) use destination::{
+    cluster_restore, destination, destination_update, without_credentials,
+};
 pub(crate) use file::{config, config_update, secret, secret_update};
 pub(crate) use network::{local_network, network};
 pub(crate) use registry::{registry, registry_name};

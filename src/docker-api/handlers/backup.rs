@@ -9,8 +9,8 @@ use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Request, StatusCode};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Restored};
-use swarmr_control::compute;
 use swarmr_control::daemon::RestoreRequest;
+use swarmr_control::{backups, compute};
 use swarmr_http_server::chunked::{self, ChunkSender};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::Query;
@@ -19,14 +19,17 @@ use swarmr_http_server::request::{self, BufferedRequest};
 use swarmr_http_server::upload::Upload;
 use swarmr_io::pipe::ChannelReader;
 use swarmr_protocol::status::LocalNodeState;
+use swarmr_spec::NodeId;
+use swarmr_state::State;
 use swarmr_state::backup::{Backup, BackupError, BackupKey, BackupWriter, InvalidKey};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::HandlerResult;
 use crate::context::Api;
+use crate::http::instant::instant;
+use crate::{HandlerResult, admit};
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const RECORD_DEADLINE: Duration = Duration::from_secs(1);
@@ -88,38 +91,69 @@ pub(crate) async fn check(request: Request<Upload>) -> HandlerResult {
 }
 
 pub(crate) async fn restore(api: &Api, request: Request<Upload>) -> HandlerResult {
-    let is_member = !matches!(api.control.standing(), LocalNodeState::Inactive);
-    if is_member && !api.control.has_lost_state() {
+    if let Err(error) = check_not_member(api) {
         read(request, Backup::verify).await?;
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
-            "this node is part of a cluster: run swarmr leave --force first, or swarmr recover if it has lost its quorum",
-        ));
+        return Err(error);
     }
     let query = Query::parse(request.uri().query());
     let (backup, state) = read(request, Backup::read_from).await?;
-    let contents = backup.contents(&state);
     let param = |name: &str| query.get(name).unwrap_or_default().to_owned();
-    let instead_of = match param("instead-of") {
-        name if name.is_empty() => None,
-        name => {
-            let node = state.find_node(&name)?;
-            if !node.is_manager() {
-                return Err(ApiError::bad_request(format!(
-                    "invalid value for instead-of: node {name} was not a manager"
-                )));
-            }
-            Some(node.id)
-        }
-    };
     let request = RestoreRequest {
+        instead_of: replaced_manager(&state, &param("instead-of"))?,
         backup,
         state,
         listen_addr: param("listen-addr"),
         advertise_addr: param("advertise-addr"),
         data_path_addr: param("data-path-addr"),
-        instead_of,
     };
+    restore_cluster(api, request).await
+}
+
+/// Restores the cluster from the repository at a destination's location.
+pub(crate) async fn restore_from_location(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (restore, destination) = admit::cluster_restore(&req.body)?;
+    let time = (!restore.time.is_empty()).then(|| instant(&restore.time, api.control.now()));
+    let time = time.transpose()?;
+    check_not_member(api)?;
+    let stored = backups::read_cluster_backup(&destination, time).await?;
+    let request = RestoreRequest {
+        instead_of: replaced_manager(&stored.state, &restore.instead_of)?,
+        backup: stored.backup,
+        state: stored.state,
+        listen_addr: restore.listen_addr,
+        advertise_addr: restore.advertise_addr,
+        data_path_addr: restore.data_path_addr,
+    };
+    restore_cluster(api, request).await
+}
+
+fn check_not_member(api: &Api) -> Result<(), ApiError> {
+    let is_member = !matches!(api.control.standing(), LocalNodeState::Inactive);
+    if is_member && !api.control.has_lost_state() {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "this node is part of a cluster: run swarmr leave --force first, or swarmr recover if it has lost its quorum",
+        ));
+    }
+    Ok(())
+}
+
+/// Finds the manager in a backup that this node replaces. An empty name selects none.
+fn replaced_manager(state: &State, name: &str) -> Result<Option<NodeId>, ApiError> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let node = state.find_node(name)?;
+    if !node.is_manager() {
+        return Err(ApiError::bad_request(format!(
+            "invalid value for instead-of: node {name} was not a manager"
+        )));
+    }
+    Ok(Some(node.id))
+}
+
+async fn restore_cluster(api: &Api, request: RestoreRequest) -> HandlerResult {
+    let contents = request.backup.contents(&request.state);
     let node = api.control.restore(request).await?;
     reply::ok(&Restored { node, contents })
 }

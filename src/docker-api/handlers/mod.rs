@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod clients;
 pub(crate) mod containers;
+pub(crate) mod destinations;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod files;

@@ -23,8 +23,9 @@ use swarmr_spec::{ConfigSpec, SecretSpec};
 use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
-    audit, backup, clients, containers, doctor, events, files, images, info, loads, logs, metrics,
-    networks, nodes, objects, registries, routes, swarm, tasks, tokens, users, volumes, webhooks,
+    audit, backup, clients, containers, destinations, doctor, events, files, images, info, loads,
+    logs, metrics, networks, nodes, objects, registries, routes, swarm, tasks, tokens, users,
+    volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -141,6 +142,13 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
         Route::NodeLead(name) => nodes::transfer_leadership(api, &name).await,
         Route::Backup => backup::create(api, req).await,
+        Route::RestoreFromLocation => backup::restore_from_location(api, req).await,
+        Route::DestinationList => destinations::list(api).await,
+        Route::DestinationCreate => destinations::create(api, req).await,
+        Route::DestinationUpdate(name) => destinations::update(api, req, &name).await,
+        Route::DestinationRemove(name) => destinations::remove(api, &name).await,
+        Route::ClusterBackupList(name) => destinations::list_backups(api, &name).await,
+        Route::ClusterBackupRun(name) => destinations::run_backup(api, req, &name).await,
         Route::ServiceList => services::list(api, req).await,
         Route::ServiceCreate => services::create(api, req).await,
         Route::ServiceInspect(name) => services::inspect(api, req, &name).await,
@@ -189,6 +197,15 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::VolumeUndelete(name) => volumes::deletion::undelete(api, req, &name).await,
         Route::VolumePurge(name) => volumes::deletion::purge(api, req, &name).await,
         Route::VolumeChange(name, verb) => volumes::change(api, req, &name, verb).await,
+        Route::VolumeUpdate(name) => volumes::protection::update(api, req, &name).await,
+        Route::VolumeSync(name) => volumes::protection::sync(api, &name).await,
+        Route::VolumeFailoverPlan(name) => {
+            volumes::protection::plan_failover(api, req, &name).await
+        }
+        Route::VolumeFailover(name) => volumes::protection::fail_over(api, req, &name).await,
+        Route::VolumeBackupList(name) => volumes::backups::list(api, req, &name).await,
+        Route::VolumeBackupRun(name) => volumes::backups::run(api, req, &name).await,
+        Route::VolumeRestoreBackup(name) => volumes::backups::restore(api, req, &name).await,
         Route::Object(kind, action) => objects::handle(api, req, kind, action).await,
         Route::ClientList => clients::list(api, req).await,
         Route::ClientCreate => clients::create(api, req).await,

@@ -15,6 +15,7 @@ use swarmr_state::{Record, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
+use crate::handlers::volumes::protection::{failover_response, requested_response};
 use crate::handlers::{files, networks, services, tokens};
 
 /// `unrestricted` is the state of the whole cluster, which has the audit log.
@@ -64,12 +65,19 @@ pub(crate) fn repeat(
         Route::NetworkPrune => networks::replay_prune(unrestricted, record.operation),
         Route::Object(_, ObjectAction::Create) => created(&named()),
         Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
-        Route::UserCreate | Route::WebhookCreate => reply::empty(StatusCode::CREATED),
+        Route::VolumeSync(_) | Route::VolumeBackupRun(_) | Route::ClusterBackupRun(_) => {
+            requested_response(record.version)
+        }
+        Route::VolumeFailover(name) => failover_response(state, name),
+        Route::UserCreate | Route::WebhookCreate | Route::DestinationCreate => {
+            reply::empty(StatusCode::CREATED)
+        }
         Route::NetworkRemove(_)
         | Route::Object(_, ObjectAction::Remove(_))
         | Route::ConfigRemove(_)
         | Route::SecretRemove(_)
         | Route::ClientRemove(_)
+        | Route::DestinationRemove(_)
         | Route::TokenRemove(_)
         | Route::RegistryRemove(_)
         | Route::UserRemove(_)

@@ -15,7 +15,8 @@ pub(super) fn is_stream<B>(request: &Request<B>, route: &Route, path: &str) -> b
         | Route::LogHistory
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
-        | Route::VolumeRestore(_) => true,
+        | Route::VolumeRestore(_)
+        | Route::VolumeRestoreBackup(_) => true,
         Route::Engine => wants_upgrade(request.headers()) || engine_streams(request.method(), path),
         _ => false,
     }

@@ -16,6 +16,7 @@ mod node;
 mod nodes;
 mod overview;
 mod policies;
+mod protection;
 mod route;
 mod routes;
 mod scaling;

@@ -1,10 +1,11 @@
-//! The view of one volume: its binding, a move in progress, and its copies.
+//! The view of one volume: its binding, a move in progress, its copies, replicas and backups.
 
 use maud::{Markup, html};
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{self, MovePhase, MoveProgress, Volume, VolumeCopy};
 
+use super::protection;
 use super::volumes::{node_of, size};
 use crate::change::{VolumeChange, buttons};
 use crate::context::ViewContext;
@@ -24,6 +25,8 @@ pub(super) fn render(ctx: &ViewContext, name: &str) -> RenderedView {
             summary(ctx, &volume),
             Part::section("move", "Move in progress", moving),
             copies(ctx, &volume),
+            protection::replicas(ctx, &volume),
+            protection::backups(ctx, &volume),
         ],
     )
 }
@@ -47,6 +50,7 @@ fn summary(ctx: &ViewContext, volume: &Volume) -> Part {
             ("Bound to", bound.map_or_else(|| html! { "no node" }, |copy| node_of(ctx, copy))),
             ("Services", links(volume.services.iter().map(String::as_str), "services")),
             ("Last move", last_move),
+            ("Last failover", protection::last_failover(ctx, volume)),
         ]))
         @if !actions.0.is_empty() { p.buttons { (actions) } }
     };

@@ -5,6 +5,7 @@ use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
 
+use super::protection::{backup_cell, replica_cell};
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, count, node_link, paginate, service_link, volume_link};
 
@@ -24,7 +25,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
             p { "None yet. A node creates a volume when a task mounts it, for example after " code { "swarmr service create" } " with " code { "--mount" } "." }
         } @else {
             table {
-                thead { tr { @for name in ["Name", "Node", "Status", "Size", "Services"] { th scope="col" { (name) } } } }
+                thead { tr { @for name in ["Name", "Node", "Status", "Size", "Replica", "Backup", "Services"] { th scope="col" { (name) } } } }
                 tbody { @for volume in &volumes { @for copy in &volume.copies { (row(ctx, volume, copy)) } } }
             }
         }
@@ -45,6 +46,8 @@ fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
         .moving
         .as_ref()
         .filter(|_| copy.status == CopyStatus::Moving);
+    // The first copy is the bound one, which is the one that is replicated and backed up.
+    let is_first = volume.copies.first() == Some(copy);
     html! {
         tr {
             th scope="row" { (volume_link(&volume.name)) }
@@ -59,6 +62,8 @@ fn row(ctx: &ViewContext, volume: &Volume, copy: &VolumeCopy) -> Markup {
                 }
             }
             td { (bytes(size(ctx, volume, copy))) }
+            td { @if is_first { (replica_cell(ctx, volume)) } }
+            td { @if is_first { (backup_cell(ctx, volume)) } }
             td { @for (index, service) in volume.services.iter().enumerate() { @if index > 0 { ", " } (service_link(service)) } }
         }
     }

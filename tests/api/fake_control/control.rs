@@ -22,6 +22,7 @@ use swarmr::message::volume::HeldVolume;
 use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr::state::cluster::Authority;
 use swarmr::state::{Op, Origin, Rejected, Reply, Service, State};
+use swarmr_state::objects::protection::FailoverPlan;
 use tokio::sync::watch;
 
 use super::{FakeControl, WORKER_TOKEN, lock};
@@ -286,6 +287,10 @@ impl Control for FakeControl {
     fn now(&self) -> Timestamp {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         Timestamp(i64::try_from(since_epoch.as_nanos()).unwrap())
+    }
+
+    fn check_failover(&self, state: &State, plan: &FailoverPlan) -> Result<(), Rejected> {
+        swarmr_plan::check_failover(state, plan, self.now())
     }
 
     fn explain(&self, state: &State, service: &Service) -> Explanation {

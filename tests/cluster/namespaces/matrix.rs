@@ -12,18 +12,20 @@ use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, se
 use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, text};
 
 /// The paths under which no role in a namespace permits anything.
-const CLUSTER_WIDE: [&str; 15] = [
+const CLUSTER_WIDE: [&str; 17] = [
     "/swarm/",
     "/metrics/",
     "/networks/a/connect/",
     "/swarmr/v1/audit/",
     "/swarmr/v1/backup/",
+    "/swarmr/v1/backup-destinations/",
     "/swarmr/v1/clients/",
     "/swarmr/v1/images/",
     "/swarmr/v1/network/",
     "/swarmr/v1/nodes/",
     "/swarmr/v1/registries/",
     "/swarmr/v1/restore/",
+    "/swarmr/v1/restore-backup/",
     "/swarmr/v1/routes/a/renew/",
     "/swarmr/v1/tokens/",
     "/swarmr/v1/users/",
@@ -31,6 +33,12 @@ const CLUSTER_WIDE: [&str; 15] = [
 ];
 /// The objects that namespaced clients can read but not change.
 const READ_ONLY: [&str; 2] = ["/nodes/", "/swarmr/v1/namespaces/"];
+/// The reads that take the operator role.
+const OPERATOR_READS: [&str; 3] = [
+    "/distribution/",
+    "/swarmr/v1/volumes/a/backups/",
+    "/swarmr/v1/volumes/a/failover/",
+];
 /// The requests that take the operator role in any one namespace.
 const ANY_OPERATOR_PATHS: [&str; 2] = ["/networks/prune/", "/distribution/"];
 
@@ -122,7 +130,7 @@ fn is_denied(reply: &Reply) -> bool {
 /// Returns whether a request needs the operator role.
 fn is_write((method, example): (&str, &str)) -> bool {
     let is_harmless = example.ends_with("/plan") || example.ends_with("/page");
-    (method != "GET" && !is_harmless) || example.starts_with("/distribution/")
+    (method != "GET" && !is_harmless) || is_under(&OPERATOR_READS, example)
 }
 
 /// Returns the examples with reads first and removals last, so that objects exist when they are read.

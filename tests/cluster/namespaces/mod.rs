@@ -1,6 +1,7 @@
 //! Tests the isolation of namespaces through the API, with clients whose roles are limited to some.
 //! The fake engine serves no container requests; `api::remote::namespaces` tests those.
 
+mod backups;
 mod limits;
 mod logs;
 mod matrix;

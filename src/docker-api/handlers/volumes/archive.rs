@@ -31,7 +31,7 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::deletion::change;
+use super::deletion::{change, supersede_replicas};
 use crate::HandlerResult;
 use crate::context::Api;
 
@@ -58,7 +58,7 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> H
         (false, false) => Quiesce::No,
     };
     let state = api.read().await?;
-    let node = locate(&state, name, &query)?;
+    let node = locate(&state, name, query.get("node"))?;
     let node = node
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
     // The archive would look complete, but hold old or other data.
@@ -138,40 +138,30 @@ async fn restore_from(
     let stop = query.strict_flag("stop")?;
     let force = query.strict_flag("force")?;
     let state = api.read().await?;
-    let only_node = state.nodes().next().filter(|_| state.nodes().count() == 1);
-    let node = locate(&state, name, query)?.or(only_node.map(|node| node.id));
-    let node = node.ok_or_else(|| {
-        ApiError::bad_request(format!(
-            "no node has volume {name}; choose one for it with --node"
-        ))
-    })?;
+    let node = restore_node(&state, name, query.get("node"))?;
     // Refuse before the upload. The operation is authorized again when it is recorded.
     api.authorize(&change(name, VolumeAction::Restore { node }))?;
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     let restored = transfer.restore(stop, force, body).await;
-    transfer.finish(restored).await?;
-    // Wait for the node to release the volume, which it does after deleting the previous files. The
-    // outcome of that cleanup does not affect the result.
-    let _ = transfer.receive().await;
-    let state = api.control.local_state();
-    let hostname = transfer.hostname;
-    let other_node = state.volume_node(name).filter(|bound| *bound != node);
-    let warning = other_node.map(|bound| {
-        format!(
-            "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
-            state.volume_host(name, bound)
-        )
-    });
-    Ok(VolumeRestored {
-        node_id: node,
-        hostname,
-        warnings: warning.into_iter().collect(),
+    transfer.end_restore(restored).await
+}
+
+/// Chooses the node of a restore as [`locate`] does, or else the cluster's only node.
+pub(super) fn restore_node(
+    state: &State,
+    name: &str,
+    requested: Option<&str>,
+) -> Result<NodeId, ApiError> {
+    let only_node = state.nodes().next().filter(|_| state.nodes().count() == 1);
+    let node = locate(state, name, requested)?.or(only_node.map(|node| node.id));
+    node.ok_or_else(|| {
+        ApiError::bad_request(format!(
+            "no node has volume {name}; choose one for it with --node"
+        ))
     })
 }
 
-/// Chooses the volume's node: the one in the query, else the one that the volume is bound to, else
-/// the only one that has the volume. Returns `None` if no node has it.
-fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, ApiError> {
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let has_valid_start = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     if !has_valid_start || !name.bytes().all(is_allowed) || name.len() > 255 {
@@ -179,7 +169,14 @@ fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, Ap
             "invalid volume name {name:?}: expected letters, digits, '_', '.' and '-', starting with a letter or digit"
         )));
     }
-    if let Some(node) = query.get("node").filter(|node| !node.is_empty()) {
+    Ok(())
+}
+
+/// Chooses the volume's node: the requested one, else the one that the volume is bound to, else
+/// the only one that has the volume. Returns `None` if no node has it.
+fn locate(state: &State, name: &str, requested: Option<&str>) -> Result<Option<NodeId>, ApiError> {
+    check_name(name)?;
+    if let Some(node) = requested.filter(|node| !node.is_empty()) {
         return Ok(Some(state.find_node(node)?.id));
     }
     if let Some(bound) = state.volume_node(name) {
@@ -202,7 +199,7 @@ fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, Ap
 }
 
 /// One backup or restore.
-struct ArchiveTransfer {
+pub(super) struct ArchiveTransfer {
     api: Api,
     name: String,
     node: NodeId,
@@ -213,13 +210,20 @@ struct ArchiveTransfer {
     stopped: Vec<(ServiceId, String)>,
     /// This manager. `None` if the cluster's format level cannot suspend services, but only stop them.
     suspending_manager: Option<NodeId>,
+    /// Another node that the volume is bound to, and on which it is lost. A restore takes the binding over.
+    pub(super) lost_node: Option<NodeId>,
 }
 
 /// A piece of an archive, or `None` at its successful end.
 type Chunk = Result<Option<Bytes>, ApiError>;
 
 impl ArchiveTransfer {
-    async fn connect(api: &Api, state: &State, name: &str, node: NodeId) -> Result<Self, ApiError> {
+    pub(super) async fn connect(
+        api: &Api,
+        state: &State,
+        name: &str,
+        node: NodeId,
+    ) -> Result<Self, ApiError> {
         let hostname = state.volume_host(name, node);
         let stream = api.control.reach_volumes(node).await;
         let (reader, writer) =
@@ -235,15 +239,16 @@ impl ArchiveTransfer {
             suspending_manager: api
                 .here()
                 .filter(|_| state.level() >= ClusterVersion::FOURTH),
+            lost_node: None,
         })
     }
 
-    async fn send(&mut self, message: &ArchiveMessage) -> Result<(), ApiError> {
+    pub(super) async fn send(&mut self, message: &ArchiveMessage) -> Result<(), ApiError> {
         let sent = framing::send(&mut self.writer, message).await;
         sent.map_err(|error| node_unreachable(&self.hostname, error))
     }
 
-    async fn receive(&mut self) -> Result<ArchiveMessage, ApiError> {
+    pub(super) async fn receive(&mut self) -> Result<ArchiveMessage, ApiError> {
         let (status, reason) = match framing::receive(&mut self.reader).await {
             Err(error) => return Err(node_unreachable(&self.hostname, error)),
             Ok(ArchiveMessage::Error(error)) => match error {
@@ -259,7 +264,7 @@ impl ArchiveTransfer {
     }
 
     /// Waits for the node's `Ready`, and returns the running containers that it names.
-    async fn ready(&mut self) -> Result<Vec<String>, ApiError> {
+    pub(super) async fn ready(&mut self) -> Result<Vec<String>, ApiError> {
         match self.receive().await? {
             ArchiveMessage::Ready { running } => Ok(running),
             _ => Err(out_of_order()),
@@ -302,7 +307,6 @@ impl ArchiveTransfer {
         body: &mut Upload,
     ) -> Result<(), ApiError> {
         let volume = self.name.clone();
-        let node = self.node;
         self.send(&ArchiveMessage::Restore {
             volume,
             stop,
@@ -312,6 +316,12 @@ impl ArchiveTransfer {
         self.ready().await?;
         self.upload(body).await?;
         self.ready().await?;
+        self.commit_restore(stop).await
+    }
+
+    /// Has the node replace the volume's content with the files that it has staged.
+    pub(super) async fn commit_restore(&mut self, stop: bool) -> Result<(), ApiError> {
+        let node = self.node;
         self.record(VolumeAction::Restore { node }).await?;
         if stop {
             self.stop_services().await?;
@@ -320,19 +330,52 @@ impl ArchiveTransfer {
         if self.receive().await? != ArchiveMessage::Proceed {
             return Err(out_of_order());
         }
-        // If this copy was marked as outdated when the volume was released, bind the volume to it.
-        // Otherwise tasks would avoid the restored data.
+        supersede_replicas(&self.api, &self.name, node).await?;
+        // If the volume is still lost, or this copy was marked as outdated when the volume was released,
+        // bind the volume to it. Otherwise tasks would avoid the restored data.
         let state = self.api.control.local_state();
-        if state.volume_node(&self.name).is_none() && state.is_outdated_copy(&self.name, node) {
+        let needs_binding = match state.volume_node(&self.name) {
+            Some(bound) => self.lost_node == Some(bound) && state.is_volume_lost(&self.name),
+            None => self.lost_node.is_some() || state.is_outdated_copy(&self.name, node),
+        };
+        if needs_binding {
             let mut states = self.api.control.watch_state();
-            let is_complete =
-                |state: &State| state.copy_record(&self.name, node) != Some(CopyRecord::Partial);
+            let is_complete = |state: &State| {
+                let copy = state.reported_copy(&self.name, node);
+                copy.is_some_and(|it| it.record != Some(CopyRecord::Partial))
+            };
             let reported = async { states.wait_for(|state| is_complete(state)).await.is_ok() };
-            // After a timeout, the binding is refused with the reason.
+            // After a timeout, binding an incomplete copy is refused with the reason.
             let _ = timeout(REPORT_TIMEOUT, reported).await;
             self.record(VolumeAction::Bind { node }).await?;
         }
         Ok(())
+    }
+
+    /// Starts the services again, and returns the outcome of the restore.
+    pub(super) async fn end_restore(
+        mut self,
+        restored: Result<(), ApiError>,
+    ) -> Result<VolumeRestored, ApiError> {
+        self.finish(restored).await?;
+        // Wait for the node to release the volume, which it does after deleting the previous files. The
+        // outcome of that cleanup does not affect the result.
+        let _ = self.receive().await;
+        let state = self.api.control.local_state();
+        let name = &self.name;
+        let hostname = self.hostname;
+        let other_node = state.volume_node(name).filter(|bound| *bound != self.node);
+        let warning = other_node.map(|bound| {
+            format!(
+                "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
+                state.volume_host(name, bound)
+            )
+        });
+        Ok(VolumeRestored {
+            node_id: self.node,
+            hostname,
+            warnings: warning.into_iter().collect(),
+        })
     }
 
     /// Sends the request body to the node. Returns early without an error if the node closes the
@@ -530,10 +573,10 @@ fn conflict(message: String) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, message)
 }
 
-fn internal(error: impl ToString) -> ApiError {
+pub(super) fn internal(error: impl ToString) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
 }
 
-fn out_of_order() -> ApiError {
+pub(super) fn out_of_order() -> ApiError {
     internal("the volume's node sent a message out of order")
 }

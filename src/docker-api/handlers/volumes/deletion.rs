@@ -8,10 +8,12 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
+use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
 use swarmr_state::{Op, Rejected, State};
 
 use super::node;
+use super::protection::operation;
 use crate::HandlerResult;
 use crate::context::Api;
 
@@ -148,8 +150,23 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
         !state.deleted_volumes().any(|(_, it)| it.id == deleted.id)
     })
     .await;
+    supersede_replicas(api, name, node).await?;
     propose_follow_up(api, change(name, VolumeAction::Bind { node })).await?;
     reply::empty(StatusCode::OK)
+}
+
+/// Records that `node` has replaced a volume's content, so that no failover brings the previous one back.
+pub(super) async fn supersede_replicas(
+    api: &Api,
+    name: &str,
+    node: NodeId,
+) -> Result<(), ApiError> {
+    if api.control.local_state().protection(name).is_none() {
+        return Ok(());
+    }
+    let name = name.to_owned();
+    let replaced = ProtectionChange::ContentReplaced { name, node };
+    propose_follow_up(api, operation(replaced)).await
 }
 
 pub(crate) async fn purge(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

@@ -1,7 +1,9 @@
 //! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
 
 pub(crate) mod archive;
+pub(crate) mod backups;
 pub(crate) mod deletion;
+pub(crate) mod protection;
 mod prune;
 mod warnings;
 

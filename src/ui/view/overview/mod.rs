@@ -20,7 +20,7 @@ use super::failure_points::failure_points;
 use crate::context::ViewContext;
 use crate::parts::{
     Part, RenderedView, Tone, ago, count, facts, links, node_link, path, service_link, short_list,
-    state,
+    state, volume_link,
 };
 
 /// IDs of the alerts about tasks that are not running.
@@ -265,7 +265,15 @@ fn single_points_of_failure(ctx: &ViewContext) -> Part {
             }
         }
     });
-    Part::section("weak", "Single points of failure", points)
+    let volumes = short_list(&ctx.data.report.unprotected_volumes, |volume| {
+        html! {
+            "Volume " (volume_link(&volume.name)) " exists only on node " (volume.node)
+            ": it has no backup and no replica"
+        }
+    });
+    let lists = [points, volumes].into_iter().flatten();
+    let body = lists.reduce(|first, second| html! { (first) (second) });
+    Part::section("weak", "Single points of failure", body)
 }
 
 fn service_links(services: &[&Service]) -> Markup {

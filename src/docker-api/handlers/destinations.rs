@@ -1,0 +1,103 @@
+//! Backup destinations, and the backups of the cluster's state that they hold.
+
+use hyper::StatusCode;
+use swarmr_api_types::destination::{StoredBackup, render};
+use swarmr_control::backups;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_state::State;
+use swarmr_state::objects::protection::{Destination, ProtectionChange};
+use tokio::sync::Semaphore;
+
+use super::volumes::protection::{operation, request};
+use crate::context::Api;
+use crate::{HandlerResult, admit};
+
+/// Maximum number of repositories that are listed at once. Each takes a restic process.
+const MAX_LISTINGS: usize = 8;
+static LISTINGS: Semaphore = Semaphore::const_new(MAX_LISTINGS);
+
+pub(crate) async fn list(api: &Api) -> HandlerResult {
+    let state = api.read().await?;
+    let destinations = state.destinations().map(|it| render(it, &state));
+    reply::ok(&destinations.collect::<Vec<_>>())
+}
+
+pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
+    let (name, spec) = admit::destination(&req.body)?;
+    let op = operation(ProtectionChange::CreateDestination {
+        name,
+        spec: spec.clone(),
+    });
+    // The test creates a repository, which a refused request must not leave behind.
+    api.try_out(&*api.read().await?, &op)?;
+    backups::test_destination(&spec).await?;
+    api.propose(op).await?;
+    reply::empty(StatusCode::CREATED)
+}
+
+pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let state = api.read().await?;
+    let spec = admit::destination_update(&req.body, &find(&state, name)?.spec)?;
+    backups::test_destination(&spec).await?;
+    let name = name.to_owned();
+    let change = ProtectionChange::UpdateDestination { name, spec };
+    api.propose(operation(change)).await?;
+    reply::empty(StatusCode::OK)
+}
+
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
+    let name = name.to_owned();
+    let change = ProtectionChange::RemoveDestination { name };
+    api.propose(operation(change)).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn run_backup(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    let change = ProtectionChange::RequestClusterBackup {
+        destination: name.to_owned(),
+        verify: req.query.strict_flag("verify")?,
+    };
+    request(api, change).await
+}
+
+pub(crate) async fn list_backups(api: &Api, name: &str) -> HandlerResult {
+    let state = api.read().await?;
+    let stored = stored_backups(find(&state, name)?, None).await?;
+    let rendered = stored.iter().map(|backup| render_backup(name, backup));
+    reply::ok(&rendered.collect::<Vec<_>>())
+}
+
+pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Destination, ApiError> {
+    let destination = state.destination(name).ok_or_else(|| {
+        let message = format!(
+            "backup destination {name} not found; `swarmr backup destination ls` lists them"
+        );
+        ApiError::new(StatusCode::NOT_FOUND, message)
+    })?;
+    Ok(destination.as_ref())
+}
+
+/// Lists the backups of a volume, or those of the cluster's state, oldest first.
+pub(super) async fn stored_backups(
+    destination: &Destination,
+    volume: Option<&str>,
+) -> Result<Vec<backups::StoredBackup>, ApiError> {
+    let _permit = LISTINGS.try_acquire().map_err(|_| {
+        let message = format!(
+            "too many lists of backups are being read: the limit is {MAX_LISTINGS} at once; retry later"
+        );
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    })?;
+    Ok(backups::list(&destination.spec, volume).await?)
+}
+
+pub(super) fn render_backup(destination: &str, backup: &backups::StoredBackup) -> StoredBackup {
+    StoredBackup {
+        id: backup.id.clone(),
+        destination: destination.to_owned(),
+        time: backup.time,
+        size: backup.size,
+    }
+}

@@ -1,0 +1,159 @@
+//! A volume's policies for replicas and backups, requests to update its replicas, and failovers.
+
+use std::str::FromStr;
+
+use hyper::StatusCode;
+use swarmr_api_types::protection::{
+    DEFAULT_SETTING, Requested, VolumeUpdate, render_applied_failover, render_failover,
+};
+use swarmr_control::compute;
+use swarmr_control::volumes::refused;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_spec::parse::ParseError;
+use swarmr_spec::protection::{ProtectionSpec, Setting};
+use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange};
+use swarmr_state::{Op, Reply, State};
+
+use super::node;
+use crate::HandlerResult;
+use crate::context::Api;
+use crate::http::instant::instant;
+use crate::http::lenient;
+
+pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    api.check_policy(|it| it.change_volume(name)).await?;
+    let update: VolumeUpdate = lenient::read(&req.body)?;
+    if update == VolumeUpdate::default() {
+        return Err(ApiError::bad_request(
+            "invalid volume update: it changes nothing; set Replicate, Backup or both",
+        ));
+    }
+    let state = api.read().await?;
+    let stored = state.protection(name).map(|it| it.overrides.clone());
+    let stored = stored.unwrap_or_default();
+    let overrides = ProtectionSpec {
+        replicate: next_setting(update.replicate.as_deref(), stored.replicate)?,
+        backup: next_setting(update.backup.as_deref(), stored.backup)?,
+    };
+    let name = name.to_owned();
+    let change = ProtectionChange::UpdateVolume { name, overrides };
+    api.propose(operation(change)).await?;
+    reply::empty(StatusCode::OK)
+}
+
+fn next_setting<T: FromStr<Err = ParseError>>(
+    text: Option<&str>,
+    stored: Option<Setting<T>>,
+) -> Result<Option<Setting<T>>, ApiError> {
+    match text {
+        None => Ok(stored),
+        Some(DEFAULT_SETTING) => Ok(None),
+        Some(text) => {
+            let parsed = text.parse::<Setting<T>>().map(Some);
+            parsed.map_err(|error| ApiError::bad_request(error.to_string()))
+        }
+    }
+}
+
+pub(crate) async fn sync(api: &Api, name: &str) -> HandlerResult {
+    let name = name.to_owned();
+    request(api, ProtectionChange::RequestSync { name }).await
+}
+
+pub(crate) async fn plan_failover(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    api.check_policy(|it| it.change_volume(name)).await?;
+    let state = api.read_unrestricted().await?;
+    let plan = choose_replica(api, req, &state, name).await?;
+    let now = api.control.cluster_time(&state);
+    reply::ok(&render_failover(&plan, now, &api.restrict(state)))
+}
+
+pub(crate) async fn fail_over(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+    api.check_policy(|it| it.change_volume(name)).await?;
+    let state = api.read_unrestricted().await?;
+    let plan = choose_replica(api, req, &state, name).await?;
+    let not_before = match req.query.get("not-before").filter(|it| !it.is_empty()) {
+        Some(text) => instant(text, api.control.cluster_time(&state))?,
+        None => plan.snapshot_at,
+    };
+    let change = ProtectionChange::Failover {
+        name: name.to_owned(),
+        node: plan.to,
+        snapshot_at: not_before,
+        force: req.query.strict_flag("force")?,
+    };
+    api.propose(operation(change)).await?;
+    failover_response(&api.local_state(), name)
+}
+
+/// Responds with the failover that was applied, whose replica may be newer than the planned one.
+pub(crate) fn failover_response(state: &State, name: &str) -> HandlerResult {
+    let applied = render_applied_failover(name, state).ok_or_else(|| {
+        let problem = "it failed over, but has since been released or removed";
+        refused(name, problem.to_owned())
+    })?;
+    reply::ok(&applied)
+}
+
+/// Returns the failover to the requested node, or else to the newest replica on whose node the
+/// scheduler would run the tasks. `state` is unrestricted.
+async fn choose_replica(
+    api: &Api,
+    req: &BufferedRequest,
+    state: &State,
+    name: &str,
+) -> Result<FailoverPlan, ApiError> {
+    let requested = node(req, state)?;
+    let force = req.query.strict_flag("force")?;
+    let first = state.failover_plan(name, requested, force);
+    let first = first.map_err(|rejection| api.conceal_rejection(rejection))?;
+    // The plan and the refusal describe the whole group, so the caller must be allowed to change it.
+    api.authorize(&operation(ProtectionChange::Failover {
+        name: name.to_owned(),
+        node: first.to,
+        snapshot_at: first.snapshot_at,
+        force,
+    }))?;
+    let Err(rejection) = compute::dry_run(|| api.control.check_failover(state, &first)).await
+    else {
+        return Ok(first);
+    };
+    let protection = state.protection(name).filter(|_| requested.is_none());
+    let mut others: Vec<FailoverPlan> = protection
+        .into_iter()
+        .flat_map(|it| it.replicas.keys())
+        .filter(|node| **node != first.to)
+        .filter_map(|node| state.failover_plan(name, Some(*node), force).ok())
+        .collect();
+    others.sort_by_key(|plan| std::cmp::Reverse(plan.snapshot_at));
+    for plan in others {
+        let checked = compute::dry_run(|| api.control.check_failover(state, &plan)).await;
+        if checked.is_ok() {
+            return Ok(plan);
+        }
+    }
+    Err(api.conceal_rejection(rejection).into())
+}
+
+/// Proposes a request for a backup or a sync, and responds with its ID.
+pub(in crate::handlers) async fn request(api: &Api, change: ProtectionChange) -> HandlerResult {
+    match api.propose(operation(change)).await? {
+        Reply::Written { version } => requested_response(Some(version)),
+        _ => requested_response(None),
+    }
+}
+
+/// `version` is that of the write, which is also the request's ID.
+pub(crate) fn requested_response(version: Option<u64>) -> HandlerResult {
+    let id = version.ok_or_else(|| {
+        let message = "the request was accepted, but its ID is unknown; repeat it";
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    })?;
+    reply::ok(&Requested { id })
+}
+
+pub(in crate::handlers) fn operation(change: ProtectionChange) -> Op {
+    Op::ChangeProtection(Box::new(change))
+}

@@ -1,0 +1,102 @@
+//! The backups that a client of one namespace reaches, with the real restic.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use testhosts::eventually;
+
+use super::{Client, Tenants};
+use crate::cluster::helpers::{WAIT_LIMIT, run, text};
+
+const VOLUMES: &str = "/swarmr/v1/volumes";
+const PASSWORD: &str = "password-of-the-destination";
+
+fn rows(tenants: &Tenants, volume: &str) -> PathBuf {
+    let volumes = tenants.node().state_dir().join("fake-volumes");
+    volumes.join(volume).join("_data/rows")
+}
+
+/// Restores a backup, and returns the last line of the response.
+fn restore(client: &Client, volume: &str, request: &Value) -> Result<Value> {
+    let path = format!("{VOLUMES}/{volume}/restore-backup");
+    let output = client.send("POST", &path, request)?.text();
+    let last = output.lines().last().unwrap_or_default();
+    Ok(serde_json::from_str(last)?)
+}
+
+#[test]
+fn extended_a_client_reaches_only_the_backups_of_its_own_namespace() -> Result<()> {
+    let tenants = Tenants::start()?;
+    let admin = tenants.api();
+    let storage = tempfile::tempdir()?;
+    let destinations = "/swarmr/v1/backup-destinations";
+    let destination = json!({"Name": "offsite", "Location": storage.path(),
+        "Credentials": {"Password": PASSWORD}});
+    admin.post(destinations, &destination)?;
+    let wrong = json!({"Credentials": {"Password": "another"}});
+    let updated = admin.post(&format!("{destinations}/offsite/update"), &wrong);
+    ensure!(format!("{updated:?}").contains("password"), "{updated:?}");
+
+    let create = "service create --name team_db --mount src=team_data,dst=/data db:1";
+    run(tenants.node(), create);
+    fs::write(rows(&tenants, "team_data"), "one row")?;
+    let roles = json!({"team": "operator", "lab": "viewer"});
+    let alice = tenants.client("alice", &roles)?;
+    let volume = format!("{VOLUMES}/team_data");
+    let policy = json!({"Backup": "to=offsite"});
+    let updated = alice.send("POST", &format!("{volume}/update"), &policy)?;
+    ensure!(updated.status == 200, "{}", updated.text());
+    let backed_up_at = eventually("the first backup has succeeded", WAIT_LIMIT, || {
+        let state = alice.get(&volume)?["Backups"]["State"].take();
+        ensure!(state["LastSuccess"].is_string(), "{state}");
+        Ok(state["LastSuccess"].clone())
+    })?;
+    let backups = format!("{volume}/backups");
+    let backup = alice.get(&backups)?[0].take();
+    // restic stores whole seconds.
+    let seconds = |time: &Value| time.as_str().map(|it| it[..19].to_owned());
+    assert_eq!(seconds(&backup["Time"]), seconds(&backed_up_at));
+
+    let from_data = json!({"Source": "team_data"});
+    let last = restore(&alice, "team_copy", &from_data)?;
+    ensure!(last["Restored"].is_object(), "{last}");
+    assert_eq!(fs::read_to_string(rows(&tenants, "team_copy"))?, "one row");
+    let path = format!("{VOLUMES}/team_copy/restore-backup");
+    alice.expect_rejected(&path, &from_data, (409, "not empty"))?;
+    let too_early = json!({"Source": "team_data", "Time": "24h"});
+    alice.expect_rejected(&path, &too_early, (404, "or earlier"))?;
+    for source in ["lab_data", "zebra_data", "data"] {
+        alice.expect_rejected(&path, &json!({"Source": source}), (403, "needs the role"))?;
+    }
+    alice.expect_rejected(&path, &json!({"Source": "team_a/../b"}), (400, "invalid"))?;
+
+    // A later namespace of the same name belongs to someone else.
+    run(tenants.node(), "client rm alice");
+    run(tenants.node(), "service rm team_db");
+    for path in [&volume, &format!("{VOLUMES}/team_copy")] {
+        eventually("the volume is removed", WAIT_LIMIT, || admin.delete(path))?;
+    }
+    eventually("the namespace is removed", WAIT_LIMIT, || {
+        admin.delete("/swarmr/v1/namespaces/team")
+    })?;
+    run(tenants.node(), "namespace create team");
+    let bob = tenants.client("bob", &roles)?;
+    assert_eq!(bob.get(&backups)?, json!([]));
+    let path = format!("{volume}/restore-backup");
+    let by_id = json!({"ID": text(&backup, "/ID")});
+    bob.expect_rejected(&path, &by_id, (404, "no backup"))?;
+    assert_eq!(admin.get(&backups)?, json!([backup]));
+    let by_time = admin.post(&path, &json!({}));
+    ensure!(format!("{by_time:?}").contains("--id"), "{by_time:?}");
+
+    for path in [destinations, "/swarmr/v1/audit?limit=0"] {
+        let output = admin.get(path)?.to_string();
+        ensure!(
+            output.contains("offsite") && !output.contains(PASSWORD),
+            "{output}"
+        );
+    }
+    Ok(())
+}
