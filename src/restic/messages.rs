@@ -13,6 +13,8 @@ const LINES_MAX: usize = 3;
 const LINE_CHARS_MAX: usize = 240;
 const RETRY_MARKER: &str = " returned error, retrying after ";
 const FILE_ERROR_PREFIX: &str = "ignoring error for ";
+/// The line that follows it is the location, which the error has already.
+const LOCATION_QUESTION: &str = "Is there a repository at the following location?";
 const NO_BUCKET: &str = "bucket does not exist";
 
 /// Phrases in lower case, and what they mean. The first kind that matches counts. Each has a space,
@@ -62,7 +64,6 @@ const PHRASES: &[(ErrorKind, &[&str])] = &[
 
 /// Lines that add nothing to an error.
 const NOISE: &[&str] = &[
-    "Is there a repository at",
     "the `unlock` command",
     "storage ID",
     "signal interrupt received",
@@ -101,6 +102,7 @@ pub(crate) struct Messages {
     /// The first lines, and the last one.
     lines: Vec<String>,
     kind: Option<ErrorKind>,
+    expects_location: bool,
 }
 
 impl Messages {
@@ -123,6 +125,11 @@ impl Messages {
     }
 
     fn add_text(&mut self, line: &str) {
+        let is_location = self.expects_location;
+        self.expects_location = line == LOCATION_QUESTION;
+        if is_location || self.expects_location {
+            return;
+        }
         if line.is_empty() || NOISE.iter().any(|noise| line.starts_with(noise)) {
             return;
         }

@@ -48,6 +48,14 @@ pub(crate) enum Workload {
 }
 
 impl Workload {
+    /// The daemon raises its own priority, which restic must not inherit.
+    const fn least_niceness(self) -> i32 {
+        match self {
+            Self::Quick | Self::Foreground => 0,
+            Self::Background => BACKGROUND_NICENESS,
+        }
+    }
+
     /// The call ends when restic is about to wait this long before a retry.
     const fn longest_retry(self) -> Duration {
         match self {
@@ -138,9 +146,11 @@ impl Call {
             // Priorities count only within a cgroup, and tasks have their own.
             let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
             command.env("GOMAXPROCS", cores.div_ceil(2).to_string());
-            // This changes only the calling thread, from which restic inherits it.
-            let _ = rustix::process::nice(BACKGROUND_NICENESS);
         }
+        // This changes only the calling thread, from which restic inherits it.
+        let inherited = rustix::process::getpriority_process(None).unwrap_or(0);
+        let niceness = inherited.max(self.workload.least_niceness());
+        let _ = rustix::process::setpriority_process(None, niceness);
         end_with_this_thread(command);
         command.spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Failure::new(ErrorKind::NotInstalled, ""),

@@ -386,7 +386,7 @@ async fn background_call_has_a_low_priority_and_no_visible_password() {
     ));
     fixture.back_up(&label("a", 1)).await.unwrap();
     let seen = fs::read_to_string(seen).unwrap();
-    let niceness = (rustix::process::getpriority_process(None).unwrap() + 10).min(19);
+    let niceness = rustix::process::getpriority_process(None).unwrap().max(10);
     assert!(seen.starts_with(&format!("{niceness}\n1000\n")), "{seen}");
     assert!(!seen.contains(PASSWORD), "{seen}");
 }
