@@ -4,8 +4,10 @@
 mod api_versions;
 mod clients;
 mod containers;
+mod disaster;
 mod doctor;
 mod encryption;
+mod failover;
 mod housekeeping;
 mod image_sources;
 mod import;
@@ -24,6 +26,7 @@ mod restarts;
 mod routes;
 mod rules;
 mod secrets;
+mod snapshots;
 mod sources;
 mod stack;
 mod task_socket;

@@ -4,17 +4,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, Hosts, eventually};
+use testhosts::{Host, Hosts, IMAGE_POSTGRES, eventually};
 
 use super::timed::losses::nodes_ready;
 use super::{WAIT_LIMIT, cluster};
 
-const IMAGE: &str = "postgres-test";
 /// Appends a row's number to a file only after its commit was acknowledged.
 const WRITER: &str = r#"trap exit TERM
 until psql -qc "create table if not exists log (n int primary key)"; do sleep 0.5; done
@@ -113,13 +111,7 @@ impl Fixture<'_> {
     }
 
     fn deploy(&self, home: &Host) -> Result<()> {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/build-postgres-image");
-        let built = Command::new(script).output()?;
-        ensure!(built.status.success(), "{built:?}");
-        let archive = String::from_utf8(built.stdout)?;
-        let environment = "ENV PATH=/bin PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=2";
-        let import = ["import", "-c", environment, archive.trim(), IMAGE];
-        self.hosts.each(|host| host.docker(&import)?.ok())?;
+        self.hosts.each(Host::import_postgres)?;
 
         // The database has no constraint: only its volume keeps it on its first node.
         let others = format!("{} {}", self.hosts[0].name(), self.hosts[2].name());
@@ -127,7 +119,7 @@ impl Fixture<'_> {
         self.swarmr(&format!("node pause {others}"))?;
         self.swarmr(&format!(
             "service create --name db --no-resolve-image --network backend --user postgres --restart-delay 1s \
-             --stop-signal SIGINT --update-monitor 1s --rollback-monitor 1s --mount src=rows,dst=/data {IMAGE} serve"
+             --stop-signal SIGINT --update-monitor 1s --rollback-monitor 1s --mount src=rows,dst=/data {IMAGE_POSTGRES} serve"
         ))?;
         self.swarmr(&format!("node activate {others}"))?;
         ensure!(
@@ -153,7 +145,7 @@ impl Fixture<'_> {
             "--constraint",
             &constraint,
         ]);
-        writer.extend([IMAGE, "sh", "-c", WRITER]);
+        writer.extend([IMAGE_POSTGRES, "sh", "-c", WRITER]);
         self.hosts[0].swarmr(&writer)?.ok().map(drop)
     }
 

@@ -5,15 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use testhosts::{Host, Output};
+use testhosts::{Host, IMAGE_POSTGRES};
 
 use super::cluster::STATE_DIR;
 use crate::cluster::helpers::{list, text};
@@ -23,7 +21,6 @@ pub(super) const FIND_ROWS: &str = "{ grep -aoE 'row-[0-9]{6}' || true; }";
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const LARGE_ROW_BYTES: usize = 256 << 10;
 
-pub(super) const POSTGRES_IMAGE: &str = "postgres-test";
 /// A kill during the initialisation must not leave a directory on which the server never starts.
 const POSTGRES: &str = "[ -d /data/db ] || { rm -rf /data/new && initdb --auth=trust --locale=C --no-sync --wal-segsize=1 \
      -U postgres -D /data/new && mv /data/new /data/db; } && rm -f /data/db/postmaster.pid && \
@@ -71,7 +68,7 @@ impl Engine {
                 command: &["serve"],
             },
             Self::Docker => Application {
-                image: POSTGRES_IMAGE,
+                image: IMAGE_POSTGRES,
                 command: &["sh", "-c", POSTGRES],
             },
         }
@@ -86,11 +83,8 @@ impl Engine {
 
     pub(super) fn install(self, host: &Host) -> Result<()> {
         if self == Self::Docker {
-            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/build-postgres-image");
-            let archive = Output::of(&mut Command::new(script))?.ok()?;
             host.start_engine()?;
-            host.docker(&["import", "-c", "ENV PATH=/bin", &archive, POSTGRES_IMAGE])?
-                .ok()?;
+            host.import_postgres()?;
         } else {
             // The test reads the fake engine's state, which must stay current on a full disk.
             host.sh(&format!(

@@ -11,6 +11,7 @@ use super::model::{Desired, Model, Violation};
 use super::run::Run;
 use super::workload::Workload;
 use crate::cluster::helpers::{WAIT_LIMIT, text};
+use crate::cluster::replicas::now;
 
 impl Run {
     /// Writes a row through every running container, and checks what the current tasks see.
@@ -63,7 +64,7 @@ impl Run {
                 return Err(violation)
                     .context(format!("{workload:?} on h{}, rows {wrong:?}", host + 1));
             }
-            model.acknowledge(&rows, is_current);
+            model.acknowledge(&rows, is_current, now());
             if was_current {
                 current = Some(seen);
             }

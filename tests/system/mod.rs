@@ -5,6 +5,7 @@ mod cluster;
 mod engine;
 mod invariants;
 mod model;
+mod protection;
 mod release;
 mod run;
 mod shrink;
@@ -12,8 +13,7 @@ mod step;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use testhosts::Output;
+use testhosts::tool;
 
 use self::cluster::Cluster;
 use self::engine::Engine;
@@ -65,8 +65,51 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
     });
 }
 
+#[test]
+fn extended_promoted_replicas_hold_the_rows_before_their_time() {
+    check_failovers(Engine::Fake);
+}
+
+#[test]
+fn extended_restored_backups_hold_the_rows_before_their_time() {
+    check_restores(Engine::Fake);
+}
+
+/// Fails over from a live node, from a lost one, and from a recreated volume.
+fn check_failovers(engine: Engine) {
+    let harness = Harness::new(engine);
+    let script = "Deploy Claim; Move Claim h2; SyncReplica Claim; Grow Claim; SyncReplica Claim; LoseSource Claim; \
+                  FailOver Claim; Settle; SyncReplica Claim; Update Claim; FailOverForced Claim; Settle; \
+                  MoveForced Claim h3; SyncReplica Claim; Stop Claim; RecreateOnEngine Claim h3; \
+                  FailOverForced Claim; Deploy Claim";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    assert_eq!(successes.get(&Action::FailOver), Some(&1));
+    assert_eq!(successes.get(&Action::FailOverForced), Some(&2));
+}
+
+fn check_restores(engine: Engine) {
+    let harness = Harness::new(engine);
+    let script = "Deploy Stack; RunBackup Stack; Grow Stack; Move Stack h2; RunBackup Stack; Update Stack; \
+                  RestoreBackup Stack; RestoreFirstBackup Stack";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    assert_eq!(successes.get(&Action::RestoreBackup), Some(&1));
+    assert_eq!(successes.get(&Action::RestoreFirstBackup), Some(&1));
+}
+
 mod real {
-    use super::{Engine, Harness};
+    use super::{Engine, Harness, check_failovers, check_restores};
+
+    #[test]
+    fn extended_promoted_replicas_hold_the_rows_of_postgresql() {
+        check_failovers(Engine::Docker);
+    }
+
+    #[test]
+    fn extended_restored_backups_hold_the_rows_of_postgresql() {
+        check_restores(Engine::Docker);
+    }
 
     #[test]
     fn extended_random_sequences_keep_the_rows_of_postgresql() {
@@ -91,12 +134,10 @@ struct Failure {
 
 impl Harness {
     fn new(engine: Engine) -> Self {
-        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool");
-        let directory = Output::of(Command::new(tool).arg("kubectl")).and_then(Output::ok);
         Self {
             engine,
             swarmr: variable("SWARMR_TEST_BINARY", env!("CARGO_BIN_EXE_swarmr").into()),
-            kubectl: Path::new(&directory.unwrap()).join("kubectl"),
+            kubectl: tool("kubectl").unwrap(),
             successes: Mutex::default(),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use swarmr_spec::Timestamp;
+
 use super::engine::Rows;
 
 /// A promise that the product has broken.
@@ -60,6 +62,8 @@ pub(super) struct Model {
     pub(super) recoverable: Rows,
     /// Sets of rows that were written together.
     batches: Vec<Rows>,
+    /// The visible rows over time, oldest first.
+    history: Vec<View>,
     /// Counts the commands that gave the volume other content.
     pub(super) generation: u32,
     /// Whether the user or a fault has given the workload a reason to wait.
@@ -70,6 +74,13 @@ pub(super) struct Model {
     pub(super) has_pending_change: bool,
 }
 
+/// The rows that a task had to see from a certain time on.
+#[derive(Debug, Clone)]
+struct View {
+    since: Timestamp,
+    rows: Rows,
+}
+
 impl Model {
     /// Records a command that lets tasks see other data. What they saw must remain recoverable.
     pub(super) fn change_content(&mut self) {
@@ -77,6 +88,26 @@ impl Model {
         self.replaced.clear();
         self.generation += 1;
         self.may_wait = true;
+        // The content may have changed at any time after the last write.
+        if let Some(last) = self.history.last() {
+            self.history.push(View {
+                since: last.since,
+                rows: Rows::new(),
+            });
+        }
+    }
+
+    /// Records that the volume's new content is a snapshot, which a command has stated to be of `time`.
+    pub(super) fn return_to(&mut self, time: Timestamp) {
+        let view = self.history.iter().rfind(|view| view.since < time);
+        self.visible = view.map(|view| view.rows.clone()).unwrap_or_default();
+        self.forget_batches();
+    }
+
+    /// Allows tasks to see part of any batch that need not be visible. On the fake engine, a scheduled
+    /// snapshot can be taken in the middle of one.
+    pub(super) fn forget_batches(&mut self) {
+        self.batches.retain(|batch| batch.is_subset(&self.visible));
     }
 
     /// Returns whether a removal of the volume must be refused.
@@ -97,10 +128,14 @@ impl Model {
 
     /// Records rows that an application has acknowledged. `is_current` is unset if the cluster has
     /// given its task up, for example because its node is cut off.
-    pub(super) fn acknowledge(&mut self, rows: &Rows, is_current: bool) {
+    pub(super) fn acknowledge(&mut self, rows: &Rows, is_current: bool, at: Timestamp) {
         self.recoverable.extend(rows);
         if is_current {
             self.visible.extend(rows);
+            self.history.push(View {
+                since: at,
+                rows: self.visible.clone(),
+            });
         }
         if rows.len() > 1 {
             self.batches.push(rows.clone());
@@ -129,8 +164,8 @@ impl Model {
 #[test]
 fn a_view_must_have_all_rows_since_the_last_change_and_whole_batches() {
     let mut model = Model::default();
-    model.acknowledge(&[1, 2].into(), true);
-    model.acknowledge(&[3].into(), false);
+    model.acknowledge(&[1, 2].into(), true, Timestamp(10));
+    model.acknowledge(&[3].into(), false, Timestamp(20));
     assert_eq!(model.check_view(&[1, 2].into()), Ok(()));
     assert_eq!(
         model.check_view(&[3].into()),
@@ -143,4 +178,18 @@ fn a_view_must_have_all_rows_since_the_last_change_and_whole_batches() {
         Err((Violation::PartialData, [2].into()))
     );
     assert_eq!(model.recoverable, [1, 2, 3].into());
+}
+
+#[test]
+fn a_snapshot_must_have_the_rows_that_were_visible_before_its_time() {
+    let mut model = Model::default();
+    model.acknowledge(&[1].into(), true, Timestamp(10));
+    model.acknowledge(&[2].into(), true, Timestamp(20));
+    model.acknowledge(&[3].into(), true, Timestamp(30));
+    model.change_content();
+    model.acknowledge(&[4].into(), true, Timestamp(50));
+    for (time, rows) in [(5, &[][..]), (25, &[1, 2]), (40, &[]), (60, &[4])] {
+        model.return_to(Timestamp(time));
+        assert_eq!(Vec::from_iter(model.visible.clone()), rows, "at {time}");
+    }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::{Value, json};
-use testhosts::{Output, eventually};
+use testhosts::{IMAGE_POSTGRES, Output, eventually};
 
 use super::cluster::Cluster;
-use super::engine::{Engine, POSTGRES_IMAGE};
+use super::engine::Engine;
 use super::model::Violation;
 use super::run::Run;
 use super::workload::quote;
@@ -54,7 +54,7 @@ impl ReleaseKind {
         };
         let service = |image: &str, script: &str| {
             let image = match engine {
-                Engine::Docker if image != "missing" => POSTGRES_IMAGE.to_owned(),
+                Engine::Docker if image != "missing" => IMAGE_POSTGRES.to_owned(),
                 // A closed port, so that an engine contacts no registry.
                 _ => format!("127.0.0.1:1/{image}:{number}"),
             };

@@ -11,6 +11,7 @@ use testhosts::{Output, eventually};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
+use super::protection::{BackupChoice, FinishedBackup};
 use super::release::ReleaseKind;
 use super::step::{Action, Step};
 use super::workload::Workload;
@@ -33,6 +34,7 @@ pub(super) struct Run {
     pub(super) last_release: u32,
     pub(super) slow_backups: Vec<SlowBackup>,
     archives: BTreeMap<Workload, Archive>,
+    pub(super) finished_backups: BTreeMap<Workload, Vec<FinishedBackup>>,
     /// The models at the time of the cluster's backup.
     cluster_backup: Option<BTreeMap<Workload, Model>>,
     /// Whether a command of the present step has exited with 0.
@@ -74,6 +76,7 @@ impl Run {
             last_release: 0,
             slow_backups: Vec::new(),
             archives: BTreeMap::new(),
+            finished_backups: BTreeMap::new(),
             cluster_backup: None,
             has_succeeded: false,
             effective: Vec::new(),
@@ -127,7 +130,16 @@ impl Run {
     }
 
     fn command_on(&mut self, host: usize, script: &str) -> Result<Output> {
-        let output = self.cluster.run_on(host, script, self.step_timeout())?;
+        self.command_within(host, script, self.step_timeout())
+    }
+
+    pub(super) fn command_within(
+        &mut self,
+        host: usize,
+        script: &str,
+        limit: Duration,
+    ) -> Result<Output> {
+        let output = self.cluster.run_on(host, script, limit)?;
         let error = output.stderr.trim().replace('\n', " ");
         self.note(&format!(
             "    exit {}: {error:.400}",
@@ -203,6 +215,18 @@ impl Run {
             BackUpStoppedSlowly => self.back_up_slowly(workload, "--stop"),
             Restore => self.restore(workload, None),
             RestoreCopy => self.restore(workload, Some(&node)),
+
+            Replicate => self.replicate(workload, 2),
+            StopReplicating => self.update_volume(workload, "--replicate off"),
+            SyncReplica => self.sync(workload),
+            LoseSource => self.lose_source(workload),
+            FailOver => self.fail_over(workload, ""),
+            FailOverForced => self.fail_over(workload, "--force"),
+
+            ScheduleBackups => self.schedule_backups(workload),
+            RunBackup => self.run_backup(workload),
+            RestoreBackup => self.restore_backup(workload, BackupChoice::Newest),
+            RestoreFirstBackup => self.restore_backup(workload, BackupChoice::First),
 
             ShipGood => self.deploy_releases(&[ReleaseKind::Good]),
             ShipMissingImage => self.deploy_releases(&[ReleaseKind::MissingImage]),
@@ -328,16 +352,20 @@ impl Run {
     }
 
     /// Runs a subcommand of `swarmr volume` that gives a volume other content.
-    fn change_content(&mut self, workload: Workload, words: &str) -> Result<Output> {
+    pub(super) fn change_content(&mut self, workload: Workload, words: &str) -> Result<Output> {
         let output = self.command(&format!("swarmr volume {words}"))?;
+        self.record_content_change(workload, &output);
+        Ok(output)
+    }
+
+    pub(super) fn record_content_change(&mut self, workload: Workload, output: &Output) {
         // A node's error can come after it has done its part.
-        let is_unchanged = is_refusal(&output) && !output.stderr.contains(": node h");
+        let is_unchanged = is_refusal(output) && !output.stderr.contains(": node h");
         if !is_unchanged {
             let model = self.model(workload);
             model.change_content();
             model.has_pending_change |= !output.succeeded();
         }
-        Ok(output)
     }
 
     fn remove_volume(&mut self, workload: Workload, flags: &str) -> Result<()> {
@@ -568,7 +596,7 @@ impl Run {
         Ok(())
     }
 
-    fn partition_until_down(&mut self, host: usize) -> Result<()> {
+    pub(super) fn partition_until_down(&mut self, host: usize) -> Result<()> {
         self.inject(Fault::Partitioned, host)?;
         // Without a quorum, nobody declares it down.
         let _ = eventually("the node is down", Duration::from_secs(8), || {

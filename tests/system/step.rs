@@ -56,6 +56,22 @@ actions! {
     Restore: Workload, 4;
     RestoreCopy: Copy, 2;
 
+    /// Keeps two replicas, which are updated beside the following steps.
+    Replicate: Workload, 3;
+    StopReplicating: Workload, 2;
+    /// Keeps one replica, and waits until it is current.
+    SyncReplica: Workload, 16;
+    /// Partitions the volume's node, and waits until it is declared down.
+    LoseSource: Workload, 6;
+    FailOver: Workload, 30;
+    FailOverForced: Workload, 16;
+
+    ScheduleBackups: Workload, 3;
+    RunBackup: Workload, 10;
+    RestoreBackup: Workload, 10;
+    /// Restores a backup by its time.
+    RestoreFirstBackup: Workload, 6;
+
     /// These deploy a routed stack with a migration; see [`ReleaseKind`](super::release::ReleaseKind).
     ShipGood: Cluster, 1;
     ShipMissingImage: Cluster, 1;
@@ -103,7 +119,8 @@ actions! {
 }
 
 /// Actions that show little unless the sequence also has another kind.
-const COMPANIONS: [(Action, Action); 13] = [
+const COMPANIONS: [(Action, Action); 14] = [
+    (Action::LoseSource, Action::FailOver),
     (Action::RestoreCluster, Action::BackUpCluster),
     (Action::Restore, Action::BackUpStopped),
     (Action::RestoreCopy, Action::BackUpStopped),
@@ -158,6 +175,30 @@ impl Action {
     fn target(self) -> Target {
         ACTIONS.iter().find(|it| it.0 == self).unwrap().1
     }
+
+    /// Returns whether a seed's sequence may have this action. Half of the seeds have replicas. Every
+    /// fifth has scheduled backups, which take restic several seconds each.
+    const fn is_allowed(self, seed: u64) -> bool {
+        use Action::*;
+        match self {
+            Replicate | StopReplicating | SyncReplica | LoseSource | FailOver | FailOverForced => {
+                seed.is_multiple_of(2)
+            }
+            ScheduleBackups | RunBackup | RestoreBackup | RestoreFirstBackup => {
+                seed.is_multiple_of(5)
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns whether no seed that allows this action leaves it out.
+    const fn is_essential(self) -> bool {
+        use Action::*;
+        matches!(
+            self,
+            Deploy | Stop | Settle | SyncReplica | FailOverForced | RunBackup | RestoreBackup
+        )
+    }
 }
 
 impl fmt::Display for Step {
@@ -207,8 +248,7 @@ pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
     let workloads = [(); 2].map(|()| Workload::ALL[random.below(Workload::ALL.len())]);
     let mut actions = Vec::new();
     for (action, _, weight) in ACTIONS {
-        let is_essential = matches!(action, Action::Deploy | Action::Stop | Action::Settle);
-        if is_essential || random.below(5) < 2 {
+        if action.is_allowed(seed) && (action.is_essential() || random.below(5) < 2) {
             actions.extend(std::iter::repeat_n(*action, *weight));
         }
     }
@@ -217,7 +257,12 @@ pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
             actions.extend([companion; 4]);
         }
     }
-    let mut steps = vec![Step::new(Action::Deploy, workloads[0], 0)];
+    // The first replica and backup come before any fault can prevent them.
+    let mut steps: Vec<Step> = [Action::Deploy, Action::SyncReplica, Action::RunBackup]
+        .into_iter()
+        .filter(|action| action.is_allowed(seed))
+        .map(|action| Step::new(action, workloads[0], 0))
+        .collect();
     while steps.len() < length {
         // The first workload gets three quarters of the steps.
         let workload = workloads[random.below(4) / 3];
@@ -278,6 +323,17 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
         DeleteClaim => step.workload.is_kubernetes(),
         DeleteNamespace => step.workload == Workload::Claim,
         Restore | RestoreCopy => own().any(|it| matches!(it, BackUpStopped | BackUpPaused)),
+        SyncReplica | RunBackup => phase == Some(Deploy) && own().next() != Some(step.action),
+        LoseSource | StopReplicating => own().any(|it| it == SyncReplica),
+        FailOver | FailOverForced => {
+            let mut since_failover =
+                own().take_while(|it| !matches!(it, FailOver | FailOverForced));
+            since_failover.any(|it| it == SyncReplica)
+                && (step.action == FailOverForced
+                    || since_settle
+                        .any(|it| matches!(it, LoseSource | RemoveOnEngine | RecreateOnEngine)))
+        }
+        RestoreBackup | RestoreFirstBackup => own().any(|it| it == RunBackup),
         RestoreCluster => earlier.iter().any(|it| it.action == BackUpCluster),
         BackUpCluster => !earlier
             .iter()
@@ -298,7 +354,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
 
 #[test]
 fn a_script_reproduces_its_steps() {
-    for seed in 0..5 {
+    for seed in 0..6 {
         let steps = generate(seed, 30);
         assert_eq!(steps.len(), 30);
         assert_eq!(parse_script(&script(&steps)).unwrap(), steps);

@@ -124,7 +124,7 @@ impl Host {
         let mut namespace = machine
             .take()
             .with_context(|| format!("{} is off", self.name))?;
-        namespace.kill_all();
+        namespace.kill_all(|| leftovers::thaw_cgroups(&self.label));
         self.bridge.unplug(&self.port);
         leftovers::remove_cgroups(&self.label);
         Ok(())
@@ -326,7 +326,7 @@ impl Host {
     /// Kills everything on the host. The owner removes the files afterwards.
     pub(crate) fn kill_all(&self) {
         if let Some(mut namespace) = self.machine().take() {
-            namespace.kill_all();
+            namespace.kill_all(|| leftovers::thaw_cgroups(&self.label));
         }
     }
 

@@ -68,7 +68,9 @@ pub fn sweep() -> Result<()> {
     for entry in fs::read_dir(&base)?.flatten() {
         let folder = entry.path();
         if is_abandoned(&folder) {
-            remove_cgroups(&entry.file_name().to_string_lossy());
+            let name = entry.file_name();
+            thaw_cgroups(&name.to_string_lossy());
+            remove_cgroups(&name.to_string_lossy());
             if let Err(error) = fs::remove_dir_all(&folder) {
                 eprintln!("test hosts: remove {}: {error}", folder.display());
             }
@@ -107,6 +109,21 @@ pub(crate) fn host_lock() -> Result<File> {
     };
     locked.context("wait for the other test hosts")?;
     Ok(host_lock)
+}
+
+/// Thaws the paused containers of a host or a set of hosts. With cgroup v1, a frozen process survives
+/// SIGKILL until then.
+pub(crate) fn thaw_cgroups(name: &str) {
+    let hosts = fs::read_dir("/sys/fs/cgroup/freezer");
+    for host in hosts.into_iter().flatten().flatten() {
+        let host_name = host.file_name().to_string_lossy().into_owned();
+        if host_name != name && !host_name.starts_with(&format!("{name}-")) {
+            continue;
+        }
+        for container in fs::read_dir(host.path()).into_iter().flatten().flatten() {
+            let _ = fs::write(container.path().join("freezer.state"), "THAWED");
+        }
+    }
 }
 
 /// Removes the empty cgroups of a set of hosts, in every hierarchy.

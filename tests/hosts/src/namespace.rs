@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use nix::sched::{CloneFlags, setns};
@@ -104,8 +105,8 @@ impl Namespace {
         all
     }
 
-    /// Kills everything inside and waits until it has exited.
-    pub(crate) fn kill_all(&mut self) {
+    /// Kills everything inside, and calls `while_waiting` repeatedly until it has exited.
+    pub(crate) fn kill_all(&mut self, while_waiting: impl Fn()) {
         // Killing the first process of a PID namespace kills all others, and its parent, `unshare`,
         // exits after the last one.
         for process in descendants(self.child.id().cast_signed()) {
@@ -113,13 +114,16 @@ impl Namespace {
                 process.kill();
             }
         }
-        let _ = self.child.wait();
+        while matches!(self.child.try_wait(), Ok(None)) {
+            while_waiting();
+            thread::sleep(Duration::from_millis(2));
+        }
     }
 }
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        self.kill_all();
+        self.kill_all(|| {});
     }
 }
 
