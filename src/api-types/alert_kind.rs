@@ -90,6 +90,16 @@ kinds! {
         "A bound volume has disappeared from its node, its node was removed, or a restored state binds an outdated copy."
     VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
         "A replica moved to another node and started without the data of its local volume."
+    REPLICA_FAILING  "replica-failing"  Warning  60     30
+        "A volume's replica cannot be updated, or its replication policy cannot take effect. The alert includes the reason."
+    REPLICA_OVERDUE  "replica-overdue"  Warning  0      30
+        "A volume's replica is older than three intervals, so a failover would lose more writes than intended."
+    BACKUP_FAILING   "backup-failing"   Warning  60     0
+        "A scheduled backup of a volume or of the cluster's state fails, or cannot start. The alert includes the reason."
+    BACKUP_OVERDUE   "backup-overdue"   Warning  60     0
+        "A volume or the cluster's state has not been backed up for three scheduled times."
+    BACKUP_UNVERIFIED "backup-unverified" Warning 60    0
+        "The backups of a volume or of the cluster's state have not been verified for three scheduled times."
     NETWORK_FULL     "network-full"     Warning  60     600
         "At least 80% of a network's addresses are allocated."
     NETWORK_CONFLICT "network-conflict" Warning  60     60

@@ -19,7 +19,7 @@ pub(crate) const FILE: &str = "";
 pub(crate) const SERVICE: &str = "services.*";
 
 /// Lists whose later version replaces the earlier one.
-const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
+const REPLACED: [&str; 4] = ["command", "entrypoint", "snapshot_command", "test"];
 /// Maps in which a name without a value replaces an earlier value.
 const PAIRS: [&str; 4] = ["annotations", "environment", "labels", "sysctls"];
 

@@ -26,7 +26,7 @@ use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_state::{DocumentScope, Op, State};
 
-use crate::cluster::{limit_range, namespace, node, quota, storage, webhook};
+use crate::cluster::{limit_range, namespace, node, protection, quota, storage, webhook};
 use crate::lowering::Lowering;
 use crate::network::{endpoints, ingress, policy, service};
 use crate::workload::{autoscaler, budget, references, swarm, task};
@@ -35,6 +35,7 @@ pub use bootstrap::{bootstrap, initial_objects};
 pub use cluster::binding::{
     Binding, UsedHostPath, new_bindings, provisionable_claims, used_host_paths,
 };
+pub use cluster::protection::{outdated_protection, protection_of};
 pub use cluster::storage::{NODE_ANNOTATION, storage_of};
 pub use network::refresh::{ServiceInputs, outdated_services};
 pub use network::service::pending;
@@ -155,8 +156,12 @@ fn admit(
             storage::admit_volume(lowering, k8s::PersistentVolume::new(object), current)?
         }
         Kind::PersistentVolumeClaim => {
-            storage::admit_claim(lowering, k8s::PersistentVolumeClaim::new(object))?
+            let claim = k8s::PersistentVolumeClaim::new(object);
+            let previous = current.map(k8s::PersistentVolumeClaim::new);
+            protection::admit_claim(lowering, claim, previous.unwrap_or_default(), "metadata")?;
+            storage::admit_claim(lowering, claim)?
         }
+        Kind::StorageClass => protection::admit_class(lowering, k8s::StorageClass::new(object))?,
         _ => {}
     }
     quota::admit(lowering, object)

@@ -66,12 +66,19 @@ pub(crate) fn of_service(
                 None => format!("{pod_path}.{container}"),
             }
         }
+        None if field.starts_with("Swarmr.SnapshotCommand") => annotations_path(pod_path),
         None => match find(&POD_FIELDS, field) {
             Some(name) => format!("{pod_path}.{name}"),
             None => find(&WORKLOAD_FIELDS, field).unwrap_or("spec").to_owned(),
         },
     };
     problems.iter().map(|it| at(path(&it.field), it)).collect()
+}
+
+/// Returns the path of the annotations of the pod whose spec is at `pod_path`.
+pub(crate) fn annotations_path(pod_path: &str) -> String {
+    let template = pod_path.strip_suffix("spec").unwrap_or(pod_path);
+    format!("{template}metadata.annotations")
 }
 
 fn find<'a>(paths: &[(&str, &'a str)], field: &str) -> Option<&'a str> {

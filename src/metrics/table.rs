@@ -83,6 +83,20 @@ metrics! {
             "1 for each firing alert. Run swarmr status for details."
         BACKUP Gauge "swarmr_last_backup_timestamp_seconds" []
             "Unix time of the last cluster backup. Absent if there has been none."
+        CLUSTER_BACKUP Gauge "swarmr_destination_last_backup_timestamp_seconds" [destination]
+            "Unix time of the last backup of the cluster's state to a destination. 0 until there is one."
+        VOLUME_BACKUP Gauge "swarmr_volume_last_backup_timestamp_seconds" [volume destination]
+            "Unix time of the snapshot in the last backup of a volume that has a backup policy. 0 until there is one."
+        VOLUME_VERIFICATION Gauge "swarmr_volume_last_verification_timestamp_seconds" [volume destination]
+            "Unix time of the last successful verification of a volume's backups. 0 until there is one."
+        VOLUME_REPLICA Gauge "swarmr_volume_replica_timestamp_seconds" [volume node]
+            "Unix time of the snapshot in a volume's replica. A failover loses the later writes. 0 until the first copy is complete."
+        VOLUME_REPLICA_SENT Gauge "swarmr_volume_replica_sent_bytes" [volume node]
+            "Bytes sent for the last update of a replica, together with those of the volumes that are mounted with it."
+        VOLUME_REPLICA_PAUSE Gauge "swarmr_volume_replica_pause_seconds" [volume node]
+            "How long the containers were paused for the snapshot in a replica."
+        VOLUMES_UNPROTECTED Gauge "swarmr_volumes_unprotected" []
+            "Number of bound volumes that have neither a backup nor a replica."
         ROUTE_CERTIFICATE_EXPIRY Gauge "swarmr_route_certificate_expiry_timestamp_seconds" [host source]
             "Unix time at which the certificate of a route's host expires. The source is acme, cluster or secret. Absent until it is issued."
     }
@@ -192,7 +206,8 @@ mod tests {
             assert!(!name.contains("milliseconds"), "{name}");
             assert_eq!(
                 name.ends_with("_seconds") && !name.contains("timestamp"),
-                *kind == Kind::Histogram || *name == RAFT_ELECTION_TIMEOUT.name,
+                *kind == Kind::Histogram
+                    || [RAFT_ELECTION_TIMEOUT, VOLUME_REPLICA_PAUSE].contains(metric),
                 "{name}"
             );
             assert!(

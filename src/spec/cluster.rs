@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::autopilot::Autopilot;
 use crate::nullable::{is_default, nullable};
+use crate::protection::BackupPolicy;
 use crate::remote::{ClusterExtension, RemoteApi};
 use crate::routing::Routing;
 use crate::service::{Labels, LogDriver};
@@ -67,6 +68,11 @@ impl ClusterSpec {
     pub fn volume_retention(&self) -> Nanos {
         let retention = self.swarmr.as_ref().and_then(|it| it.volume_retention);
         retention.unwrap_or(Self::VOLUME_RETENTION)
+    }
+
+    /// Returns the policy for the cluster's state, and for bound volumes without their own.
+    pub fn backup_policy(&self) -> Option<&BackupPolicy> {
+        self.swarmr.as_ref()?.backup.as_ref()
     }
 
     /// Returns `TaskDefaults.LogDriver`, which applies to services that have no log settings.

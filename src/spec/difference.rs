@@ -62,6 +62,10 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             previous.disruption_budget() != spec.disruption_budget(),
         ),
         ("tolerations", previous.tolerations() != spec.tolerations()),
+        (
+            "snapshot command",
+            previous.snapshot_command() != spec.snapshot_command(),
+        ),
         ("priority", previous.priority() != spec.priority()),
         ("swarmr settings", other_settings_differ(previous, spec)),
     ] {
@@ -87,6 +91,7 @@ fn other_settings_differ(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
         disruption_budget: None,
         tolerations: Vec::new(),
         priority: 0,
+        snapshot_command: None,
         ..spec.extension()
     };
     // Two settings that differ only in their form, such as an empty and an absent one, still count.

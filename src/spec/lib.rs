@@ -41,6 +41,7 @@ pub mod operation;
 pub mod parse;
 pub mod policy;
 pub mod privileges;
+pub mod protection;
 mod publishing;
 pub mod remote;
 pub mod retry_after;

@@ -11,6 +11,7 @@ use crate::ClientId;
 use crate::autopilot::Autopilot;
 use crate::kubernetes::KubernetesApi;
 use crate::nullable::{is_default, nullable};
+use crate::protection::BackupPolicy;
 use crate::routing::Routing;
 use crate::validate::{Problem, quoted_with};
 
@@ -100,6 +101,9 @@ pub struct ClusterExtension {
     /// How long nodes keep the data of a deleted volume. 0 deletes it immediately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_retention: Option<crate::Nanos>,
+    /// Backs up the cluster's state, and every bound volume that has no backup setting of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupPolicy>,
     /// How nodes serve HTTP routes, and where their certificates come from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routing: Option<Routing>,
@@ -139,7 +143,7 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, VolumeRetention, Routing or KubernetesApi";
+            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, VolumeRetention, Backup, Routing or KubernetesApi";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
         for (name, duration) in [
@@ -150,6 +154,9 @@ impl ClusterExtension {
                 let field = format!("Swarmr.{name}");
                 found.push(problem(field, duration.to_string(), "expected 0 or more"));
             }
+        }
+        if let Some(Err(error)) = self.backup.as_ref().map(BackupPolicy::validate) {
+            found.push(error.into_problem("Swarmr.Backup"));
         }
         let remote = self
             .remote_api

@@ -11,6 +11,7 @@ use crate::id::{
     TaskId, TokenId,
 };
 use crate::network::Subnet;
+use crate::protection::Location;
 use crate::routing::RouteTls;
 use crate::secret::SecretPayload;
 use crate::time::Timestamp;
@@ -57,3 +58,7 @@ written_as!({
      for all others.",
     "pattern": "^(auto|acme|cluster|off|secret:.+)$"
 }: RouteTls);
+written_as!({
+    "type": "string",
+    "description": "s3:https://HOST/BUCKET[/PREFIX], sftp://USER@HOST[:PORT]/PATH, or an absolute path."
+}: Location);

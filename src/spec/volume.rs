@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::container::Mount;
 use crate::mount_options::MountOption;
+use crate::protection::{BACKUP_LABEL, REPLICATE_LABEL};
 use crate::template::ORDINAL;
 use crate::{ContainerSpec, ServiceSpec, TaskSpec};
 
@@ -116,8 +117,10 @@ impl Mount {
         self.insert_option(MountOption::VolumeLabels, PIN_LABEL, &pin.to_string());
     }
 
-    fn clear_pin(&mut self) {
-        self.remove_volume_label(PIN_LABEL);
+    fn clear_volume_settings(&mut self) {
+        for label in [PIN_LABEL, REPLICATE_LABEL, BACKUP_LABEL] {
+            self.remove_volume_label(label);
+        }
     }
 
     /// Returns the host directory or device that the mount's driver options expose, if any.
@@ -151,17 +154,19 @@ impl ServiceSpec {
 }
 
 impl ContainerSpec {
-    pub(crate) fn clear_pins(&mut self) {
-        self.mounts.iter_mut().for_each(Mount::clear_pin);
+    pub(crate) fn clear_volume_settings(&mut self) {
+        self.mounts
+            .iter_mut()
+            .for_each(Mount::clear_volume_settings);
     }
 }
 
 impl TaskSpec {
-    /// Returns a copy of this task spec without the mounts' `pin` options, which affect scheduling
-    /// but not the container.
+    /// Returns a copy of this task spec without the mounts' `pin` options and their replication and
+    /// backup settings, which do not affect the container.
     pub fn without_pins(&self) -> Self {
         let mut template = self.clone();
-        template.container_spec.clear_pins();
+        template.container_spec.clear_volume_settings();
         template
     }
 }
@@ -214,7 +219,7 @@ mod tests {
         assert_eq!(pinned.pin(), Some(false));
         let labelled = mount("src=data,dst=/data,volume-label=io.swarmr.pin=false");
         assert_eq!(pinned, labelled);
-        pinned.clear_pin();
+        pinned.clear_volume_settings();
         assert_eq!(pinned, mount("src=data,dst=/data"));
     }
 

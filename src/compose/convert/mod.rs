@@ -11,6 +11,7 @@ mod networks;
 mod objects;
 mod pod;
 mod ports;
+mod protection;
 mod routes;
 mod service;
 mod task;

@@ -4,10 +4,11 @@ use serde_json::Value;
 use swarmr_spec::container::Mount;
 use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::parse;
+use swarmr_spec::protection::ProtectionSpec;
 use swarmr_spec::service::Labels;
 
-use super::Scope;
 use super::files::file_mode;
+use super::{Scope, protection};
 use crate::fields::Fields;
 
 /// One entry of the top-level `volumes`.
@@ -18,7 +19,7 @@ pub(super) struct VolumeDefinition {
     driver: Option<String>,
     driver_opts: Labels,
     labels: Labels,
-    pin: Option<bool>,
+    settings: VolumeSettings,
 }
 
 pub(super) fn definition(
@@ -52,27 +53,75 @@ pub(super) fn definition(
         driver: fields.text("driver"),
         driver_opts: fields.pairs("driver_opts"),
         labels: scope.with_stack_label(fields.pairs("labels")),
-        pin: pin(&mut fields),
+        settings: defined_settings(&mut fields),
     };
     fields.end();
     volume
 }
 
-/// Reads `x-swarmr.pin` from a volume's definition. `false` means that the volume does not bind
-/// tasks to a node.
-fn pin(fields: &mut Fields<'_>) -> Option<bool> {
-    let mut own = fields.inner("x-swarmr")?;
-    let pin = own.boolean("pin");
-    own.end();
-    pin
+/// The keys of `x-swarmr` that a volume's definition and a mount both accept.
+#[derive(Debug, Clone, Default)]
+struct VolumeSettings {
+    /// `false` means that the volume does not bind tasks to a node.
+    pin: Option<bool>,
+    protection: ProtectionSpec,
 }
 
-/// `x-swarmr` of a mount: `pin` and `bare_engine`.
-fn extension(fields: &mut Fields<'_>) -> (Option<bool>, Option<bool>) {
+impl VolumeSettings {
+    fn read(own: &mut Fields<'_>) -> Self {
+        Self {
+            pin: own.boolean("pin"),
+            protection: protection::settings(own),
+        }
+    }
+
+    fn or(self, fallback: Self) -> Self {
+        Self {
+            pin: self.pin.or(fallback.pin),
+            protection: self.protection.or(fallback.protection),
+        }
+    }
+
+    /// Returns the keys that are set.
+    fn keys(&self) -> impl Iterator<Item = &'static str> {
+        let keys = [
+            self.pin.map(|_| "pin"),
+            self.protection.replicate.as_ref().map(|_| "replicate"),
+            self.protection.backup.as_ref().map(|_| "backup"),
+        ];
+        keys.into_iter().flatten()
+    }
+
+    /// Leaves the labels of missing settings alone, because the file may set them directly.
+    fn apply(&self, mount: &mut Mount) {
+        if let Some(pin) = self.pin {
+            mount.set_pin(pin);
+        }
+        if let Some(setting) = &self.protection.replicate {
+            mount.set_replicate(Some(setting));
+        }
+        if let Some(setting) = &self.protection.backup {
+            mount.set_backup(Some(setting));
+        }
+    }
+}
+
+/// Reads `x-swarmr` of a volume's definition.
+fn defined_settings(fields: &mut Fields<'_>) -> VolumeSettings {
     let Some(mut own) = fields.inner("x-swarmr") else {
-        return (None, None);
+        return VolumeSettings::default();
     };
-    let options = (own.boolean("pin"), own.boolean("bare_engine"));
+    let settings = VolumeSettings::read(&mut own);
+    own.end();
+    settings
+}
+
+/// Reads `x-swarmr` of a mount: the volume's settings, and `bare_engine`.
+fn extension(fields: &mut Fields<'_>) -> (VolumeSettings, Option<bool>) {
+    let Some(mut own) = fields.inner("x-swarmr") else {
+        return (VolumeSettings::default(), None);
+    };
+    let options = (VolumeSettings::read(&mut own), own.boolean("bare_engine"));
     own.end();
     options
 }
@@ -166,7 +215,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         .volumes
         .get(&mount.source)
         .filter(|_| kind == "volume");
-    let (pin, bare_engine) = extension(&mut fields);
+    let (settings, bare_engine) = extension(&mut fields);
     match bare_engine {
         Some(_) if kind != "bind" => fields.error(format!(
             "x-swarmr.bare_engine applies only to mounts of type bind, not {kind}"
@@ -174,19 +223,17 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         Some(true) => mount.set_bare_engine(),
         _ => {}
     }
-    let pin = pin.or_else(|| defined?.pin);
-    if pin.is_some() && kind != "volume" {
+    let settings = settings.or(defined.map(|it| it.settings.clone()).unwrap_or_default());
+    for key in settings.keys().filter(|_| kind != "volume") {
         fields.error(format!(
-            "x-swarmr.pin applies only to mounts of type volume, not {kind}"
+            "x-swarmr.{key} applies only to mounts of type volume, not {kind}"
         ));
     }
     if kind == "volume" && !mount.source.is_empty() {
         resolve_named_volume(scope, &fields, &mut mount);
     }
     fields.end();
-    if let Some(pin) = pin {
-        mount.set_pin(pin);
-    }
+    settings.apply(&mut mount);
     mount
 }
 

@@ -10,11 +10,12 @@ use swarmr_spec::file::FileKind;
 use swarmr_spec::nullable::is_default;
 
 use super::Scope;
+use super::protection::snapshot_command;
 use crate::fields::Fields;
 use crate::node::Node;
 
 /// The keys of `x-swarmr` that this module converts. The others are the API's, in snake case.
-const KEYS: [&str; 17] = [
+const KEYS: [&str; 18] = [
     "config_dirs",
     "container",
     "containers",
@@ -29,6 +30,7 @@ const KEYS: [&str; 17] = [
     "role",
     "scratch",
     "slot_volumes",
+    "snapshot_command",
     "startup_probe",
     "task_volumes",
     "tolerations",
@@ -92,6 +94,7 @@ pub(super) fn apply(
     extension.container = (!is_default(&options)).then(|| Box::new(options));
     // A later mount of the same target replaces an earlier one.
     extension.remove_unused_task_volumes();
+    extension.snapshot_command = snapshot_command(&mut swarmr_keys).map(Box::new);
     scheduling(extension, &mut swarmr_keys);
     for (key, instead) in [
         ("container", "keys such as readiness_probe"),

@@ -5,6 +5,7 @@ pub mod autoscale;
 pub mod limits;
 pub mod namespaces;
 pub mod ports;
+mod protection;
 pub mod routing;
 pub mod service;
 #[cfg(test)]
@@ -61,9 +62,10 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
     limits::check(op, state, &limits::CLUSTER)?;
     namespaces::check(op, state)?;
     match op {
-        Op::CreateService { spec, .. } => {
+        Op::CreateService { id, spec, .. } => {
             require_none("service", validate(spec))?;
             ports::check_reserved(spec, state)?;
+            protection::check_service(*id, spec, state)?;
             routing::check_service(spec, None, state)
         }
         Op::UpdateService { id, change, .. } => {
@@ -74,6 +76,7 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
             allow_stored(&mut problems, &service.spec);
             require_none("service", problems)?;
             ports::check_reserved(spec, state)?;
+            protection::check_service(*id, spec, state)?;
             routing::check_service(spec, Some(&service.spec), state)
         }
         Op::CreateNetwork { spec, .. } => require_none("network", validate_network(spec)),
@@ -102,6 +105,7 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         }
         Op::CreateWebhook { want, .. } => webhook::check(want, state),
         Op::UpdateCluster { spec, .. } | Op::ChangeRoot { spec, .. } => {
+            protection::check_cluster(spec, state)?;
             routing::check_cluster(spec, state)
         }
         Op::UpdateNode { spec, .. } => require_none("node", validate_node(spec)),

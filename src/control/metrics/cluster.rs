@@ -48,6 +48,7 @@ pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
     collect_services(state, page);
     collect_tasks(state, page);
     super::namespaces::collect(state, page);
+    super::protection::collect(state, report, page);
     super::routes::collect_certificates(state, page);
     for alert in &report.alerts {
         let labels = [&*alert.id, alert.severity.word(), &*alert.about];

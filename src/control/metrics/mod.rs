@@ -3,6 +3,7 @@
 pub mod cluster;
 mod namespaces;
 pub mod node;
+mod protection;
 pub mod routes;
 #[cfg(test)]
 mod tests;

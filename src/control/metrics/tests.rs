@@ -31,6 +31,7 @@ use test_support::golden_file;
 use super::{cluster, node, routes};
 use crate::certificates::testing;
 use crate::node_metrics::{GossipMetrics, NodeMetrics, TaskMetrics};
+use crate::status::protection::tests::protected;
 use crate::status::status_report;
 
 const LOCAL_NODE: NodeId = NodeId::from_bits(1);
@@ -410,6 +411,31 @@ fn namespaces_selector_services_and_containers_have_metrics() {
     }
 }
 
+fn protection_page() -> String {
+    let mut page = Page::default();
+    cluster::collect(&protected(), &Default::default(), &mut page);
+    page.finish()
+}
+
+#[test]
+fn replicas_and_backups_have_their_times() {
+    let text = protection_page();
+    let lines = text
+        .lines()
+        .filter(|it| it.starts_with("swarmr_volume_") || it.starts_with("swarmr_destination_"));
+    assert_eq!(
+        Vec::from_iter(lines),
+        [
+            r#"swarmr_destination_last_backup_timestamp_seconds{destination="offsite"} 0"#,
+            r#"swarmr_volume_last_backup_timestamp_seconds{volume="data",destination="offsite"} 1800000005"#,
+            r#"swarmr_volume_last_verification_timestamp_seconds{volume="data",destination="offsite"} 0"#,
+            r#"swarmr_volume_replica_pause_seconds{volume="data",node="n2"} 0.25"#,
+            r#"swarmr_volume_replica_sent_bytes{volume="data",node="n2"} 4096"#,
+            r#"swarmr_volume_replica_timestamp_seconds{volume="data",node="n2"} 1800000010"#,
+        ]
+    );
+}
+
 #[test]
 fn metrics_page_matches_golden_file() {
     let program = format!(
@@ -424,7 +450,7 @@ fn metrics_page_matches_golden_file() {
 
 #[test]
 fn every_declared_metric_is_exported() {
-    let text = page() + &route_page() + &namespace_page() + &condition_page();
+    let text = page() + &route_page() + &namespace_page() + &condition_page() + &protection_page();
     // Only the server counts requests, and the test state has no rollout.
     let not_covered = [
         "swarmr_api_requests_total",

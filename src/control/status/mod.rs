@@ -10,6 +10,7 @@ mod engines;
 mod loops;
 mod namespaces;
 mod nodes;
+pub(crate) mod protection;
 mod readiness;
 mod routes;
 mod services;
@@ -159,11 +160,13 @@ fn build_report(
     backends::describe(state, &mut report);
     routes::describe(state, &mut report);
     volumes::describe_volumes(state, &mut report);
+    protection::describe_volumes(state, &mut report);
     namespaces::describe_quotas(state, &mut report);
     namespaces::describe_selectors(state, &mut report);
     documents::describe(state, &mut report);
     warnings::add_service_warnings(state, &mut report);
     if scope == Scope::Cluster {
+        protection::describe_cluster_backups(state, &mut report);
         warnings::add_cluster_warnings(state, consensus, &mut report);
     }
     report

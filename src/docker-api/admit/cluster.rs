@@ -12,6 +12,7 @@ use swarmr_spec::validate::Problem;
 use swarmr_spec::{ClusterSpec, Nanos};
 
 use super::problem;
+use super::service::unknown_settings;
 use crate::http::lenient::{decode, is_trivial, parse, read, shape};
 
 const HOUR: Nanos = Nanos::from_secs(3600);
@@ -19,11 +20,11 @@ const HOUR: Nanos = Nanos::from_secs(3600);
 /// Decodes and validates a cluster spec.
 pub(crate) fn cluster(mut value: Value) -> Result<ClusterSpec, ApiError> {
     shape::CLUSTER.conform(&mut value)?;
-    let mut spec: ClusterSpec = decode(value)?;
+    let mut spec: ClusterSpec = decode(value.clone())?;
     if spec.name.is_empty() {
         "default".clone_into(&mut spec.name);
     }
-    let mut problems = Vec::new();
+    let mut problems = unknown_settings(&value, "Backup", spec.backup_policy());
     if spec.name != "default" {
         problems.push(problem(
             "Name",
@@ -74,6 +75,12 @@ pub(crate) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
     swarmr_control::admission::limits::check_spec("cluster", &spec, None)?;
     // A new cluster always generates its root CA, which can be rotated immediately afterwards.
     refuse_ca_config(&spec, &["SigningCACert", "SigningCAKey"])?;
+    if spec.backup_policy().is_some() {
+        return Err(ApiError::bad_request(
+            "a backup policy needs a destination: once the cluster runs, use swarmr backup destination \
+             create, and then swarmr update --backup",
+        ));
+    }
     let init: SwarmInit = decode(value)?;
     // Clients set autolock in the request, in the spec, or in both.
     if init.auto_lock_managers {

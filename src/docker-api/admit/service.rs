@@ -1,5 +1,6 @@
 //! Admission of service specs: decoding, validation and normalization.
 
+use serde::Serialize;
 use serde_json::Value;
 use swarmr_control::admission::limits::check_service_spec;
 use swarmr_control::admission::service::normalise;
@@ -31,6 +32,11 @@ pub(crate) fn service(
     normalise(&mut spec);
     check_service_spec(&spec, stored)?;
     problems.extend(validate(&spec));
+    problems.extend(unknown_settings(
+        &sent,
+        "SnapshotCommand",
+        spec.snapshot_command(),
+    ));
     if let Some(stored) = stored {
         allow_stored(&mut problems, stored);
     }
@@ -79,6 +85,22 @@ fn ignored_fields(mut sent: Value, mut decoded: ServiceSpec) -> Vec<String> {
     }
     ignored.extend(shape::dropped(&sent, &kept, ""));
     ignored
+}
+
+/// Reports the fields of `Swarmr.NAME` that decoding dropped. It is for those of swarmr's settings
+/// whose types do not keep unknown fields.
+pub(super) fn unknown_settings(
+    sent: &Value,
+    name: &str,
+    decoded: Option<&impl Serialize>,
+) -> Vec<Problem> {
+    let Some(sent) = sent.pointer(&format!("/Swarmr/{name}")) else {
+        return Vec::new();
+    };
+    let kept = serde_json::to_value(decoded).unwrap_or_default();
+    let dropped = shape::dropped(sent, &kept, &format!("Swarmr.{name}"));
+    let to_problem = |field: &String| problem(field, "a value", "unknown setting in this version");
+    dropped.iter().map(to_problem).collect()
 }
 
 /// Adds a name to a parsed body that has none.

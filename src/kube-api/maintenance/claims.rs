@@ -10,7 +10,7 @@ use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{BindProgress, VolumeAction};
 use swarmr_state::{
-    ClusterVersion, Document, DocumentKey, DocumentScope, DocumentWrite, Op, State,
+    ClusterVersion, Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op, State,
 };
 
 use super::commit;
@@ -43,6 +43,7 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
         }
     }
     record_retention(pass);
+    record_protection(pass);
     let claims = state.deleting_documents();
     for claim in claims.filter(|it| it.key.resource == resource.key()) {
         if !has_finalizer(&claim.json(), PROTECTION) {
@@ -133,6 +134,21 @@ fn record_retention(pass: &mut Pass<'_>) {
             let path = ["metadata", "annotations", RECLAIM_POLICY];
             pass.edit(claim, |it| set(it, &path, "Retain".into()));
         }
+    }
+}
+
+/// Gives claims the replication and backup settings of a class that was created after them.
+fn record_protection(pass: &mut Pass<'_>) {
+    for (claim, protection) in swarmr_kube_lower::outdated_protection(pass.state) {
+        if pass.is_full() {
+            return;
+        }
+        let content = DocumentContent {
+            protection,
+            ..claim.content.clone()
+        };
+        let write = write_of(pass.state, vec![replacement(claim, Some(content))]);
+        pass.writes.push(write);
     }
 }
 

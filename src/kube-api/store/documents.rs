@@ -65,6 +65,7 @@ pub(super) fn change(
             warnings,
             service,
             storage: swarmr_kube_lower::storage_of(state, resource.kind, object),
+            protection: swarmr_kube_lower::protection_of(state, resource.kind, object),
         }),
     }
 }

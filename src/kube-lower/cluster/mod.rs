@@ -4,6 +4,7 @@ pub(crate) mod binding;
 pub(crate) mod limit_range;
 pub(crate) mod namespace;
 pub(crate) mod node;
+pub(crate) mod protection;
 pub(crate) mod quota;
 pub(crate) mod storage;
 pub(crate) mod webhook;

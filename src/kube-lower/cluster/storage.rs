@@ -33,7 +33,9 @@ pub(super) fn class_of(state: &State, claim: k8s::PersistentVolumeClaim<'_>) -> 
 }
 
 /// Returns the claim's field that no local volume satisfies, if there is one.
-fn field_that_needs_a_volume(claim: k8s::PersistentVolumeClaim<'_>) -> Option<&'static str> {
+pub(super) fn field_that_needs_a_volume(
+    claim: k8s::PersistentVolumeClaim<'_>,
+) -> Option<&'static str> {
     let spec = claim.spec();
     if !spec.volume_name().is_empty() {
         Some("volumeName")

@@ -7,6 +7,7 @@ mod endpoints;
 mod jobs;
 mod network;
 mod pods;
+mod protection;
 mod quotas;
 mod security;
 mod workloads;
@@ -114,6 +115,7 @@ impl Cluster {
             body: SecretPayload::new(object.to_string()),
             owners: owners.map(|it| text(&it["uid"]).to_owned()).collect(),
             service: lowered.service,
+            protection: crate::protection_of(&self.state, resource.kind, &object),
             ..DocumentContent::default()
         };
         self.commit(key, Some(content), lowered)

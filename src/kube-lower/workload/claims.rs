@@ -9,7 +9,7 @@ use swarmr_spec::kubernetes::{WorkloadKind, claim_volume};
 use swarmr_state::{Document, DocumentKey, Service, State};
 
 use super::service_of;
-use crate::cluster::storage;
+use crate::cluster::{protection, storage};
 use crate::lowering::Lowering;
 
 /// The most claims of one StatefulSet that one call returns, so that a large one starves no other.
@@ -216,8 +216,10 @@ pub(super) fn check_classes(
         return Ok(());
     }
     for (index, template) in set.spec().volume_claim_templates().enumerate() {
-        let path = format!("spec.volumeClaimTemplates[{index}].spec");
-        storage::check_claim(lowering, template, &path)?;
+        let path = format!("spec.volumeClaimTemplates[{index}]");
+        let previous = k8s::PersistentVolumeClaim::default();
+        protection::admit_claim(lowering, template, previous, &format!("{path}.metadata"))?;
+        storage::check_claim(lowering, template, &format!("{path}.spec"))?;
     }
     Ok(())
 }

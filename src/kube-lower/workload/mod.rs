@@ -8,6 +8,7 @@ pub(crate) mod ephemeral;
 pub(crate) mod job;
 pub(crate) mod references;
 mod rollout;
+mod snapshot;
 pub(crate) mod swarm;
 pub(crate) mod task;
 mod template;
@@ -236,6 +237,7 @@ fn reconcile(
             budget::apply(lowering, subject, &mut spec);
         }
     }
+    snapshot::apply(subject, &mut spec)?;
     let is_changed = subject.service.is_none_or(|it| *it.spec != spec);
     let problems = if is_changed {
         validate(&spec)

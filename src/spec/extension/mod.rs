@@ -26,6 +26,7 @@ use self::init::InitContainer;
 use crate::device::{DeviceMapping, DeviceRequest};
 use crate::kubernetes::Workload;
 use crate::nullable::{is_default, nullable};
+use crate::protection::SnapshotCommand;
 use crate::routing::HttpRoute;
 use crate::schedule::Schedule;
 use crate::service::{PortConfig, PublishMode};
@@ -145,6 +146,9 @@ pub struct Extension {
     /// Whether tasks may stop tasks of a lower priority to make room. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preempt: Option<bool>,
+    /// Runs in each task before a snapshot of its volumes is taken, for a replica or a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot_command: Option<Box<SnapshotCommand>>,
     /// The Kubernetes object that owns the service. Only the Kubernetes API sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubernetes: Option<Box<Workload>>,
@@ -209,7 +213,7 @@ impl Extension {
 
     fn containers_without_pins(&self) -> impl Iterator<Item = TaskContainer> {
         self.containers.iter().cloned().map(|mut container| {
-            container.container_spec.clear_pins();
+            container.container_spec.clear_volume_settings();
             container
         })
     }

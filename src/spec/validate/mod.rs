@@ -20,6 +20,7 @@ mod objects;
 mod pod;
 mod ports;
 mod probe;
+mod protection;
 mod quote;
 mod rollout;
 mod routes;
@@ -38,6 +39,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Nanos;
 use crate::budget::Budget;
+use crate::parse::ParseError;
 use crate::service::Labels;
 
 pub use files::{template_warnings, validate_config, validate_secret};
@@ -85,6 +87,18 @@ impl fmt::Display for Problem {
             Ok(())
         } else {
             write!(f, "; {}", self.fix)
+        }
+    }
+}
+
+impl ParseError {
+    /// Converts the error to a problem of the field that holds the text.
+    pub fn into_problem(self, field: impl Into<String>) -> Problem {
+        Problem {
+            field: field.into(),
+            got: quoted(&self.got),
+            allowed: format!("invalid {}: expected {}", self.what, self.allowed),
+            fix: String::new(),
         }
     }
 }

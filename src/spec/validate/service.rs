@@ -7,6 +7,7 @@ use super::extension::check_extension;
 use super::job::check_job;
 use super::launch::check_launch;
 use super::pod::check_pod;
+use super::protection::check_protection;
 use super::rollout::check_rollout;
 use super::routes::check_routes;
 use super::start::{check_dependencies, check_init_containers};
@@ -61,6 +62,7 @@ fn check(spec: &ServiceSpec) -> Findings {
         check_rollout(spec, extension, &mut findings);
         check_workload(spec, &mut findings);
     }
+    check_protection(spec, &mut findings);
     check_job(spec, &mut findings);
     check_endpoint(spec, &mut findings);
     check_networks(spec, &mut findings);

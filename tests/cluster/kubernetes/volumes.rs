@@ -275,3 +275,31 @@ fn an_operator_mounts_a_persistent_volume_and_gains_no_other_host_access() {
     tenant.post(&pods, &direct).expect_error(403, "host path");
     tenant.delete(&format!("{pods}/free")).expect_status(200);
 }
+
+#[test]
+fn the_replication_policy_of_a_claim_follows_its_class_and_annotation() {
+    let cluster = Cluster::start(1);
+    let mut claim = claim("data");
+    claim["spec"]["storageClassName"] = json!("longhorn");
+    cluster.run_on(&claim);
+    let wait_for_policy = |policy: &str| {
+        let found = eventually(&format!("the policy is {policy}"), WAIT_LIMIT, || {
+            let volume = run(cluster.node(), "volume inspect pvc-data");
+            ensure!(volume.contains(policy), "{volume}");
+            Ok(())
+        });
+        cluster.local.explain(found).unwrap();
+    };
+    let mut class = named("longhorn");
+    class["provisioner"] = json!("swarmr.io/local");
+    class["parameters"] = json!({"replicate": "every=30s"});
+    cluster.create(CLASSES, &class);
+    wait_for_policy("every=30s,copies=1");
+
+    let patch = json!({"metadata": {"annotations": {"swarmr.io/replicate": "every=45s"}}});
+    cluster
+        .admin
+        .patch(&format!("{CLAIMS}/data"), &patch)
+        .expect_status(200);
+    wait_for_policy("every=45s,copies=1");
+}

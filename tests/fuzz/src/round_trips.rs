@@ -1,5 +1,5 @@
-//! Targets for the text syntaxes of pods, selectors, policies and quotas. Each value must read back
-//! from its printed form.
+//! Targets for the text syntaxes of pods, selectors, policies, quotas and backups. Each value must
+//! read back from its printed form.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -10,6 +10,7 @@ use swarmr::spec::extension::{
 };
 use swarmr::spec::namespace::Quota;
 use swarmr::spec::network_policy::PolicyRule;
+use swarmr::spec::protection::{BackupPolicy, Location, ReplicationPolicy, Setting};
 use swarmr::spec::selector::{LabelSelector, SelectorPort};
 use swarmr::spec::taint::{Taint, Toleration};
 
@@ -55,6 +56,23 @@ pub(crate) const TARGETS: &[Target] = &[
     }),
     target("quota", quota, || {
         texts(&["cpu=1.5,memory=4g,tasks=10,ports=none"])
+    }),
+    target(
+        "replication-policy",
+        round_trip::<Setting<ReplicationPolicy>>,
+        || texts(&["every=1m,copies=2,auto-failover=5m,max-pause=500ms", "off"]),
+    ),
+    target("backup-policy", round_trip::<Setting<BackupPolicy>>, || {
+        texts(&[
+            "to=offsite,\"schedule=0 3,15 * * *\",keep-last=2,keep-yearly=1,verify=@monthly,max-pause=5s",
+        ])
+    }),
+    target("backup-location", round_trip::<Location>, || {
+        texts(&[
+            "s3:https://s3.test:9000/bucket/a/b",
+            "sftp://backup@[2001:db8::1]:22//srv/a",
+            "/mnt/a b/",
+        ])
     }),
     target("secret-key", secret_key, || {
         texts(&["a=1\r\nkey=2\n", "{\"key\": [1]}"])

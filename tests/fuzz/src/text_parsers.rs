@@ -100,6 +100,13 @@ pub(crate) const TARGETS: &[Target] = &[
     target("unlock-key", unlock_key, || {
         texts(&["SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8"])
     }),
+    target("restic-output", restic_output, || {
+        texts(&[
+            "Stat(<config/>) returned error, retrying after 1.2s: dial tcp: connection refused\nFatal: wrong password or no key found",
+            r#"{"message_type":"exit_error","code":1,"message":"Fatal: no space left on device"}"#,
+            r#"[{"id":"ab","time":"2026-01-02T03:04:05.1Z","tags":["size=1","identity=a","namespace=n"]}]"#,
+        ])
+    }),
     target("backup-key", backup_key, || {
         vec![BackupKey::new([7; 32]).reveal().into_bytes()]
     }),
@@ -107,6 +114,10 @@ pub(crate) const TARGETS: &[Target] = &[
 
 fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
+}
+
+fn restic_output(bytes: &[u8]) -> Option<()> {
+    swarmr_restic::fuzzing::output(text(bytes)?)
 }
 
 /// The files in an input, separated by zero bytes: the Compose file, a file that it can refer to,

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
+use swarmr_spec::protection::{BackupPolicy, Setting};
 use swarmr_spec::service::LogDriver;
 use swarmr_spec::{ClusterSpec, Nanos, parse};
 
@@ -27,6 +28,10 @@ pub(crate) struct SettingFlags {
     /// immediately [default: 168h, which is 7 days]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     volume_retention: Option<Nanos>,
+    /// Back up the cluster's state, and every bound volume without a setting of its own, such as
+    /// to=offsite,schedule=@daily,keep-daily=7; needs a "swarmr backup destination" [default: off]
+    #[arg(long, value_name = "POLICY|off")]
+    backup: Option<Setting<BackupPolicy>>,
     /// Logging driver for new tasks of services that set none; "" restores the default [default: the
     /// engine's]
     #[arg(long, value_name = "DRIVER")]
@@ -90,6 +95,7 @@ impl SettingFlags {
             || self.dispatcher_heartbeat.is_some()
             || self.daemon_timeout.is_some()
             || self.volume_retention.is_some()
+            || self.backup.is_some()
             || self.default_log_driver.is_some()
             || !self.default_log_opt.is_empty()
             || self.cert_expiry.is_some()
@@ -116,6 +122,12 @@ impl SettingFlags {
                 "--managers 0 and --api-port 0 cannot be used with --force-new-cluster",
             )
             .next("Recover the cluster first, then use \"swarmr update\"."));
+        }
+        if self.backup.is_some() {
+            return Err(
+                Failure::usage("--backup cannot be used with --force-new-cluster")
+                    .next("Recover the cluster first, then use \"swarmr update\"."),
+            );
         }
         if self.kubernetes_port.is_some() {
             return Err(Failure::usage(
@@ -157,6 +169,9 @@ impl SettingFlags {
         }
         if let Some(retention) = self.volume_retention {
             spec.swarmr.get_or_insert_default().volume_retention = Some(retention);
+        }
+        if let Some(setting) = &self.backup {
+            spec.swarmr.get_or_insert_default().backup = setting.policy().cloned();
         }
         if let Some(expiry) = self.cert_expiry {
             if expiry < Nanos::from_secs(3600) {

@@ -14,6 +14,7 @@ pub(super) const NETWORKING: &str = "Networking";
 pub(super) const ORDERED: &str = "Ordered services";
 pub(super) const PLACEMENT: &str = "Placement";
 pub(super) const PODS: &str = "Sidecars, probes and hooks";
+pub(super) const PROTECTION: &str = "Volume replicas and backups";
 pub(super) const RESOURCES: &str = "Resources";
 pub(super) const RESTARTS: &str = "Restarts";
 pub(super) const SCHEDULE: &str = "Scheduled jobs";

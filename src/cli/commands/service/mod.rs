@@ -18,6 +18,7 @@ mod merge;
 mod planning;
 mod pod;
 mod pretty;
+mod protection;
 mod references;
 pub(crate) mod routes;
 pub(crate) mod run;

@@ -7,6 +7,7 @@ mod malformed;
 mod merging;
 mod pods;
 mod properties;
+mod protection;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};

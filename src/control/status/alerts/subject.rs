@@ -6,6 +6,7 @@ use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
 use crate::status::name;
+use crate::status::protection::DESTINATION_PREFIX;
 
 const NODE_ALERT_KINDS: &[&Kind] = &[
     MANAGER_SILENT,
@@ -36,6 +37,13 @@ const SERVICE_ALERT_KINDS: &[&Kind] = &[
     JOB_FAILED,
     VOLUME_LEFT_BEHIND,
 ];
+const PROTECTION_ALERT_KINDS: &[&Kind] = &[
+    REPLICA_FAILING,
+    REPLICA_OVERDUE,
+    BACKUP_FAILING,
+    BACKUP_OVERDUE,
+    BACKUP_UNVERIFIED,
+];
 
 /// Whether the alert's object was removed, or replaced by another of the same name.
 pub(super) fn is_obsolete(state: &State, alert: &Alert) -> bool {
@@ -63,6 +71,11 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         networks.find(|it| it.name() == about).map(|it| it.meta)
     } else if is_among(&[VOLUME_LOST]) {
         return state.volume_binding(about).is_some();
+    } else if is_among(PROTECTION_ALERT_KINDS) {
+        match about.strip_prefix(DESTINATION_PREFIX) {
+            Some(destination) => state.destination(destination).map(|it| it.meta),
+            None => return state.protection(about).is_some(),
+        }
     } else if is_among(&[
         CERTIFICATE_FAILING,
         CERTIFICATE_EXPIRING,

@@ -5,7 +5,8 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::PROVISIONER;
 use swarmr_kube_model::storage::{LOCAL_PATH_PROVISIONER, NO_PROVISIONER, is_shared};
 
-use crate::fields::rule::When::{Changed, Is, IsNot, Present, Set, Test};
+use crate::cluster::protection::is_known_parameter;
+use crate::fields::rule::When::{Changed, Entry, Is, IsNot, Present, Set, Test};
 use crate::fields::rule::{FieldContext, Type, fields, note, refuse, warn};
 
 const NO_DRIVERS: &str = "there are no storage drivers; use hostPath, local or nfs";
@@ -94,8 +95,11 @@ pub(super) const TYPES: &[Type] = &[
             the pod's node selection, tolerations and other volumes, but not its resources or pod affinity"),
         warn("provisioner", IsNot(&[PROVISIONER, LOCAL_PATH_PROVISIONER, NO_PROVISIONER]), "there are no storage drivers, so claims of this class are refused"),
         warn("provisioner", Is(&[LOCAL_PATH_PROVISIONER]), "claims of this class get swarmr's local volumes, whatever its parameters"),
-        refuse("allowedTopologies mountOptions parameters", Test(OWN_CLASS, is_set_in_own_class),
+        refuse("allowedTopologies mountOptions", Test(OWN_CLASS, is_set_in_own_class),
             "local volumes are plain directories without options; remove the field"),
+        note("parameters", "in a class of `swarmr.io/local`, `replicate` and `backup` set the policies of its claims"),
+        refuse("parameters", Entry("other keys, in a class of `swarmr.io/local`", is_unknown_parameter),
+            "local volumes have only the parameters replicate and backup; remove the others"),
         note("reclaimPolicy", "with Retain, the volume outlives its claim, and a new claim of the same name gets it"),
     ]),
     fields("TopologySelectorTerm", "matchLabelExpressions", &[]),
@@ -104,6 +108,10 @@ pub(super) const TYPES: &[Type] = &[
 
 fn is_set_in_own_class(site: &FieldContext<'_>) -> bool {
     !is_zero(site.value) && k8s::StorageClass::new(site.parent).provisioner() == PROVISIONER
+}
+
+fn is_unknown_parameter(key: &str, site: &FieldContext<'_>) -> bool {
+    is_set_in_own_class(site) && !is_known_parameter(key)
 }
 
 fn is_shared_without_affinity(site: &FieldContext<'_>) -> bool {

@@ -187,6 +187,8 @@ pub(super) async fn prepare(
         let resolved = args.lists.network.iter().map(|it| it.target.clone());
         spec.qualify_references(namespace, &resolved.collect::<Vec<_>>());
     }
+    args.common.protection.qualify(&context.scope);
+    args.common.protection.apply(&mut spec)?;
     Ok((context, spec))
 }
 

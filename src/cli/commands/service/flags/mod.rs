@@ -11,6 +11,7 @@ use self::policies::PolicyFlags;
 pub(super) use self::process::ProcessFlags;
 use super::extension::ExtensionFlags;
 use super::health::HealthFlags;
+use super::protection::ProtectionFlags;
 use crate::commands::service::heading;
 use crate::commands::values;
 use crate::connect::context::Context;
@@ -40,6 +41,9 @@ pub(super) struct CommonFlags {
     pub(super) policies: PolicyFlags,
     #[command(flatten)]
     pub(super) extension: ExtensionFlags,
+    // `apply` leaves these out, because they need the final mounts.
+    #[command(flatten)]
+    pub(super) protection: ProtectionFlags,
     /// Resolve the service's name to one load-balanced virtual IP (vip) or to its tasks' addresses
     /// (dnsrr) [default: vip]
     #[arg(long, value_parser = values::endpoint_mode(), help_heading = heading::NETWORKING)]

@@ -61,6 +61,13 @@ pub(super) fn write_pod(text: &mut SafeText, spec: &ServiceSpec) {
     if let Some(options) = &extension.container {
         write_options(text, options);
     }
+    if let Some(snapshot) = spec.snapshot_command() {
+        safe_writeln!(text, "Snapshot Command: {}", snapshot.command.join(" "));
+        if let Some(container) = &snapshot.container {
+            safe_writeln!(text, " Container:\t{}", container);
+        }
+        safe_writeln!(text, " Timeout:\t{}", snapshot.timeout);
+    }
     if spec.restarts_in_place() {
         safe_writeln!(text, "Restart In Place: true");
     }

@@ -75,6 +75,13 @@ pub(super) fn write_container(text: &mut SafeText, container: &ContainerSpec) {
                 "  Type:\t\t{}",
                 mount.kind.as_deref().unwrap_or("volume")
             );
+            let protection = mount.protection();
+            if let Some(setting) = protection.replicate {
+                safe_writeln!(text, "  Replicate:\t{}", setting);
+            }
+            if let Some(setting) = protection.backup {
+                safe_writeln!(text, "  Backup:\t{}", setting);
+            }
         }
     }
     for (heading, references) in [

@@ -13,6 +13,7 @@ use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
 
 use super::flags::{CommonFlags, Words, words};
 use super::pod::{self, PodFlags, PodRemovals};
+use super::protection::ProtectionFlags;
 use super::{action, image, planning, references, routes};
 use crate::commands::route;
 use crate::connect::context::Context;
@@ -177,6 +178,7 @@ pub(super) async fn plan(context: &Context, mut args: UpdateArgs) -> Result<(), 
 async fn resolve(context: &Context, args: &mut UpdateArgs) -> Result<Resolved, Failure> {
     let scope = &context.scope;
     args.common.extension.qualify(scope);
+    args.common.protection.qualify(scope);
     args.lists.container.qualify(scope);
     scope.qualify_in(&mut args.lists.route_add, |spec| {
         &mut spec.swarmr.get_or_insert_default().routes
@@ -213,6 +215,7 @@ fn check_rollback_options(args: &UpdateArgs) -> Result<(), Failure> {
     let mut changed = probe.clone();
     // Removals and references do not change an empty spec, so their flags are checked instead.
     let has_lists = args.lists != Lists::default()
+        || args.common.protection != ProtectionFlags::default()
         || args.pod != PodFlags::default()
         || args.pod_removals != PodRemovals::default();
     if !has_lists {
@@ -309,7 +312,8 @@ impl UpdateArgs {
         self.lists
             .container
             .apply(container, resolved, environment)?;
-        self.pod.apply(spec, environment)
+        self.pod.apply(spec, environment)?;
+        self.common.protection.apply(spec)
     }
 }
 
