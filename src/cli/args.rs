@@ -81,7 +81,7 @@ pub(crate) enum Command {
     JoinToken(TokenArgs),
     /// Make this node the only manager after the others are permanently lost
     Recover(RecoverArgs),
-    /// Back up the cluster state, or verify a backup
+    /// Back up the cluster state and volumes, and manage backup destinations
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
@@ -242,6 +242,9 @@ impl Command {
             | Self::Config { .. }
             | Self::Secret { .. } => true,
             Self::Top(args) => !args.nodes,
+            Self::Backup { command } => {
+                matches!(command, BackupCommand::Run(_) | BackupCommand::Ls(_))
+            }
             Self::Node { command } => matches!(command, NodeCommand::Ps(_) | NodeCommand::Stats(_)),
             Self::Route { command } => !matches!(command, RouteCommand::Ca),
             Self::Stack { command } => !matches!(command, StackCommand::Config(_)),

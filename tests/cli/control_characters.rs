@@ -170,6 +170,18 @@ fn own_responses(text: &str) -> Vec<(&'static str, Value)> {
             json!({"Volumes": [{"Name": text, "Copies": [copy]}], "Errors": errors}),
         ),
         (
+            "GET /swarmr/v1/volumes/v/failover",
+            json!({"Volumes": [text], "Services": [], "From": text, "To": text, "ToID": NODE, "SnapshotAt": AT, "Lost": 1}),
+        ),
+        (
+            "GET /swarmr/v1/backup-destinations",
+            json!([{"Name": text, "Location": text, "ClusterBackup": {"Error": text}}]),
+        ),
+        (
+            "GET /swarmr/v1/volumes/v/backups",
+            json!([{"ID": "1", "Destination": text, "Time": AT}]),
+        ),
+        (
             "GET /swarmr/v1/images",
             json!({"Images": [{"Name": text, "Nodes": [text]}], "Errors": errors}),
         ),
@@ -264,6 +276,7 @@ fn every_command_escapes_every_field() {
         config inspect --pretty c; secret ls; secret inspect --pretty s; volume ls; volume ls -q; image ls; \
         image rm i; registry ls; webhook ls; token ls; client ls; status; top; top --nodes; top --services; \
         ps -a; route ls; route ls -q; route inspect --pretty a.test; route ca; user ls; \
+        volume failover v; backup destination ls; backup ls v; \
         events; audit; audit --verify; op 1; info; version";
     for command in commands.split("; ") {
         let arguments: Vec<&str> = command.split(' ').collect();

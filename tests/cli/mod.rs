@@ -1,6 +1,7 @@
 //! The built program against a daemon of canned answers: what it sends, prints and returns.
 
 mod against_api;
+mod backups;
 mod canned;
 mod changes;
 mod commands;

@@ -6,6 +6,7 @@
 
 mod autopilot;
 mod autoscale;
+mod backups;
 mod bad_input;
 mod certificates;
 mod clocks;
@@ -38,6 +39,7 @@ mod refusal;
 mod registries;
 mod releases;
 mod remote;
+pub(crate) mod replicas;
 mod rescue;
 mod restart;
 mod retained_logs;

@@ -11,6 +11,9 @@ use crate::output::failure::Failure;
 use crate::output::template::Template;
 use crate::output::{SafeText, go_types, safe_format, safe_writeln, table};
 
+/// The summary should fit on one screen. Its JSON form lists all volumes.
+const MAX_LISTED_VOLUMES: usize = 10;
+
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// Output format: json, or a Go template
@@ -88,6 +91,7 @@ fn write_status(text: &mut SafeText, report: &StatusReport) {
     }
     write_problems(text, report);
     write_alerts(text, report);
+    write_unprotected_volumes(text, report);
     if is_manager && report.is_healthy() {
         safe_writeln!(text, "\nThe cluster is healthy.");
     }
@@ -142,9 +146,33 @@ fn write_alerts(text: &mut SafeText, report: &StatusReport) {
     text.push(&table::align(&lines));
 }
 
+/// Lists the bound volumes that have neither a backup nor a replica.
+fn write_unprotected_volumes(text: &mut SafeText, report: &StatusReport) {
+    let volumes = &report.unprotected_volumes;
+    if volumes.is_empty() {
+        return;
+    }
+    safe_writeln!(text, "\nSingle points of failure");
+    for volume in volumes.iter().take(MAX_LISTED_VOLUMES) {
+        safe_writeln!(
+            text,
+            "  volume {} on node {} has no backup and no replica",
+            volume.name,
+            volume.node
+        );
+    }
+    if volumes.len() > MAX_LISTED_VOLUMES {
+        safe_writeln!(text, "  and {} more", volumes.len() - MAX_LISTED_VOLUMES);
+    }
+    safe_writeln!(
+        text,
+        "    -> set a policy with swarmr volume update NAME --backup or --replicate"
+    );
+}
+
 #[cfg(test)]
 mod tests {
-    use swarmr_api_types::status::StatusProblem;
+    use swarmr_api_types::status::{StatusProblem, UnprotectedVolume};
     use swarmr_spec::Timestamp;
     use swarmr_state::objects::alert::{Alert, Severity};
 
@@ -189,6 +217,7 @@ mod tests {
                 what: "node h3 is down".into(),
                 next: "look at it".into(),
             }],
+            ..StatusReport::default()
         };
         let expected = "Cluster:  abc\nNode:     h1 (manager)\n\
             Keys:     on the managers' disks, next to the data\nLeader:   h2\n\
@@ -234,6 +263,24 @@ mod tests {
             next: String::new(),
         });
         assert!(!render_status(&report).contains("The cluster is healthy"));
+    }
+
+    #[test]
+    fn unprotected_volumes_are_listed_and_leave_the_cluster_healthy() {
+        let volume = |number| UnprotectedVolume {
+            name: format!("data{number}"),
+            node: "h1".into(),
+        };
+        let report = StatusReport {
+            cluster: "abc".into(),
+            has_quorum: true,
+            unprotected_volumes: (1..=12).map(volume).collect(),
+            ..StatusReport::default()
+        };
+        let text = render_status(&report);
+        let last = "  volume data10 on node h1 has no backup and no replica\n  and 2 more\n";
+        assert!(text.contains(last), "{text}");
+        assert!(text.ends_with("The cluster is healthy.\n"), "{text}");
     }
 
     #[test]

@@ -30,6 +30,14 @@ pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     }
 }
 
+/// Formats a number of bytes that may not have been measured.
+pub(crate) fn size_or_unknown(bytes: Option<u64>) -> String {
+    match bytes {
+        Some(bytes) => size(i64::try_from(bytes).unwrap_or(i64::MAX)),
+        None => "N/A".to_owned(),
+    }
+}
+
 /// Shortens `text` to `width` characters, including a final ellipsis, by dropping whole words. The first word
 /// is kept even if it is longer, because a partial name or number would be misleading.
 pub(crate) fn truncate_words(text: &str, width: usize) -> Cow<'_, str> {

@@ -1,9 +1,10 @@
 //! Waits for a service to converge and displays its progress.
 //!
 //! This module polls the daemon. `tracker` turns snapshots and the time into lines and a verdict
-//! without I/O, and `draw` displays the lines.
+//! without I/O, and `draw` displays the lines. `poll` waits for operations on volumes.
 
 mod draw;
+mod poll;
 mod snapshot;
 mod tracker;
 
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
 pub(crate) use draw::ProgressRenderer;
+pub(crate) use poll::{Step, Wait, WaitFlags};
 pub(crate) use snapshot::task_error;
 pub(crate) use tracker::Line;
 

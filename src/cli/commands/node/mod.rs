@@ -167,9 +167,10 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
         {
             Ok(()) => {
                 for (volume, _) in volumes {
+                    let recovery = super::volume::recovery_command(context, &volume).await;
                     context.say(&format!(
                         "warning: volume {volume} is stranded on node {node}, so its tasks cannot start. If the data \
-                         is lost, run \"swarmr volume release {volume}\"; if the host joins again, \
+                         is lost, run \"{recovery}\"; if the host joins again, \
                          \"swarmr volume bind {volume} NODE\""
                     ));
                 }

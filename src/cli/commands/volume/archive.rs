@@ -1,4 +1,4 @@
-//! `swarmr volume backup` and `swarmr volume restore`.
+//! Tar archives of volumes: `swarmr volume backup`, and `swarmr volume restore` from an archive.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Read};
@@ -15,6 +15,7 @@ use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::restore::RestoreArgs;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
@@ -37,25 +38,6 @@ pub(crate) struct BackupArgs {
     /// Freeze the containers that use the volume during the backup
     #[arg(long)]
     pause: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RestoreArgs {
-    /// Volume name
-    #[arg(value_name = "VOLUME")]
-    pub(super) name: String,
-    /// Node to restore the volume on [default: the node that the volume's tasks use]
-    #[arg(long, value_name = "NODE")]
-    node: Option<String>,
-    /// Read this tar archive instead of standard input
-    #[arg(short, long, value_name = "FILE")]
-    input: Option<PathBuf>,
-    /// Stop all tasks of the services that use the volume, and start them again afterwards
-    #[arg(long)]
-    stop: bool,
-    /// Replace the content of a volume that is not empty
-    #[arg(short, long)]
-    force: bool,
 }
 
 pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
@@ -119,9 +101,13 @@ async fn interrupted() {
     }
 }
 
-pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
+pub(super) async fn restore(
+    context: &Context,
+    name: &str,
+    args: &RestoreArgs,
+) -> Result<(), Failure> {
     let flags = [("stop", args.stop), ("force", args.force)];
-    let path = request_target(context, &args.name, "restore", args.node.as_deref(), flags).await?;
+    let path = request_target(context, name, "restore", args.node.as_deref(), flags).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
     let input_name = file.unwrap_or(Path::new("standard input"));
     let input: Box<dyn Read + Send> = match file {
@@ -146,8 +132,8 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
         context.say(&format!("warning: {warning}"));
     }
     context.print(&format!(
-        "restored volume {} on node {}\n",
-        args.name, restored.hostname
+        "restored volume {name} on node {}\n",
+        restored.hostname
     ))
 }
 

@@ -4,12 +4,12 @@ use clap::Args;
 use swarmr_api_types::format::{age, word};
 use swarmr_api_types::volume::DeletedVolume;
 
-use super::list::size_or_unknown;
 use super::post;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
+use crate::output::size_or_unknown;
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Node}}\t{{.Reason}}\t{{.Size}}\t{{.Deleted}}\t{{.KeptFor}}",

@@ -1,18 +1,21 @@
 //! `swarmr volume ls`.
 
-use swarmr_api_types::format::{natural, size, word};
+use swarmr_api_types::format::protection::{backup_age, replica_age};
+use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::image::NodeError;
 use swarmr_api_types::volume::{Volume, VolumeCopy, VolumeList};
 use swarmr_client::filters;
+use swarmr_spec::Timestamp;
 
 use super::PATH;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
+use crate::output::size_or_unknown;
 
 const COLUMNS: Columns = Columns {
-    default: "{{.Name}}\t{{.Driver}}\t{{.Node}}\t{{.Status}}\t{{.Size}}\t{{.Tasks}}\t{{.Reason}}",
+    default: "{{.Name}}\t{{.Driver}}\t{{.Node}}\t{{.Status}}\t{{.Size}}\t{{.Tasks}}\t{{.Reason}}\t{{.Replica}}\t{{.Backup}}",
     quiet: "{{.Name}}",
     headings: &[
         ("Name", "NAME"),
@@ -23,6 +26,8 @@ const COLUMNS: Columns = Columns {
         ("Tasks", "TASKS"),
         ("Services", "SERVICES"),
         ("Reason", "REASON"),
+        ("Replica", "REPLICA"),
+        ("Backup", "BACKUP"),
     ],
 };
 
@@ -48,6 +53,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
         .sort_by(|left, right| natural::compare(&left.name, &right.name));
     // With --quiet each name appears once, so that the output can be passed to other commands.
     let per_volume = if args.quiet { 1 } else { usize::MAX };
+    let now = context.now();
     let rows: Vec<Data> = list
         .volumes
         .iter()
@@ -56,7 +62,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
                 .copies
                 .iter()
                 .take(per_volume)
-                .map(move |copy| row(volume, copy))
+                .map(move |copy| row(volume, copy, now))
         })
         .collect();
     context.print(&format::list(COLUMNS, &rows, args.list_options())?)?;
@@ -68,7 +74,11 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
     Ok(())
 }
 
-fn row(volume: &Volume, copy: &VolumeCopy) -> Data {
+fn row(volume: &Volume, copy: &VolumeCopy, now: Timestamp) -> Data {
+    // Replicas and backups are taken only of the copy that the volume is bound to.
+    let bound = Some(volume).filter(|it| it.node_id == Some(copy.node_id));
+    let replica = bound.map(|volume| replica_age(volume, now));
+    let backup = bound.map(|volume| backup_age(volume, now));
     format::row([
         ("Name", volume.name.clone().into()),
         ("Driver", copy.driver.clone().into()),
@@ -81,12 +91,7 @@ fn row(volume: &Volume, copy: &VolumeCopy) -> Data {
             "Reason",
             copy.reason.as_ref().map(word).unwrap_or_default().into(),
         ),
+        ("Replica", replica.unwrap_or_default().into()),
+        ("Backup", backup.unwrap_or_default().into()),
     ])
-}
-
-pub(super) fn size_or_unknown(bytes: Option<u64>) -> String {
-    match bytes {
-        Some(bytes) => size(i64::try_from(bytes).unwrap_or(i64::MAX)),
-        None => "N/A".to_owned(),
-    }
 }

@@ -4,9 +4,12 @@ mod archive;
 mod deleted;
 mod list;
 mod moving;
+mod replicas;
+mod restore;
+mod update;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::volume::{CopyStatus, VolumeList};
+use swarmr_api_types::volume::{CopyStatus, Volume, VolumeList};
 use swarmr_client::target;
 
 use crate::connect::context::{Context, ListArgs};
@@ -16,15 +19,17 @@ use crate::output::go_types;
 
 pub(crate) use moving::move_all_from;
 
-const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
+pub(super) const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// List named volumes, with one row for each node that has a copy
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show which node a volume is bound to, its copies and the tasks that use it
+    /// Show which node a volume is bound to, its copies, replicas and backups, and its tasks
     Inspect(InspectArgs),
+    /// Change how a volume is replicated and backed up
+    Update(update::UpdateArgs),
     /// Delete volumes that no service uses, or one copy of them
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
@@ -32,6 +37,10 @@ pub(crate) enum VolumeCommand {
     Undelete(deleted::UndeleteArgs),
     /// Move a volume and its tasks to another node
     Move(moving::MoveArgs),
+    /// Update the replicas of a volume now, and wait for them
+    Sync(replicas::SyncArgs),
+    /// Start a volume's tasks on its newest replica, giving up the writes since that snapshot
+    Failover(replicas::FailoverArgs),
     /// Make tasks use the copy of a volume that another node already has; copies no data
     Bind(BindArgs),
     /// Abandon the data of volumes on a lost node, so that their tasks can start on another node
@@ -39,8 +48,8 @@ pub(crate) enum VolumeCommand {
     Release(ReleaseArgs),
     /// Write a volume's content as a tar archive
     Backup(archive::BackupArgs),
-    /// Replace a volume's content with a tar archive
-    Restore(archive::RestoreArgs),
+    /// Replace a volume's content with a tar archive, or with a backup from a destination
+    Restore(restore::RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -110,7 +119,10 @@ impl VolumeCommand {
             Self::Move(args) => vec![&mut args.volume],
             Self::Bind(args) => vec![&mut args.volume],
             Self::Backup(args) => vec![&mut args.name],
-            Self::Restore(args) => vec![&mut args.name],
+            Self::Restore(args) => args.name.iter_mut().chain(&mut args.source).collect(),
+            Self::Update(args) => vec![&mut args.volume],
+            Self::Sync(args) => vec![&mut args.volume],
+            Self::Failover(args) => vec![&mut args.volume],
         }
     }
 }
@@ -129,7 +141,10 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
         VolumeCommand::Bind(args) => bind(context, &args).await,
         VolumeCommand::Release(args) => release(context, &args).await,
         VolumeCommand::Backup(args) => archive::backup(context, args).await,
-        VolumeCommand::Restore(args) => archive::restore(context, args).await,
+        VolumeCommand::Restore(args) => restore::run(context, &args).await,
+        VolumeCommand::Update(args) => update::run(context, args).await,
+        VolumeCommand::Sync(args) => replicas::sync(context, &args).await,
+        VolumeCommand::Failover(args) => replicas::failover(context, &args).await,
     }
 }
 
@@ -155,6 +170,21 @@ pub(crate) async fn bound_to(
         Some((volume.name, copy.tasks))
     });
     Ok(bound.collect())
+}
+
+/// Returns the command that saves the most data of a volume whose node is gone.
+pub(crate) async fn recovery_command(context: &Context, name: &str) -> String {
+    // If the volume cannot be read, giving up its data may be the wrong advice.
+    let Ok(volume) = context.get::<Volume>(&path(&[name]), &[]).await else {
+        return "swarmr status".to_owned();
+    };
+    if volume.replication.is_some_and(|it| it.newest().is_some()) {
+        format!("swarmr volume failover {name}")
+    } else if volume.backups.is_some() {
+        "swarmr volume restore --lost".to_owned()
+    } else {
+        format!("swarmr volume release {name}")
+    }
 }
 
 fn path<'a>(rest: &[&'a str]) -> Vec<&'a str> {

@@ -1,21 +1,14 @@
 //! `swarmr volume move`, and the moves of `node drain --move-volumes`.
 
-use std::time::Duration;
-
 use clap::Args;
-use swarmr_api_types::format::{size, word};
+use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{CopyStatus, MoveOutcome, MovePhase, MoveProgress, Volume};
 use swarmr_api_types::{Node, Service};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::{bound_to, path, post};
 use crate::connect::context::Context;
-use crate::output::failure::{Exit, Failure};
-use crate::progress::{self, Line, Operation, ProgressFlags, ProgressRenderer};
-
-const POLL_PERIOD: Duration = Duration::from_millis(100);
-/// How long the daemon may be unresponsive, which covers an election or a restart.
-const OUTAGE_MAX: Duration = Duration::from_secs(30);
+use crate::output::failure::Failure;
+use crate::progress::{self, Line, Operation, ProgressFlags, Step, Wait};
 
 #[derive(Debug, Args)]
 #[command(
@@ -136,32 +129,16 @@ fn check_outcome(name: &str, outcome: &MoveOutcome) -> Result<(), Failure> {
 
 /// Shows the progress until the move has ended, and returns the volume as it is then.
 async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Failure> {
-    let mut renderer = ProgressRenderer::new(quiet);
-    let mut interrupt = signal(SignalKind::interrupt())
-        .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
-    let mut last_response = tokio::time::Instant::now();
-    loop {
-        match context.get::<Volume>(&path(&[name]), &[]).await {
-            Ok(volume) => match &volume.moving {
-                Some(moving) => {
-                    last_response = tokio::time::Instant::now();
-                    renderer.paint(&lines(name, moving));
-                }
-                None => return Ok(volume),
-            },
-            Err(failure)
-                if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-                    && last_response.elapsed() < OUTAGE_MAX => {}
-            Err(failure) => return Err(failure.next("The move continues in the background.")),
-        }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_PERIOD) => {}
-            _ = interrupt.recv() => {
-                let failure = Failure::new(Exit::Interrupted, "interrupted: the move continues in the background");
-                return Err(failure.next(format!("\"swarmr volume move --cancel {name}\" cancels it.")));
-            }
-        }
-    }
+    let hint = format!("\"swarmr volume move --cancel {name}\" cancels it.");
+    let wait = Wait::new("the move", hint, &ProgressFlags::waiting(quiet));
+    wait.until(async || {
+        let volume: Volume = context.get(&path(&[name]), &[]).await?;
+        Ok(match &volume.moving {
+            Some(moving) => Step::Waiting(lines(name, moving)),
+            None => Step::Done(volume),
+        })
+    })
+    .await
 }
 
 fn lines(name: &str, moving: &MoveProgress) -> Vec<Line> {
@@ -173,12 +150,11 @@ fn lines(name: &str, moving: &MoveProgress) -> Vec<Line> {
     };
     let mut lines = vec![Line::plain(name, step)];
     if moving.total > 0 {
-        let bytes = |count: u64| size(i64::try_from(count).unwrap_or(i64::MAX));
-        lines.push(Line {
-            id: word(&moving.phase),
-            text: format!("{:>7}", bytes(moving.copied)),
-            bar: Some((moving.copied.min(moving.total) >> 10, moving.total >> 10)),
-        });
+        lines.push(Line::transfer(
+            word(&moving.phase),
+            moving.copied,
+            moving.total,
+        ));
     }
     lines
 }

@@ -5,6 +5,7 @@ mod tasks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarmr_api_types::format::size;
 use swarmr_api_types::service::Settled;
 
 use tasks::{
@@ -287,6 +288,15 @@ impl Line {
             id: id.to_owned(),
             text,
             bar: None,
+        }
+    }
+
+    /// Returns a bar for a number of bytes.
+    pub(crate) fn transfer(id: String, done: u64, total: u64) -> Self {
+        Self {
+            id,
+            text: format!("{:>7}", size(i64::try_from(done).unwrap_or(i64::MAX))),
+            bar: Some((done.min(total) >> 10, total >> 10)),
         }
     }
 }

@@ -1,0 +1,56 @@
+//! `swarmr backup …` and `swarmr restore`.
+
+mod credentials;
+mod destination;
+mod file;
+mod list;
+mod restore;
+mod run;
+
+use clap::Subcommand;
+
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+pub(crate) use restore::{RestoreArgs, restore};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Manage the places outside the cluster that scheduled backups are sent to
+    Destination {
+        #[command(subcommand)]
+        command: destination::DestinationCommand,
+    },
+    /// Back up volumes and the cluster state to their destinations now
+    Run(run::RunArgs),
+    /// List the backups of a volume, or of the cluster state, oldest first
+    #[command(visible_alias = "list")]
+    Ls(list::LsArgs),
+    /// Write the complete cluster state to a new file
+    Create(file::CreateArgs),
+    /// Verify a backup file and summarize its contents
+    Verify(file::VerifyArgs),
+    /// Generate a backup key, for use with --key-file
+    Key,
+}
+
+pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Destination { command } => destination::run(context, command).await,
+        BackupCommand::Run(args) => run::run(context, &args).await,
+        BackupCommand::Ls(args) => list::run(context, &args).await,
+        BackupCommand::Create(args) => file::create(context, &args).await,
+        BackupCommand::Verify(args) => file::verify(context, &args).await,
+        BackupCommand::Key => file::print_key(context),
+    }
+}
+
+/// Shortens the ID of a backup as restic does.
+pub(super) fn short_id(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
+}
+
+fn no_destination_failure() -> Failure {
+    Failure::new(Exit::NotFound, "the cluster has no backup destination")
+        .next("Create one with \"swarmr backup destination create\".")
+}

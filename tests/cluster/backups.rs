@@ -1,0 +1,520 @@
+//! Scheduled backups to a directory, with the fake engine and the real restic. Each start of restic
+//! derives a key, which takes about half a second of CPU, so most of these tests are extended ones.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use swarmr_spec::{Nanos, Timestamp};
+use testhosts::{Local, LocalNode, Output, eventually};
+
+use super::helpers::{WAIT_LIMIT, cluster, converged, id, run, text};
+use super::refusal::{command, refused, verify_all};
+use super::replicas::{now, stated_time};
+
+const PASSWORD: &str = "correct horse battery staple";
+/// Only `backup run` starts further backups under this schedule. The pause may take long on a busy
+/// machine.
+pub(super) const ON_REQUEST: &str = "to=offsite,schedule=@yearly,verify=@yearly,max-pause=20s";
+
+/// A directory for the destination `offsite`, and a file with its password.
+pub(super) struct Offsite {
+    files: tempfile::TempDir,
+}
+
+impl Offsite {
+    fn new() -> Self {
+        let files = tempfile::tempdir().unwrap();
+        fs::create_dir(files.path().join("backups")).unwrap();
+        fs::write(files.path().join("password"), format!("{PASSWORD}\n")).unwrap();
+        Self { files }
+    }
+
+    pub(super) fn create(manager: &LocalNode) -> Self {
+        let offsite = Self::new();
+        let create = format!("backup destination create offsite {}", offsite.arguments());
+        eventually("the destination is created", WAIT_LIMIT, || {
+            swarmr(manager, &create).ok()
+        })
+        .unwrap();
+        offsite
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.files.path().join(name).display().to_string()
+    }
+
+    fn arguments(&self) -> String {
+        format!(
+            "{} --password-file {}",
+            self.path("backups"),
+            self.path("password")
+        )
+    }
+
+    /// Runs restic itself on one of the repositories, with the destination's password.
+    fn restic(&self, repository: &str, arguments: &[&str]) -> Result<()> {
+        let output = Command::new("timeout")
+            .args(["--signal=KILL", "120", "restic", "--no-cache", "--repo"])
+            .arg(self.path(&format!("backups/{repository}")))
+            .args(["--password-file", &self.path("password")])
+            .args(arguments)
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    }
+}
+
+fn swarmr(node: &LocalNode, words: &str) -> Output {
+    node.swarmr(&Vec::from_iter(words.split(' '))).unwrap()
+}
+
+/// Returns the path of the one file that these tests keep in a volume.
+pub(super) fn row(node: &LocalNode, volume: &str) -> PathBuf {
+    node.state_dir()
+        .join(format!("fake-volumes/{volume}/_data/row"))
+}
+
+pub(super) fn read_row(node: &LocalNode, volume: &str) -> String {
+    fs::read_to_string(row(node, volume)).unwrap()
+}
+
+/// Starts a service with a volume of the same name on `node`, and writes the row "first".
+fn create_database(manager: &LocalNode, node: &LocalNode, name: &str) {
+    run(
+        manager,
+        &format!("volume bind {name} {}", id(node).unwrap()),
+    );
+    run(
+        manager,
+        &format!("service create -d --name {name} --mount src={name},dst=/data db:1"),
+    );
+    converged(manager, name, 1).unwrap();
+    fs::write(row(node, name), "first").unwrap();
+}
+
+/// Backs up a volume, and returns the time of the backup.
+fn back_up(local: &Local, arguments: &str) -> Timestamp {
+    let requested_at = now();
+    let output = swarmr(
+        &local[0],
+        &format!("backup run --wait-timeout 100s {arguments}"),
+    );
+    let time = stated_time(&local.explain(output.ok()).unwrap()).unwrap();
+    assert!(
+        (requested_at..now()).contains(&time),
+        "{time} is not after {requested_at}"
+    );
+    time
+}
+
+/// Waits for the backup that a new policy starts.
+pub(super) fn wait_for_first_backup(local: &Local, volume: &str) -> Timestamp {
+    let time = eventually("the volume has a backup", 2 * WAIT_LIMIT, || {
+        let volume = local[0]
+            .api()
+            .get(&format!("/swarmr/v1/volumes/{volume}"))?;
+        let time = text(&volume, "/Backups/State/LastSuccess");
+        ensure!(!time.is_empty(), "{volume}");
+        Ok(time.parse()?)
+    });
+    local.explain(time).unwrap()
+}
+
+fn backup_times(manager: &LocalNode, arguments: &str) -> Vec<Timestamp> {
+    let times = run(
+        manager,
+        &format!("backup ls --format {{{{.Time}}}} {arguments}"),
+    );
+    times.lines().map(|time| time.parse().unwrap()).collect()
+}
+
+#[test]
+fn a_backup_is_restored_by_time_to_the_same_and_to_a_new_volume() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    create_database(manager, worker, "db");
+    let status = run(manager, "status");
+    assert!(
+        status.contains("Single points of failure\n  volume db on node "),
+        "{status}"
+    );
+
+    let _offsite = Offsite::create(manager);
+    run(
+        manager,
+        &format!("volume update db --backup {ON_REQUEST},keep-last=5"),
+    );
+    let first = wait_for_first_backup(&local, "db");
+    fs::write(row(worker, "db"), "second").unwrap();
+    let second = back_up(&local, "db");
+    fs::write(row(worker, "db"), "third").unwrap();
+    assert_eq!(backup_times(manager, "db"), [first, second]);
+    let age = run(manager, "volume ls --format {{.Backup}}");
+    assert!(age.ends_with(" ago"), "{age}");
+    let status = run(manager, "status");
+    assert!(!status.contains("Single points of failure"), "{status}");
+
+    let before_second = second + Nanos(-1);
+    let restore = format!("volume restore db --from offsite --time {before_second} --stop --force");
+    assert_eq!(stated_time(&run(manager, &restore)).unwrap(), first);
+    assert_eq!(read_row(worker, "db"), "first");
+    converged(manager, "db", 1).unwrap();
+
+    let restore =
+        format!("volume restore copy --from offsite --source db --time {second} --node self");
+    assert_eq!(stated_time(&run(manager, &restore)).unwrap(), second);
+    assert_eq!(read_row(manager, "copy"), "second");
+    assert_eq!(read_row(worker, "db"), "first");
+
+    command("backup destination rm offsite", 4, &["offsite", "db"])
+        .verify(manager)
+        .unwrap();
+    for shown in [
+        run(manager, "audit"),
+        run(manager, "backup destination ls"),
+        local.logs(),
+    ] {
+        assert!(!shown.contains(PASSWORD), "{shown}");
+    }
+}
+
+#[test]
+fn bad_input_is_explained() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    create_database(manager, manager, "db");
+    let offsite = Offsite::new();
+    let password = format!("--password-file {}", offsite.path("password"));
+    let create = |arguments: &str| format!("backup destination create {arguments} {password}");
+    let directory = offsite.path("backups");
+    let cases: [(String, i32, &[&str]); 6] = [
+        (
+            create("offsite relative/path"),
+            1,
+            &["relative/path", "absolute path"],
+        ),
+        (create(&format!("a/b {directory}")), 1, &["a/b", "name"]),
+        (
+            create("offsite s3:http://127.0.0.1:1/bucket"),
+            1,
+            &["--access-key-id"],
+        ),
+        (
+            create("offsite sftp://backup@127.0.0.1:1/backups"),
+            1,
+            &["--ssh-key-file"],
+        ),
+        (
+            create(&format!("offsite {directory} --region eu")),
+            1,
+            &["--region", "S3"],
+        ),
+        (
+            format!("backup destination update nowhere {password}"),
+            3,
+            &["nowhere"],
+        ),
+    ];
+    verify_all(
+        cases
+            .iter()
+            .map(|(words, code, phrases)| command(words, *code, phrases).verify(manager)),
+    )
+    .unwrap();
+    let commands = [
+        command("backup destination rm nowhere", 3, &["nowhere"]),
+        command("backup run", 3, &["no backup destination"]),
+        command("backup run db", 4, &["db", "policy"]),
+        command("backup ls", 3, &["no backup destination"]),
+        command("backup ls db --from nowhere", 3, &["nowhere"]),
+        command("volume restore db --from nowhere", 3, &["nowhere"]),
+        command("volume update db --backup to=nowhere", 3, &["nowhere"]),
+        command(
+            "volume update db --backup keep-daily=7",
+            1,
+            &["to=DESTINATION"],
+        ),
+        command(
+            "volume update db --backup to=offsite,schedule=soon",
+            1,
+            &["soon", "cron"],
+        ),
+        command("volume update db --replicate every=1s", 1, &["1s", "10s"]),
+        command("volume update db --replicate copies=9", 1, &["9", "1 to 3"]),
+        command("volume update absent --replicate every=1m", 3, &["absent"]),
+        command("volume sync db", 4, &["db", "replica"]),
+        command("volume failover db --force --yes", 4, &["db", "replica"]),
+    ];
+    verify_all(commands.iter().map(|it| it.verify(manager))).unwrap();
+    assert_eq!(run(manager, "backup destination ls -q"), "");
+    assert_eq!(
+        run(manager, "volume ls --format {{.Replica}}{{.Backup}}"),
+        ""
+    );
+    assert_eq!(read_row(manager, "db"), "first");
+}
+
+#[test]
+fn extended_retention_keeps_the_newest_backups_and_restic_alone_restores_them() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    create_database(manager, manager, "db");
+    let offsite = Offsite::create(manager);
+    run(
+        manager,
+        &format!("volume update db --backup {ON_REQUEST},keep-last=2"),
+    );
+    let first = wait_for_first_backup(&local, "db");
+    fs::write(row(manager, "db"), "second").unwrap();
+    let second = back_up(&local, "db");
+    fs::write(row(manager, "db"), "third").unwrap();
+    let third = back_up(&local, "--verify db");
+    assert_eq!(backup_times(manager, "db"), [second, third]);
+    let verified = run(
+        manager,
+        "volume inspect -f {{.Backups.State.LastVerified}} db",
+    );
+    assert!(
+        verified.parse::<Timestamp>().unwrap() >= third,
+        "{verified}"
+    );
+
+    let target = offsite.path("restored");
+    offsite
+        .restic("volumes/db", &["restore", "latest", "--target", &target])
+        .unwrap();
+    assert_eq!(fs::read(format!("{target}/_data/row")).unwrap(), b"third");
+
+    let restore = "volume restore db --from offsite";
+    let too_early = format!("{restore} --stop --force --time {first}");
+    let unknown_id = format!("{restore} --stop --force --id 0123456789abcdef");
+    let invalid_time = format!("{restore} --stop --force --time yesterday");
+    let in_use = format!("{restore} --force");
+    let not_empty = format!("{restore} --stop");
+    let commands = [
+        command(&too_early, 3, &["no backup"]),
+        command(&unknown_id, 3, &["0123456789abcdef"]),
+        command(&invalid_time, 1, &["yesterday", "RFC 3339"]),
+        command(&in_use, 4, &["--stop"]),
+        command(&not_empty, 4, &["--force"]),
+    ];
+    verify_all(commands.iter().map(|it| it.verify(manager))).unwrap();
+    assert_eq!(read_row(manager, "db"), "third");
+
+    let ids = run(manager, "backup ls -q db");
+    let oldest = ids.lines().next().unwrap();
+    run(manager, &format!("{restore} --stop --force --id {oldest}"));
+    assert_eq!(read_row(manager, "db"), "second");
+}
+
+#[test]
+fn extended_the_schedule_of_the_cluster_covers_its_state_and_its_volumes() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    create_database(manager, manager, "db");
+    create_database(manager, manager, "cache");
+    run(manager, "volume update cache --backup off");
+    let _offsite = Offsite::create(manager);
+    let policy = "to=offsite,schedule=* * * * *,keep-last=9,max-pause=20s";
+    manager
+        .swarmr(&["update", "--backup", policy])
+        .unwrap()
+        .ok()
+        .unwrap();
+    wait_for_first_backup(&local, "db");
+    fs::write(row(manager, "db"), "second").unwrap();
+    let written_at = now();
+
+    let scheduled = eventually("both are backed up again", Duration::from_secs(120), || {
+        let volume = manager.api().get("/swarmr/v1/volumes/db")?;
+        let destinations = manager.api().get("/swarmr/v1/backup-destinations")?;
+        for time in [
+            text(&volume, "/Backups/State/LastSuccess"),
+            text(&destinations, "/0/ClusterBackup/LastSuccess"),
+        ] {
+            ensure!(
+                time.parse::<Timestamp>()? > written_at,
+                "{volume} {destinations}"
+            );
+        }
+        Ok(())
+    });
+    local.explain(scheduled).unwrap();
+    assert!(*backup_times(manager, "--from offsite").last().unwrap() > written_at);
+    run(
+        manager,
+        "volume restore copy --from offsite --source db --node self",
+    );
+    assert_eq!(read_row(manager, "copy"), "second");
+    assert_eq!(
+        run(manager, "volume ls -f name=cache --format {{.Backup}}"),
+        ""
+    );
+}
+
+#[test]
+fn extended_a_client_of_a_namespace_reaches_only_its_own_backups() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let offsite = Offsite::create(manager);
+    // The node's own port is UDP, so the same number is free for TCP.
+    let address = manager.address();
+    let port = address.rsplit_once(':').unwrap().1;
+    run(manager, &format!("update --api-port {port}"));
+    let certificates = offsite.path("client");
+    let create_client = format!("client create ci --grant team=operator --output {certificates}");
+    let as_client = |words: &str| {
+        let mut command = Command::new("timeout");
+        command
+            .args(["--signal=KILL", "120", env!("CARGO_BIN_EXE_swarmr")])
+            .args(["-H", &format!("tcp://{address}")])
+            .args(words.split(' '))
+            .env("DOCKER_CERT_PATH", &certificates);
+        Output::of(&mut command).unwrap()
+    };
+    run(manager, "namespace create team");
+    run(manager, &create_client);
+    eventually("the manager serves clients", WAIT_LIMIT, || {
+        as_client("volume ls").ok()
+    })
+    .unwrap();
+    create_database(manager, manager, "team_db");
+    create_database(manager, manager, "payroll");
+    fs::write(row(manager, "payroll"), "salaries").unwrap();
+    run(
+        manager,
+        &format!("volume update payroll --backup {ON_REQUEST}"),
+    );
+    as_client(&format!("volume update db --backup {ON_REQUEST}"))
+        .ok()
+        .unwrap();
+    wait_for_first_backup(&local, "payroll");
+
+    let backed_up = as_client("backup run").ok().unwrap();
+    assert!(
+        backed_up.starts_with("backed up volume team_db as of "),
+        "{backed_up}"
+    );
+    assert_eq!(backed_up.lines().count(), 1, "{backed_up}");
+    as_client("volume restore copy --from offsite --source db --node self")
+        .ok()
+        .unwrap();
+    assert_eq!(read_row(manager, "team_copy"), "first");
+
+    // For this client, the name means team_payroll.
+    let foreign = as_client("volume restore other --from offsite --source payroll --node self");
+    refused(&foreign, 3, &["team_payroll"]).unwrap();
+    assert!(!row(manager, "team_other").exists());
+    let create = format!("backup destination create second {}", offsite.arguments());
+    refused(&as_client(&create), 5, &[]).unwrap();
+    refused(&as_client("backup destination rm offsite"), 5, &[]).unwrap();
+    refused(&as_client("backup ls"), 2, &["namespace team"]).unwrap();
+
+    // A new namespace of the same name may belong to another team.
+    run(manager, "client rm ci");
+    run(manager, "service rm team_db");
+    for words in [
+        "volume rm --purge team_db",
+        "volume rm --purge team_copy",
+        "namespace rm team",
+    ] {
+        eventually(words, WAIT_LIMIT, || swarmr(manager, words).ok()).unwrap();
+    }
+    fs::remove_dir_all(&certificates).unwrap();
+    run(manager, "namespace create team");
+    run(manager, &create_client);
+    assert_eq!(
+        as_client("backup ls -q db --from offsite").ok().unwrap(),
+        ""
+    );
+    let inherited = as_client("volume restore db --from offsite --node self");
+    refused(&inherited, 3, &["no backup"]).unwrap();
+    let restore = "volume restore team_db --from offsite --node self";
+    refused(&swarmr(manager, restore), 3, &["earlier namespace", "--id"]).unwrap();
+    let ids = run(manager, "backup ls -q team_db --from offsite");
+    run(
+        manager,
+        &format!("{restore} --id {}", ids.lines().next().unwrap()),
+    );
+    assert_eq!(read_row(manager, "team_db"), "first");
+}
+
+#[test]
+fn extended_the_lost_volumes_of_a_task_are_restored_to_one_node_and_one_time() {
+    let local = cluster(1, 3).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    let worker_id = id(worker).unwrap();
+    let volumes = ["rows", "wal"];
+    for volume in volumes {
+        run(manager, &format!("volume bind {volume} {worker_id}"));
+    }
+    let mounts = "--mount src=rows,dst=/rows --mount src=wal,dst=/wal";
+    run(manager, &format!("service create --name db {mounts} db:1"));
+    let write = |content: &str| {
+        for volume in volumes {
+            fs::write(row(worker, volume), content).unwrap();
+        }
+    };
+    write("first");
+    let offsite = Offsite::create(manager);
+    run(
+        manager,
+        &format!("update --backup {ON_REQUEST},keep-last=9"),
+    );
+    wait_for_first_backup(&local, "rows");
+    wait_for_first_backup(&local, "wal");
+    write("second");
+    back_up(&local, "wal");
+    // As after a run that failed between the two volumes.
+    let ids = run(manager, "backup ls -q wal");
+    let newest = ids.lines().last().unwrap();
+    offsite.restic("volumes/wal", &["forget", newest]).unwrap();
+
+    worker.kill().unwrap();
+    let removed = swarmr(manager, &format!("node rm --force {worker_id}"));
+    assert!(
+        removed.succeeded() && removed.stderr.contains("volume restore --lost"),
+        "{removed}"
+    );
+    local
+        .explain(swarmr(manager, "volume restore --lost").ok())
+        .unwrap();
+    let task = converged(manager, "db", 1).unwrap().remove(0);
+    let is_target = |node: &&LocalNode| id(node).unwrap() == text(&task, "/NodeID");
+    let target = [manager, &local[2]].into_iter().find(is_target).unwrap();
+    assert_eq!(volumes.map(|it| read_row(target, it)), ["first", "first"]);
+}
+
+#[test]
+fn extended_the_password_is_changed_as_the_manual_describes() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    create_database(manager, manager, "db");
+    let offsite = Offsite::create(manager);
+    run(
+        manager,
+        &format!("volume update db --backup {ON_REQUEST},keep-last=5"),
+    );
+    let first = wait_for_first_backup(&local, "db");
+    let file = offsite.path("new-password");
+    fs::write(&file, "another password").unwrap();
+    let update = format!("backup destination update offsite --password-file {file}");
+    refused(&swarmr(manager, &update), 1, &["password"]).unwrap();
+
+    for repository in ["cluster", "volumes/db"] {
+        let add_key = ["key", "add", "--new-password-file", &file];
+        // The first backup of the cluster's state may still hold its lock.
+        eventually("the key is added", WAIT_LIMIT, || {
+            offsite.restic(repository, &add_key)
+        })
+        .unwrap();
+    }
+    run(manager, &update);
+    let second = back_up(&local, "db");
+    assert_eq!(backup_times(manager, "db"), [first, second]);
+}
