@@ -7,6 +7,7 @@ mod contents;
 mod expiry;
 mod owners;
 mod pass;
+mod replication_controllers;
 mod services;
 mod volumes;
 
@@ -116,6 +117,7 @@ async fn run_leader_pass(
         contents::empty_deleted_definitions(&mut pass, are_dependents_collected);
         claims::reconcile(&mut pass);
         volumes::reconcile(&mut pass);
+        replication_controllers::reconcile(&mut pass);
         expiry::remove_expired(&mut pass);
         pass.add_pending_load_balancers();
         services::refresh(&mut pass, settled_services);

@@ -28,6 +28,15 @@ pub(super) struct Pass<'a> {
     pub(super) wake_after: Duration,
 }
 
+/// Returns the field manager of the API's own writes.
+pub(super) const fn own_manager(now: Timestamp) -> Manager<'static> {
+    Manager {
+        name: "swarmr",
+        subresource: "",
+        now,
+    }
+}
+
 /// Plans the creation of an object by the API itself.
 pub(super) fn create(
     state: &State,
@@ -35,15 +44,10 @@ pub(super) fn create(
     object: Value,
     now: Timestamp,
 ) -> Result<Plan, Status> {
-    let manager = Manager {
-        name: "swarmr",
-        subresource: "",
-        now,
-    };
     let update = Update {
         state,
         resource,
-        manager,
+        manager: own_manager(now),
         budget: &Budget::default(),
     };
     update.create(object)

@@ -42,6 +42,9 @@ pub(crate) fn delete(
     let finalizers = finalizers_for(resource, &current, options.propagation)?;
     warnings.extend(grace_period_warning(resource, &current, options));
     if !is_namespace && (document.is_none() || finalizers.is_empty()) {
+        if resource.kind == Kind::Pod && options.grace_period_s == Some(0) {
+            delete_tasks_first(state, &mut write.effects);
+        }
         for effect in &mut write.effects {
             if let Op::DeleteTask {
                 respect_budget,
@@ -165,6 +168,18 @@ pub(crate) fn delete(
         warnings,
         ..Plan::unchanged(current)
     })
+}
+
+/// Deletes the tasks of a bare pod before its service, because only a task's deletion can be forced.
+fn delete_tasks_first(state: &State, effects: &mut Vec<Op>) {
+    if let [Op::RemoveService { id }] = effects[..] {
+        let deletions = state.tasks_of(id).map(|task| Op::DeleteTask {
+            task: task.id,
+            respect_budget: false,
+            force: true,
+        });
+        effects.splice(..0, deletions);
+    }
 }
 
 /// Returns the finalizers that the object has once it is marked.

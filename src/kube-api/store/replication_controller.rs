@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmr_kube_model::managed::Manager;
 use swarmr_kube_model::{FieldError, Kind, Status, k8s};
+use swarmr_state::DocumentWrite;
 
 use super::{Current, Draft, Plan, Update, write_of};
 
@@ -10,6 +11,26 @@ const NOTICE: &str = "a ReplicationController runs as a Deployment of the same n
                       template replaces its pods";
 
 impl Update<'_> {
+    /// Returns the write that restores a controller's Deployment, if a client has changed or deleted it.
+    pub(crate) fn restore_deployment(
+        &self,
+        controller: Value,
+    ) -> Result<Option<DocumentWrite>, Status> {
+        let typed = k8s::ReplicationController::new(&controller);
+        let metadata = typed.metadata();
+        let resource = Kind::Deployment.resource();
+        if let Some(current) =
+            Current::get(self.state, resource, metadata.namespace(), metadata.name())
+        {
+            let mut desired = current.stored.clone();
+            copy_spec(typed.spec(), &mut desired);
+            if desired == current.stored || k8s::metadata(&desired).is_deleting() {
+                return Ok(None);
+            }
+        }
+        Ok(self.with_deployment(Plan::unchanged(controller))?.write)
+    }
+
     /// Adds the write of a controller's Deployment to its plan. Deleting the controller deletes the
     /// Deployment, which it owns.
     pub(super) fn with_deployment(&self, mut plan: Plan) -> Result<Plan, Status> {

@@ -57,7 +57,7 @@ fn service_name(slice: &Value) -> &str {
     k8s::metadata(slice).labels().get(SERVICE_NAME)
 }
 
-/// Returns the ready endpoints of a Service, and tells the client about those without effect.
+/// Returns the ready endpoints of a Service, and warns about those without effect.
 pub(super) fn of_service(lowering: &mut Lowering<'_>, service: &Value) -> Vec<ManualEndpoint> {
     let name = name_of(service);
     let spec = k8s::Service::new(service).spec();

@@ -86,6 +86,7 @@ impl Visibility {
 
     fn shows(&self, task: &Task) -> bool {
         match task.status.state {
+            _ if task.is_force_deleted => false,
             _ if !task.has_ended() => !is_withheld(task),
             TaskState::Complete | TaskState::Failed | TaskState::Rejected => {
                 task.desired != DesiredState::Remove

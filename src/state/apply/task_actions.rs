@@ -41,9 +41,8 @@ impl State {
         } else {
             DesiredState::Remove
         };
-        let is_attempt = self.level() >= ClusterVersion::FOURTH
-            && task.slot.run().is_some()
-            && !task.has_ended();
+        let is_recorded = self.level() >= ClusterVersion::FOURTH;
+        let is_attempt = is_recorded && task.slot.run().is_some() && !task.has_ended();
         let deletion = match task.desired {
             DesiredState::Running if !respect_budget => Some(Deletion::Deleted),
             // The planner may have begun to move it already.
@@ -52,6 +51,7 @@ impl State {
         };
         self.change_task(index, at, id, |task| {
             task.deletion = task.deletion.or(deletion.filter(|_| is_attempt));
+            task.is_force_deleted |= force && is_recorded;
             task.desired = task.desired.max(desired);
             task.displaced = None;
             if is_abandoned {

@@ -156,6 +156,7 @@ impl Task {
             displaced: None,
             preempted_by: None,
             deletion: None,
+            is_force_deleted: false,
         }
     }
 

@@ -73,6 +73,10 @@ pub struct Task {
     /// Set if a client deleted a job's task before it had ended. Recorded from format level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion: Option<Deletion>,
+    /// Whether a client deleted it without waiting for it to stop, so that it is no longer shown as a
+    /// pod. Recorded from format level 4.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_force_deleted: bool,
 }
 
 /// The way in which a client deleted a task.

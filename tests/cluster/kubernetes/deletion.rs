@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{CONFIG_MAPS, Cluster, NAMESPACES, config_map, deployment, named, names};
+use super::{CONFIG_MAPS, Cluster, NAMESPACES, PODS, config_map, deployment, named, names};
 use crate::cluster::helpers::{check_engine_containers, run};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -205,4 +205,34 @@ fn a_definition_serves_its_resources_until_it_is_deleted_with_them() {
     );
     assert_eq!(watch.try_event().unwrap(), None);
     admin.get(WIDGETS).expect_status(404);
+}
+
+#[test]
+fn a_force_deleted_pod_is_gone_before_its_containers_have_stopped() {
+    let cluster = Cluster::start(1);
+    let admin = &cluster.admin;
+    let replica = cluster.deploy("web", 1).remove(0);
+    for name in ["bare", "terminating"] {
+        let containers = json!([{"name": "main", "image": "web"}]);
+        let pod = json!({"metadata": {"name": name}, "spec": {"containers": containers}});
+        cluster.create(PODS, &pod);
+        cluster.wait_for(
+            &format!("{PODS}/{name}"),
+            "/status/phase",
+            &json!("Running"),
+        );
+    }
+    // Without its engine, the node can stop nothing.
+    std::fs::write(cluster.node().state_dir().join("fake-engine.down"), "").unwrap();
+    let terminating = format!("{PODS}/terminating");
+    admin.delete(&terminating).expect_status(200);
+    admin.get(&terminating).expect_status(200);
+
+    for name in ["bare", "terminating", &replica] {
+        let path = format!("{PODS}/{name}");
+        admin
+            .delete(&format!("{path}?gracePeriodSeconds=0"))
+            .expect_status(200);
+        admin.get(&path).expect_status(404);
+    }
 }

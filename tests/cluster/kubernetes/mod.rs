@@ -2,6 +2,7 @@
 //! streams to pods are tested on real engines.
 
 mod access;
+mod backups;
 mod bad_input;
 mod client;
 mod deletion;

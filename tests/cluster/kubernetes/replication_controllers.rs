@@ -35,3 +35,19 @@ fn a_replication_controller_does_not_take_over_a_deployment() {
     let refused = cluster.admin.post(CONTROLLERS, &controller("web"));
     refused.expect_error(422, "a Deployment has this name");
 }
+
+#[test]
+fn a_replication_controller_restores_its_deployment() {
+    let cluster = Cluster::start(1);
+    cluster.create(CONTROLLERS, &controller("web"));
+    let path = format!("{DEPLOYMENTS}/web");
+
+    let scale = json!({"spec": {"replicas": 0}});
+    let scaled = cluster.admin.patch(&format!("{path}/scale"), &scale);
+    scaled.expect_status(200);
+    let first = cluster.wait_for(&path, "/spec/replicas", &json!(1));
+
+    cluster.admin.delete(&path).expect_status(200);
+    let second = cluster.wait_for(&path, "/status/readyReplicas", &json!(1));
+    assert_ne!(second["metadata"]["uid"], first["metadata"]["uid"]);
+}

@@ -146,6 +146,9 @@ fn a_client_that_is_too_far_behind_gets_410() {
     let filler = "x".repeat(1_000_000);
     let path = format!("{CONFIG_MAPS}/large");
     cluster.create(CONFIG_MAPS, &config_map("large", ""));
+    let page = admin
+        .get(&format!("{CONFIG_MAPS}?limit=1"))
+        .expect_status(200);
     for round in 0..70 {
         admin
             .put(&path, &config_map("large", &format!("{round}{filler}")))
@@ -158,6 +161,10 @@ fn a_client_that_is_too_far_behind_gets_410() {
         (&json!("ERROR"), &json!(410))
     );
     assert_eq!(watch.try_event().unwrap(), None);
+
+    let token = text(&page, "/metadata/continue");
+    let next = admin.get(&format!("{CONFIG_MAPS}?limit=1&continue={token}"));
+    next.expect_error(410, "list the objects again");
 }
 
 #[test]

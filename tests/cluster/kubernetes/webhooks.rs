@@ -15,7 +15,8 @@ const MUTATING: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookcon
 const VALIDATING: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-/// `deny` denies, `set-KEY` sets that key of a ConfigMap, and `rename` changes an object's name.
+/// `deny` denies, `set-KEY` sets that key of a ConfigMap, `rename` changes an object's name, and `cap`
+/// sets two replicas.
 fn admit(path: &str, _: &Value) -> Value {
     let patch = match (path, path.strip_prefix("set-")) {
         ("deny", _) => {
@@ -23,6 +24,7 @@ fn admit(path: &str, _: &Value) -> Value {
             return json!({"allowed": false, "status": status, "warnings": ["come back"]});
         }
         ("rename", _) => json!([{"op": "replace", "path": "/metadata/name", "value": "other"}]),
+        ("cap", _) => json!([{"op": "replace", "path": "/spec/replicas", "value": 2}]),
         (_, Some(key)) => json!([{"op": "add", "path": format!("/data/{key}"), "value": "set"}]),
         _ => return json!({"allowed": true}),
     };
@@ -118,6 +120,21 @@ fn webhooks_can_deny_scaling_evictions_and_exec() {
     let kinds = Vec::from_iter(requests.iter().map(|it| &it.1["kind"]["kind"]));
     assert_eq!(kinds, ["Scale", "Eviction", "PodExecOptions"]);
     assert_eq!(requests[2].1["object"]["command"], json!(["ls"]));
+}
+
+#[test]
+fn a_mutating_webhook_changes_a_scale() {
+    let cluster = Cluster::start(1);
+    let server = WebhookServer::start(admit);
+    cluster.deploy("web", 1);
+    let cap = webhook(&server, "cap", "UPDATE", "deployments/scale");
+    cluster.create(MUTATING, &configuration(&[cap]));
+
+    let web = format!("{DEPLOYMENTS}/web");
+    let scale = json!({"spec": {"replicas": 9}});
+    let scaled = cluster.admin.patch(&format!("{web}/scale"), &scale);
+    assert_eq!(scaled.expect_status(200)["spec"]["replicas"], 2);
+    cluster.wait_for(&web, "/status/readyReplicas", &json!(2));
 }
 
 #[test]
