@@ -192,8 +192,9 @@ impl Store {
     }
 }
 
-/// Strips secret and config payloads, registry credentials and tokens, which must never reach a
-/// worker's disk. The references stay, so that tasks know what to wait for.
+/// Strips secret and config payloads, tokens, and the credentials of registries and backup
+/// destinations, which must never reach a worker's disk. The references stay, so that tasks know
+/// what to wait for.
 fn without_payloads(assignment: &Assignment) -> Assignment {
     let mut persisted = assignment.clone();
     for file in &mut persisted.files {
@@ -202,6 +203,7 @@ fn without_payloads(assignment: &Assignment) -> Assignment {
     for login in &mut persisted.logins {
         login.auth = None;
     }
+    persisted.protection.backups.clear();
     for pod in persisted
         .tasks
         .iter_mut()
@@ -281,9 +283,49 @@ pub(crate) async fn persist_loop(
 
 #[cfg(test)]
 mod tests {
-    use swarmr_spec::{NodeId, Timestamp};
+    use swarmr_spec::protection::{DestinationSpec, Retention};
+    use swarmr_spec::secret::SecretPayload;
+    use swarmr_spec::{Nanos, NodeId, Timestamp};
+    use swarmr_state::objects::protection::{
+        AssignedBackup, BackupRun, RepositoryAccess, SnapshotGroup,
+    };
+    use swarmr_state::objects::volume::NamespaceIdentity;
 
     use super::*;
+    use crate::network::desired::tests::assignment;
+
+    #[test]
+    fn credentials_of_a_backup_destination_are_not_written() {
+        let repository = RepositoryAccess {
+            volume: "rows".to_owned(),
+            destination: "offsite".to_owned(),
+            spec: DestinationSpec::new("/backups".parse().unwrap(), SecretPayload::new("sesame")),
+            namespace: NamespaceIdentity {
+                name: "default".to_owned(),
+                created_at: None,
+            },
+        };
+        let mut assignment = assignment();
+        assignment.protection.backups.push(AssignedBackup {
+            group: SnapshotGroup {
+                volumes: vec!["rows".to_owned()],
+                max_pause: Nanos::from_secs(2),
+                commands: BTreeMap::new(),
+            },
+            run: BackupRun {
+                id: 1,
+                requested_at: Timestamp(1),
+                verify: false,
+            },
+            retention: Retention::DEFAULT,
+            repositories: vec![repository],
+        });
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();
+        store.write_assignment(&assignment).unwrap();
+        let written = fs::read(dir.path().join(ASSIGNMENT)).unwrap();
+        assert!(!String::from_utf8_lossy(&written).contains("sesame"));
+    }
 
     #[test]
     fn written_state_is_read_back() {

@@ -8,15 +8,10 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::State;
 use swarmr_state::objects::protection::{Destination, ProtectionChange};
-use tokio::sync::Semaphore;
 
 use super::volumes::protection::{operation, request};
 use crate::context::Api;
 use crate::{HandlerResult, admit};
-
-/// Maximum number of repositories that are listed at once. Each takes a restic process.
-const MAX_LISTINGS: usize = 8;
-static LISTINGS: Semaphore = Semaphore::const_new(MAX_LISTINGS);
 
 pub(crate) async fn list(api: &Api) -> HandlerResult {
     let state = api.read().await?;
@@ -64,7 +59,7 @@ pub(crate) async fn run_backup(api: &Api, req: &BufferedRequest, name: &str) -> 
 
 pub(crate) async fn list_backups(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
-    let stored = stored_backups(find(&state, name)?, None).await?;
+    let stored = backups::list(&find(&state, name)?.spec, None).await?;
     let rendered = stored.iter().map(|backup| render_backup(name, backup));
     reply::ok(&rendered.collect::<Vec<_>>())
 }
@@ -77,20 +72,6 @@ pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Destination, 
         ApiError::new(StatusCode::NOT_FOUND, message)
     })?;
     Ok(destination.as_ref())
-}
-
-/// Lists the backups of a volume, or those of the cluster's state, oldest first.
-pub(super) async fn stored_backups(
-    destination: &Destination,
-    volume: Option<&str>,
-) -> Result<Vec<backups::StoredBackup>, ApiError> {
-    let _permit = LISTINGS.try_acquire().map_err(|_| {
-        let message = format!(
-            "too many lists of backups are being read: the limit is {MAX_LISTINGS} at once; retry later"
-        );
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    })?;
-    Ok(backups::list(&destination.spec, volume).await?)
 }
 
 pub(super) fn render_backup(destination: &str, backup: &backups::StoredBackup) -> StoredBackup {

@@ -14,7 +14,7 @@ use crate::command::NodeObservation;
 use crate::objects::node::NodeState;
 use crate::objects::protection::{
     AssignedProtection, BackupOutcome, BackupStatus, PlannedProtection, ProtectionChange,
-    ProtectionReport,
+    ProtectionReport, SettingChange,
 };
 use crate::objects::volume::{BindProgress, CopyRecord, NodeVolume, VolumeAction};
 
@@ -34,10 +34,8 @@ impl Log {
         log.list_rows(1, Some(log.current_record()));
         log.protect(ProtectionChange::UpdateVolume {
             name: "rows".to_owned(),
-            overrides: ProtectionSpec {
-                replicate: Some("every=1m".parse().unwrap()),
-                backup: Some("to=offsite".parse().unwrap()),
-            },
+            replicate: SettingChange::Set("every=1m".parse().unwrap()),
+            backup: SettingChange::Set("to=offsite".parse().unwrap()),
         });
         log.protect(ProtectionChange::Plan(vec![
             PlannedProtection::SetReplicas {
@@ -231,6 +229,71 @@ fn replaced_content_supersedes_replicas() {
         Some(SNAPSHOT_AT),
         "tasks do not use that copy"
     );
+}
+
+#[test]
+fn no_request_to_a_failed_node_supersedes_replicas() {
+    let mut log = Log::protected();
+    log.observe(1, NodeState::Down);
+    for action in [
+        VolumeAction::Restore { node: node(1) },
+        VolumeAction::Undelete { node: node(1) },
+        VolumeAction::Bind { node: node(1) },
+    ] {
+        let reply = log.act_on_rows(action);
+        assert!(matches!(reply, Reply::Rejected(_)), "{action:?}: {reply:?}");
+        assert_eq!(log.newest_snapshot(), Some(SNAPSHOT_AT), "{action:?}");
+    }
+}
+
+#[test]
+fn a_replica_survives_a_lost_volume_unless_only_a_restored_state_knows_it() {
+    let mut log = Log::protected();
+    assert_eq!(log.state.surviving_snapshot("rows"), None, "it is not lost");
+    log.act_on_rows(VolumeAction::Bind { node: node(3) });
+    log.report_replica(2, log.epoch(), SNAPSHOT_AT);
+    log.apply(Op::RemoveNode {
+        id: node(3),
+        force: true,
+    });
+    assert_eq!(log.state.surviving_snapshot("rows"), Some(SNAPSHOT_AT));
+    let recovery = crate::command::Recovery {
+        node: add_node(2, Role::Manager),
+        raft_id: 9,
+    };
+    log.apply(Op::Recover(Box::new(recovery)));
+    assert_eq!(log.state.surviving_snapshot("rows"), None);
+}
+
+#[test]
+fn the_end_of_a_restore_has_no_audit_record_of_its_own() {
+    let is_audited = |change| Op::ChangeProtection(Box::new(change)).is_audited();
+    assert!(!is_audited(ProtectionChange::ContentReplaced {
+        name: "rows".to_owned(),
+        node: node(1),
+    }));
+    assert!(is_audited(failover(false)));
+}
+
+#[test]
+fn updates_of_different_settings_do_not_undo_each_other() {
+    let mut log = Log::protected();
+    log.protect(ProtectionChange::UpdateVolume {
+        name: "rows".to_owned(),
+        replicate: SettingChange::Set("off".parse().unwrap()),
+        backup: SettingChange::Keep,
+    });
+    assert!(log.state.backup_policy("rows").is_some());
+    log.protect(ProtectionChange::UpdateVolume {
+        name: "rows".to_owned(),
+        replicate: SettingChange::Keep,
+        backup: SettingChange::Remove,
+    });
+    let expected = ProtectionSpec {
+        replicate: Some("off".parse().unwrap()),
+        backup: None,
+    };
+    assert_eq!(log.state.protection("rows").unwrap().overrides, expected);
 }
 
 #[test]

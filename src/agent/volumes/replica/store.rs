@@ -12,7 +12,7 @@
 //! directory is the only record; nothing is cached.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::replica::ReplicatedVolume;
 use swarmr_spec::Timestamp;
+
+use crate::volumes::trash::sync_parent;
 
 pub(in crate::volumes) const DIRECTORY: &str = "swarmr-replicas";
 const GENERATIONS: &str = "generations";
@@ -315,11 +317,6 @@ pub(super) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)?;
     sync_parent(from)
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent()
-        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 fn write_manifest(directory: &Path, manifest: &Manifest) -> io::Result<()> {

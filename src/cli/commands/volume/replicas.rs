@@ -66,10 +66,14 @@ pub(super) async fn sync(context: &Context, args: &SyncArgs) -> Result<(), Failu
             RequestOutcome::Waiting(reason) if reason.is_empty() => waiting(name, "replicating"),
             RequestOutcome::Waiting(reason) => waiting(name, &reason),
             RequestOutcome::Failed(error) => Step::Done(Err(failed(&error))),
-            RequestOutcome::Succeeded(_) => Step::Done(Ok(replication.replicas)),
+            RequestOutcome::Succeeded(_) => Step::Done(Ok(replication)),
         })
     };
-    for replica in wait.until(poll).await?? {
+    let replication = wait.until(poll).await??;
+    if !replication.problem.is_empty() {
+        context.say(&format!("warning: volume {name}: {}", replication.problem));
+    }
+    for replica in replication.replicas {
         if let Some(time) = replica.snapshot_at {
             context.print(&format!(
                 "replica of {name} on node {} has the snapshot of {time}\n",

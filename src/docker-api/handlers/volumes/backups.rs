@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use hyper::StatusCode;
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::volume_archive::VolumeRestored;
-use swarmr_control::backups::StoredBackup;
+use swarmr_control::backups::{self, StoredBackup};
 use swarmr_control::volumes::refused;
 use swarmr_http_server::chunked::{self, ChunkSender};
 use swarmr_http_server::error::ApiError;
@@ -69,7 +69,7 @@ impl Repository {
         let destination = choose_destination(state, volume, destination)?;
         let access = state.repository_access(&destination.name, volume);
         let access = access.ok_or_else(|| internal("the destination has no repository"))?;
-        let mut backups = destinations::stored_backups(destination, Some(volume)).await?;
+        let mut backups = backups::list(&destination.spec, Some(volume)).await?;
         if api.caller.namespaces().is_some() {
             backups.retain(|backup| backup.is_of(&access.namespace));
         }
@@ -204,6 +204,9 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
 
     // The listing has taken seconds.
     let state = api.read_unrestricted().await?;
+    if source == name && request.id.is_empty() && request.time.is_empty() {
+        check_no_newer_replica(&state, name, backup.time)?;
+    }
     let node = choose_node(api, &state, name, non_empty(&request.node))?;
     let mut transfer = ArchiveTransfer::connect(api, &state, name, node).await?;
     if state.is_volume_lost(name) {
@@ -240,6 +243,19 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
         }
     });
     Ok(response)
+}
+
+/// A restore supersedes the replicas, which may be all that is left of a lost volume's later writes.
+fn check_no_newer_replica(state: &State, name: &str, backup_at: Timestamp) -> Result<(), ApiError> {
+    let replica_at = state.surviving_snapshot(name);
+    let Some(replica_at) = replica_at.filter(|at| *at > backup_at) else {
+        return Ok(());
+    };
+    let problem = format!(
+        "its replica of {replica_at} is newer than its backup of {backup_at}. Use `swarmr volume \
+         failover {name}`, or give up the replica by selecting a backup with --time"
+    );
+    Err(refused(name, problem).into())
 }
 
 /// Chooses the node, and refuses before the download what would be refused after it.

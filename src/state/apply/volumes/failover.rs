@@ -79,11 +79,17 @@ impl State {
             .iter()
             .filter(|name| self.volume_node(name) == Some(from));
         if !force && local.all(|name| self.is_volume_available(name)) {
-            let problem = format!(
-                "node {} is ready and has its data. Use `swarmr volume move {volume}`, which loses no \
-                 writes, or add --force",
-                self.volume_host(volume, from)
-            );
+            let hostname = self.volume_host(volume, from);
+            let problem = if self.is_being_promoted(volume) {
+                format!(
+                    "node {hostname} has not finished promoting its replica. Wait, or add --force"
+                )
+            } else {
+                format!(
+                    "node {hostname} is ready and has its data. Use `swarmr volume move {volume}`, which \
+                     loses no writes, or add --force"
+                )
+            };
             return Err(volume_error(volume, problem));
         }
         Ok(())
@@ -258,6 +264,28 @@ impl State {
         let problem = format!(
             "node {} has not finished promoting its replica. Wait, or give up that data with `swarmr \
              volume release {name}`",
+            self.volume_host(name, node)
+        );
+        Err(volume_error(name, problem))
+    }
+
+    /// Rejects a change of the bound copy that would supersede its replicas while its node cannot send
+    /// new ones, because that would rule out a failover.
+    pub(super) fn check_replicas_renewable(
+        &self,
+        name: &str,
+        node: NodeId,
+    ) -> Result<(), Rejected> {
+        let snapshot_at = self.protection(name).and_then(|it| it.newest_snapshot());
+        let works = self
+            .node(node)
+            .is_some_and(|it| it.responds() && !it.is_engine_down());
+        if snapshot_at.is_none() || works {
+            return Ok(());
+        }
+        let problem = format!(
+            "node {} or its engine is down, and this would make the replicas unusable. Bring it back, or \
+             run `swarmr volume failover {name}`",
             self.volume_host(name, node)
         );
         Err(volume_error(name, problem))

@@ -52,6 +52,7 @@ impl State {
                 self.check_not_moving(name)?;
                 if self.volume_node(name) == Some(node) {
                     self.check_not_promoting(name)?;
+                    self.check_replicas_renewable(name, node)?;
                     self.supersede_replicas(index, at, name);
                 }
                 Ok(Reply::Done)
@@ -120,6 +121,7 @@ impl State {
         self.check_not_moving(name)?;
         if self.volume_node(name) == Some(node) {
             self.check_not_promoting(name)?;
+            self.check_replicas_renewable(name, node)?;
         } else {
             self.check_users_fit(name, known)?;
             if self.copy_record(name, node) == Some(CopyRecord::Partial) {

@@ -63,6 +63,23 @@ impl State {
         })
     }
 
+    /// Returns the time of the newest replica of a lost volume. One that has not been reported since
+    /// the cluster was restored does not count, because a new host may have taken its node's place.
+    pub fn surviving_snapshot(&self, name: &str) -> Option<Timestamp> {
+        let record = self
+            .protection(name)
+            .filter(|_| self.is_volume_lost(name))?;
+        let replicas = record.replicas.iter();
+        replicas
+            .filter(|(id, _)| self.node(**id).is_some_and(|node| !node.status.has_left()))
+            .filter(|(_, it)| {
+                it.reported_at
+                    .is_some_and(|at| !self.was_recovered_since(at))
+            })
+            .filter_map(|(_, it)| it.snapshot_at)
+            .max()
+    }
+
     /// Returns whether `node` has a volume of this name that was never a copy of the bound one.
     pub fn has_unrelated_volume(&self, name: &str, node: NodeId) -> bool {
         self.volume_node(name) != Some(node)
