@@ -72,6 +72,23 @@ fn backup_run_fails_with_the_error_of_its_attempt() {
 }
 
 #[test]
+fn a_purge_says_that_it_leaves_the_replicas() {
+    let replica = json!({"Node": "h2", "NodeID": NODE, "SnapshotAt": LATER});
+    let volume = json!({"Name": "db", "Replication": {"Replicas": [replica]}});
+    let daemon = Canned::with_json(&[
+        ("GET /swarmr/v1/volumes/db", volume),
+        ("DELETE /swarmr/v1/volumes/db", json!({})),
+    ]);
+    assert_eq!(daemon.run_line("volume rm db").stderr, "");
+    let result = daemon.run_line("volume rm --purge db");
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_eq!(result.stdout, "db\n");
+    for expected in ["replicas of db on h2", "swarmr volume rm --deleted db"] {
+        assert!(result.stderr.contains(expected), "{result:?}");
+    }
+}
+
+#[test]
 fn credentials_are_read_from_files() {
     let files = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {

@@ -8,7 +8,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::protection::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupOutcome,
     BackupRun, BackupStatus, Destination, Failover, PlannedProtection, ProtectionChange,
-    ProtectionReport, Replica, RepositoryAccess, SnapshotGroup, VolumeProtection,
+    ProtectionReport, Replica, RepositoryAccess, SettingChange, SnapshotGroup, VolumeProtection,
 };
 use swarmr_state::objects::volume::NamespaceIdentity;
 use swarmr_state::{Meta, Op};
@@ -112,7 +112,8 @@ fn changes() -> Vec<ProtectionChange> {
         },
         ProtectionChange::UpdateVolume {
             name: volume(),
-            overrides: settings(),
+            replicate: SettingChange::Remove,
+            backup: SettingChange::Set("to=offsite,keep-last=3".parse().unwrap()),
         },
         ProtectionChange::Failover {
             name: volume(),

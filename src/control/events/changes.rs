@@ -391,7 +391,7 @@ impl<S: FileSpec> EventSource for File<S> {
 }
 
 /// The types of cluster events.
-pub const OURS: [&str; 10] = [
+pub const OURS: [&str; 11] = [
     ALERT,
     "config",
     NAMESPACE,
@@ -402,4 +402,5 @@ pub const OURS: [&str; 10] = [
     SELECTOR_SERVICE,
     "service",
     TASK,
+    "volume",
 ];

@@ -87,11 +87,11 @@ mod tests {
         let read = |body: &str| webhook(body.as_bytes());
         let secret = format!("whsec_{}", STANDARD.encode([7; 24]));
         let (name, spec) = read(&format!(
-            r#"{{"Name":"ops","URL":"https://a.example/x","Secret":"{secret}","Events":["service","node","service"]}}"#
+            r#"{{"Name":"ops","URL":"https://a.example/x","Secret":"{secret}","Events":["service","volume","node","service"]}}"#
         ))
         .unwrap();
         assert_eq!((&*name, &*spec.url), ("ops", "https://a.example/x"));
-        assert_eq!(spec.events, ["node", "service"]);
+        assert_eq!(spec.events, ["node", "service", "volume"]);
         assert_eq!(spec.secret.unwrap().expose()[..], [7; 24]);
         let (_, spec) = read(r#"{"Name":"ops","URL":"http://a.example"}"#).unwrap();
         assert_eq!((spec.events, spec.secret), (vec!["alert".to_owned()], None));

@@ -237,9 +237,10 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// The retention of a policy that has no `keep-` key.
+    /// The retention of a policy that has no `keep-` key. Without `last`, a backup that is taken after
+    /// a mistake would replace the good one of the same day.
     pub const DEFAULT: Self = Self {
-        last: 0,
+        last: 3,
         hourly: 0,
         daily: 7,
         weekly: 4,

@@ -47,7 +47,7 @@ fn backup_policies_have_defaults_and_limits() {
     let policy: BackupPolicy = "to=offsite".parse().unwrap();
     assert_eq!(
         policy.to_string(),
-        "to=offsite,schedule=@daily,keep-daily=7,keep-weekly=4"
+        "to=offsite,schedule=@daily,keep-last=3,keep-daily=7,keep-weekly=4"
     );
     let text = r#"to=a,"schedule=0 3,15 * * *",keep-last=2,verify=@monthly,max-pause=5s"#;
     let policy: BackupPolicy = text.parse().unwrap();

@@ -53,8 +53,7 @@ impl Subject {
             ProtectionChange::RemoveDestination { name } => ("backup destination rm", name),
             ProtectionChange::UpdateVolume { name, .. } => ("volume update", name),
             ProtectionChange::Failover { name, .. } => ("volume failover", name),
-            ProtectionChange::RequestSync { name }
-            | ProtectionChange::ContentReplaced { name, .. } => ("volume sync", name),
+            ProtectionChange::RequestSync { name } => ("volume sync", name),
             ProtectionChange::RequestBackup { name, .. } => ("backup run", name),
             ProtectionChange::RequestClusterBackup { destination, .. } => {
                 return Self::new("backup run", destination, "");
@@ -62,6 +61,7 @@ impl Subject {
             ProtectionChange::RepositoryPrepared { .. }
             | ProtectionChange::ReportClusterBackup { .. }
             | ProtectionChange::Report { .. }
+            | ProtectionChange::ContentReplaced { .. }
             | ProtectionChange::Plan(_) => return Self::new("manage", &"", ""),
         };
         Self::new(action, &"", name.as_str())

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Op;
 use crate::objects::document::{DocumentContent, DocumentKey, DocumentScope};
+use crate::objects::protection::ProtectionChange;
 
 /// The resources that are written too often for the audit log, and that grant nothing.
 const UNAUDITED: [&str; 2] = ["leases.coordination.k8s.io", "events"];
@@ -51,6 +52,10 @@ impl Op {
                 !write.effects.is_empty() || !resources.all(|it| UNAUDITED.contains(&it))
             }
             Self::Conditional { op, .. } => op.is_audited(),
+            // The restore or undelete that it completes has a record already.
+            Self::ChangeProtection(change) => {
+                !matches!(**change, ProtectionChange::ContentReplaced { .. })
+            }
             _ => true,
         }
     }

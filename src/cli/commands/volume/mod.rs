@@ -82,7 +82,8 @@ pub(crate) struct RemoveArgs {
     /// Delete only the copy on this node [default: all copies]
     #[arg(long)]
     node: Option<String>,
-    /// Delete the data immediately, with what is kept from earlier deletions of this name
+    /// Delete the data immediately, with what is kept from earlier deletions of this name; replicas
+    /// are kept as deleted volumes
     #[arg(long)]
     purge: bool,
     /// Delete only the data that is kept from earlier deletions, and not the present volume
@@ -227,6 +228,11 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
     }
     let mut failures = Vec::new();
     for volume in &args.volumes {
+        let holders = if args.purge {
+            replica_holders(context, volume).await
+        } else {
+            Vec::new()
+        };
         let removed = if args.deleted {
             post(context, volume, "purge", &query).await
         } else {
@@ -235,10 +241,28 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
         };
         match removed {
             Ok(()) => context.print(&format!("{volume}\n"))?,
-            Err(failure) => failures.push(failure),
+            Err(failure) => {
+                failures.push(failure);
+                continue;
+            }
+        }
+        if !holders.is_empty() {
+            context.say(&format!(
+                "warning: --purge does not delete the replicas of {volume} on {}. Once \"swarmr volume ls \
+                 --deleted\" lists them, run \"swarmr volume rm --deleted {volume}\".",
+                holders.join(", ")
+            ));
         }
     }
     Failure::join(failures)
+}
+
+/// Returns the nodes that hold a replica of a volume. If it cannot be read, its removal reports why.
+async fn replica_holders(context: &Context, name: &str) -> Vec<String> {
+    let volume = context.get::<Volume>(&path(&[name]), &[]).await;
+    let replication = volume.ok().and_then(|it| it.replication);
+    let replicas = replication.into_iter().flat_map(|it| it.replicas);
+    replicas.map(|it| it.node).collect()
 }
 
 async fn bind(context: &Context, args: &BindArgs) -> Result<(), Failure> {

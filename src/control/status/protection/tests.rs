@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use swarmr_spec::Role;
-use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_state::Op;
 use swarmr_state::objects::protection::{
-    BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport,
+    BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport, SettingChange,
 };
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::testing::add_node;
@@ -42,10 +42,8 @@ fn with_policies() -> State {
     change(&mut state, destination);
     let update = ProtectionChange::UpdateVolume {
         name: name.clone(),
-        overrides: ProtectionSpec {
-            replicate: Some("every=1m".parse().unwrap()),
-            backup: Some("to=offsite".parse().unwrap()),
-        },
+        replicate: SettingChange::Set("every=1m".parse().unwrap()),
+        backup: SettingChange::Set("to=offsite".parse().unwrap()),
     };
     change(&mut state, update);
     let replicas = PlannedProtection::SetReplicas {

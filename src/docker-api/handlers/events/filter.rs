@@ -54,8 +54,7 @@ impl EventFilter {
                     .all(|key| !self.filters.has(key) || applies(key))
         };
         Interest {
-            objects: may_match("volume")
-                || OURS.into_iter().any(|kind| kind != TASK && may_match(kind)),
+            objects: OURS.into_iter().any(|kind| kind != TASK && may_match(kind)),
             tasks: may_match(TASK),
             since,
         }

@@ -37,7 +37,7 @@ use crate::context::Api;
 
 /// Deadline for the tasks that use the volume to stop, including their grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a node may take to report that a restore has replaced an incomplete copy.
+/// How long a node may take to report the copy that a restore has created or completed.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of attempts to start a stopped service again. Together they take longer than a leader
 /// election.
@@ -339,17 +339,23 @@ impl ArchiveTransfer {
             None => self.lost_node.is_some() || state.is_outdated_copy(&self.name, node),
         };
         if needs_binding {
-            let mut states = self.api.control.watch_state();
-            let is_complete = |state: &State| {
-                let copy = state.reported_copy(&self.name, node);
-                copy.is_some_and(|it| it.record != Some(CopyRecord::Partial))
-            };
-            let reported = async { states.wait_for(|state| is_complete(state)).await.is_ok() };
             // After a timeout, binding an incomplete copy is refused with the reason.
-            let _ = timeout(REPORT_TIMEOUT, reported).await;
+            self.wait_until_listed().await;
             self.record(VolumeAction::Bind { node }).await?;
         }
         Ok(())
+    }
+
+    /// Waits until the node has reported a complete copy. Returns `false` after a timeout.
+    async fn wait_until_listed(&mut self) -> bool {
+        let mut states = self.api.control.watch_state();
+        let name = &self.name;
+        let node = self.node;
+        let listed = states.wait_for(|state| {
+            let copy = state.reported_copy(name, node);
+            copy.is_some_and(|it| it.record != Some(CopyRecord::Partial))
+        });
+        matches!(timeout(REPORT_TIMEOUT, listed).await, Ok(Ok(_)))
     }
 
     /// Starts the services again, and returns the outcome of the restore.
@@ -361,6 +367,8 @@ impl ArchiveTransfer {
         // Wait for the node to release the volume, which it does after deleting the previous files. The
         // outcome of that cleanup does not affect the result.
         let _ = self.receive().await;
+        // The restore may have created the volume, and the client's next request must find it.
+        let is_listed = self.wait_until_listed().await;
         let state = self.api.control.local_state();
         let name = &self.name;
         let hostname = self.hostname;
@@ -371,10 +379,15 @@ impl ArchiveTransfer {
                 state.volume_host(name, bound)
             )
         });
+        let unlisted = (!is_listed).then(|| {
+            format!(
+                "node {hostname} has not reported the volume yet, so other commands may not find it"
+            )
+        });
         Ok(VolumeRestored {
             node_id: self.node,
             hostname,
-            warnings: warning.into_iter().collect(),
+            warnings: warning.into_iter().chain(unlisted).collect(),
         })
     }
 

@@ -12,8 +12,8 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::parse::ParseError;
-use swarmr_spec::protection::{ProtectionSpec, Setting};
-use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange};
+use swarmr_spec::protection::Setting;
+use swarmr_state::objects::protection::{FailoverPlan, ProtectionChange, SettingChange};
 use swarmr_state::{Op, Reply, State};
 
 use super::node;
@@ -30,28 +30,23 @@ pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> Hand
             "invalid volume update: it changes nothing; set Replicate, Backup or both",
         ));
     }
-    let state = api.read().await?;
-    let stored = state.protection(name).map(|it| it.overrides.clone());
-    let stored = stored.unwrap_or_default();
-    let overrides = ProtectionSpec {
-        replicate: next_setting(update.replicate.as_deref(), stored.replicate)?,
-        backup: next_setting(update.backup.as_deref(), stored.backup)?,
+    let change = ProtectionChange::UpdateVolume {
+        name: name.to_owned(),
+        replicate: setting_change(update.replicate.as_deref())?,
+        backup: setting_change(update.backup.as_deref())?,
     };
-    let name = name.to_owned();
-    let change = ProtectionChange::UpdateVolume { name, overrides };
     api.propose(operation(change)).await?;
     reply::empty(StatusCode::OK)
 }
 
-fn next_setting<T: FromStr<Err = ParseError>>(
+fn setting_change<T: FromStr<Err = ParseError>>(
     text: Option<&str>,
-    stored: Option<Setting<T>>,
-) -> Result<Option<Setting<T>>, ApiError> {
+) -> Result<SettingChange<T>, ApiError> {
     match text {
-        None => Ok(stored),
-        Some(DEFAULT_SETTING) => Ok(None),
+        None => Ok(SettingChange::Keep),
+        Some(DEFAULT_SETTING) => Ok(SettingChange::Remove),
         Some(text) => {
-            let parsed = text.parse::<Setting<T>>().map(Some);
+            let parsed = text.parse::<Setting<T>>().map(SettingChange::Set);
             parsed.map_err(|error| ApiError::bad_request(error.to_string()))
         }
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use swarmr_plan::{check_failover, plan_protection};
-use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::assignment::Stamp;
 use swarmr_state::objects::protection::{
     AssignedProtection, BackupOutcome, BackupStatus, ProtectionChange, ProtectionReport,
+    SettingChange,
 };
 use swarmr_state::objects::volume::CopyRecord;
 use swarmr_state::{Op, Reply};
@@ -150,12 +151,15 @@ impl World {
             ["cluster", policy] => return self.set_cluster_policy(policy),
             ["volume", name, ref settings @ ..] => {
                 let value = |key: &str| settings.iter().find_map(|it| it.strip_prefix(key));
-                let overrides = ProtectionSpec {
-                    replicate: value("replicate=").map(|it| it.parse().expect("a setting")),
-                    backup: value("backup=").map(|it| it.parse().expect("a setting")),
-                };
-                let name = name.to_owned();
-                ProtectionChange::UpdateVolume { name, overrides }
+                ProtectionChange::UpdateVolume {
+                    name: name.to_owned(),
+                    replicate: value("replicate=").map_or(SettingChange::Remove, |it| {
+                        SettingChange::Set(it.parse().expect("a setting"))
+                    }),
+                    backup: value("backup=").map_or(SettingChange::Remove, |it| {
+                        SettingChange::Set(it.parse().expect("a setting"))
+                    }),
+                }
             }
             ["failover", name, ref flags @ ..] => return self.fail_over(name, flags == ["force"]),
             _ => panic!("no such command: {words:?}"),

@@ -35,7 +35,17 @@ impl State {
             ProtectionChange::RemoveDestination { name } => {
                 self.remove_destination(index, &name)?
             }
-            ProtectionChange::UpdateVolume { name, overrides } => {
+            ProtectionChange::UpdateVolume {
+                name,
+                replicate,
+                backup,
+            } => {
+                let stored = self.protection(&name).map(|it| it.overrides.clone());
+                let stored = stored.unwrap_or_default();
+                let overrides = ProtectionSpec {
+                    replicate: replicate.applied_to(stored.replicate),
+                    backup: backup.applied_to(stored.backup),
+                };
                 self.set_overrides(index, &name, overrides)?;
             }
             ProtectionChange::Failover {

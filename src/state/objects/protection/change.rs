@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use swarmr_spec::protection::{DestinationSpec, ProtectionSpec};
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::{
+    BackupPolicy, DestinationSpec, ProtectionSpec, ReplicationPolicy, Setting,
+};
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
 use crate::State;
@@ -25,10 +28,14 @@ pub enum ProtectionChange {
     RemoveDestination {
         name: String,
     },
-    /// Replaces both of a volume's own settings.
+    /// Changes a volume's own settings. It carries only the changes, so that concurrent requests do
+    /// not undo each other.
     UpdateVolume {
         name: String,
-        overrides: ProtectionSpec,
+        #[serde(default, skip_serializing_if = "is_default")]
+        replicate: SettingChange<ReplicationPolicy>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        backup: SettingChange<BackupPolicy>,
     },
     /// Promotes the replica on `node`. Rejected if its snapshot is older than `snapshot_at`.
     Failover {
@@ -75,6 +82,26 @@ pub enum ProtectionChange {
     },
     /// The planner's changes. Each is skipped if it is stale.
     Plan(Vec<PlannedProtection>),
+}
+
+/// A change of one of a volume's own settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SettingChange<T> {
+    #[default]
+    Keep,
+    /// Leaves the policy to the volume's mounts, its claim or the cluster.
+    Remove,
+    Set(Setting<T>),
+}
+
+impl<T> SettingChange<T> {
+    pub(crate) fn applied_to(self, stored: Option<Setting<T>>) -> Option<Setting<T>> {
+        match self {
+            Self::Keep => stored,
+            Self::Remove => None,
+            Self::Set(setting) => Some(setting),
+        }
+    }
 }
 
 /// A node's report on a replica or a backup.

@@ -25,7 +25,9 @@ pub(crate) use assigned::ProtectionIndex;
 pub use assigned::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, SnapshotGroup,
 };
-pub use change::{BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport};
+pub use change::{
+    BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport, SettingChange,
+};
 pub use declared::DeclaredVolume;
 pub use failover::FailoverPlan;
 pub use repository::{RepositoryAccess, UnpreparedRepository};

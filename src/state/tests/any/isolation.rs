@@ -222,6 +222,14 @@ pub(super) fn assert_isolated(before: &State, after: &State, op: &Op) {
                 .all(|it| after.namespace_of_service(it.service) == name)
         );
         assert_eq!(view.namespace_usage(name), after.namespace_usage(name));
+        for protection in view.protections() {
+            for object in protection.group().iter().chain(&protection.declarers) {
+                assert_eq!(after.namespace_of(object), name, "{protection:?}");
+            }
+        }
+        for destination in view.destinations() {
+            assert!(destination.spec.password.expose().is_empty());
+        }
     }
     for service in before.services() {
         let namespace = before.namespace_of(service.name());

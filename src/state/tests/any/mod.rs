@@ -5,6 +5,7 @@
 mod changes;
 mod isolation;
 mod operations;
+mod protection;
 mod routing;
 
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use swarmr_spec::OperationId;
 
 use self::isolation::{assert_isolated, some_isolation_op};
 use self::operations::some_op;
+use self::protection::{assigns_only_own_repositories, protect_volumes, some_protection_op};
 use super::*;
 use crate::assignment::Stamp;
 use crate::command::origin::Origin;
@@ -97,27 +99,38 @@ proptest! {
     fn random_commands_preserve_state_invariants(
         initialized in prop::bool::weighted(0.9),
         isolated in prop::bool::weighted(0.4),
+        protected in prop::bool::weighted(0.3),
         seeds in prop::collection::vec(any::<RandomInput>(), 1..120),
         times in prop::collection::vec(0..5_000i64, 120),
         cut in 0..120usize,
     ) {
         let mut state = if isolated {
-isolation::start(cut)
-} else if !initialized {
-State::default()
-} else if cut.is_multiple_of(8) {
-level::older_managers(1).state
-} else {
-Log::started().state
-};
+            isolation::start(cut)
+        } else if !initialized {
+            State::default()
+        } else if cut.is_multiple_of(8) {
+            level::older_managers(1).state
+        } else {
+            Log::started().state
+        };
+        if protected {
+            state = protect_volumes(state);
+        }
         let first = state.clone();
         let mut restored = None;
         let mut log = Vec::new();
         let mut sessions = assignment_deltas::Sessions::default();
         for (place, (seeds, time)) in seeds.into_iter().zip(times).enumerate() {
+            let op = if protected && place.is_multiple_of(2) {
+                some_protection_op(&state, seeds)
+            } else if isolated {
+                some_isolation_op(&state, seeds)
+            } else {
+                some_op(&state, seeds)
+            };
             let command = Command {
                 at: Timestamp(time),
-                op: if isolated { some_isolation_op(&state, seeds) } else { some_op(&state, seeds) },
+                op,
                 origin: some_origin(seeds),
             };
             let packed = codec::encode(&command).unwrap();
@@ -148,6 +161,7 @@ Log::started().state
             prop_assert_eq!(check(&state), []);
             for id in 1..=5 {
                 prop_assert!(assigns_only_needed_files(&state, node(id)));
+                prop_assert!(assigns_only_own_repositories(&state, node(id)));
             }
             if place % (1 + cut % 16) == 0 {
                 sessions.sync(&state);
