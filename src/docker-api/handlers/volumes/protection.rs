@@ -7,7 +7,7 @@ use swarmr_api_types::protection::{
     DEFAULT_SETTING, Requested, VolumeUpdate, render_applied_failover, render_failover,
 };
 use swarmr_control::compute;
-use swarmr_control::volumes::refused;
+use swarmr_control::volumes::{refused, wait_for_report};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -134,6 +134,10 @@ async fn choose_replica(
 
 /// Proposes a request for a backup or a sync, and responds with its ID.
 pub(in crate::handlers) async fn request(api: &Api, change: ProtectionChange) -> HandlerResult {
+    if let Some(name) = change.requested_volume() {
+        // The settings of a service that was just written take effect a moment later.
+        wait_for_report(api, |state| state.knows_declarers(name)).await;
+    }
     match api.propose(operation(change)).await? {
         Reply::Written { version } => requested_response(Some(version)),
         _ => requested_response(None),
