@@ -31,6 +31,16 @@ impl State {
         slots.into_iter().map(of_slot).collect()
     }
 
+    /// Returns whether the planner has recorded every service whose mounts give a volume settings.
+    pub fn knows_declarers(&self, name: &str) -> bool {
+        let record = self.protection(name);
+        self.volume_users(name).into_iter().all(|(service, _)| {
+            let mut volumes = self.declared_volumes(service).into_iter().flatten();
+            record.is_some_and(|it| it.declarers.contains(service.name()))
+                || !volumes.any(|it| it.used.name == name && !it.settings.is_empty())
+        })
+    }
+
     /// Returns the names of the local volumes of claims, each with its claim's settings.
     pub fn claimed_settings(&self) -> impl Iterator<Item = (String, &ProtectionSpec)> {
         let claims = self.documents(CLAIMS, None);
