@@ -211,7 +211,6 @@ fn a_replica_report_changes_only_the_assignments_of_its_two_nodes() {
 fn replaced_content_supersedes_replicas() {
     for action in [
         VolumeAction::Restore { node: node(1) },
-        VolumeAction::Undelete { node: node(1) },
         VolumeAction::Bind { node: node(3) },
         VolumeAction::Release,
     ] {
@@ -232,12 +231,26 @@ fn replaced_content_supersedes_replicas() {
 }
 
 #[test]
+fn an_undelete_supersedes_replicas_only_once_it_has_succeeded() {
+    let mut log = Log::protected();
+    let epoch = log.epoch();
+    log.act_on_rows(VolumeAction::Undelete { node: node(1) });
+    assert_eq!(log.newest_snapshot(), Some(SNAPSHOT_AT));
+    log.protect(ProtectionChange::ContentReplaced {
+        name: "rows".to_owned(),
+        node: node(1),
+    });
+    log.report_replica(2, epoch, SNAPSHOT_AT);
+    assert_eq!(log.newest_snapshot(), None);
+    assert!(log.state.failover_plan("rows", None, true).is_err());
+}
+
+#[test]
 fn no_request_to_a_failed_node_supersedes_replicas() {
     let mut log = Log::protected();
     log.observe(1, NodeState::Down);
     for action in [
         VolumeAction::Restore { node: node(1) },
-        VolumeAction::Undelete { node: node(1) },
         VolumeAction::Bind { node: node(1) },
     ] {
         let reply = log.act_on_rows(action);

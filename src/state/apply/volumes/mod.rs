@@ -52,8 +52,11 @@ impl State {
                 self.check_not_moving(name)?;
                 if self.volume_node(name) == Some(node) {
                     self.check_not_promoting(name)?;
-                    self.check_replicas_renewable(name, node)?;
-                    self.supersede_replicas(index, at, name);
+                    // The node may yet refuse an undelete, so only its success supersedes replicas.
+                    if matches!(action, VolumeAction::Restore { .. }) {
+                        self.check_replicas_renewable(name, node)?;
+                        self.supersede_replicas(index, at, name);
+                    }
                 }
                 Ok(Reply::Done)
             }
