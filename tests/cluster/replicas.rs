@@ -105,9 +105,10 @@ impl Pair {
         Ok(taken_at)
     }
 
+    /// Returns once the failover is committed. The command would watch the new task for 5 s.
     fn fail_over(&self, arguments: &str) -> Result<Timestamp> {
         stated_time(&self.sh(&format!(
-            "swarmr volume failover --yes --wait-timeout 60s {arguments}"
+            "swarmr volume failover --yes --detach {arguments}"
         ))?)
     }
 
@@ -175,6 +176,13 @@ fn check_rows(host: &Host, volume: &str, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
+fn wait_for_container(host: &Host) -> Result<()> {
+    eventually("a container starts", WAIT_LIMIT, || {
+        ensure!(has_running_container(host)?, "none runs on {}", host.name());
+        Ok(())
+    })
+}
+
 fn has_running_container(host: &Host) -> Result<bool> {
     let file = host.path(&format!("{STATE_DIR}/fake-engine"))?;
     if !file.exists() {
@@ -207,7 +215,7 @@ fn the_volumes_of_a_task_fail_over_together_and_the_returning_node_keeps_its_wri
         ensure!(plan.contains(&taken_at.to_string()), "{plan}");
         ensure!(pair.volume("journal")?.node == "h2", "a plan has moved it");
         ensure!(pair.fail_over("journal")? == taken_at);
-        ensure!(has_running_container(manager)?, "the command did not wait");
+        wait_for_container(manager)?;
         check_rows(manager, "rows", &["first"])?;
         check_rows(manager, "journal", &["entry"])?;
         write(manager, "rows", "second")?;
@@ -223,11 +231,19 @@ fn the_volumes_of_a_task_fail_over_together_and_the_returning_node_keeps_its_wri
 
         // The lost writes also survive the volume's return.
         pair.fail_over("--force rows")?;
+        pair.wait_for_task("db", worker)?;
         check_rows(worker, "rows", &["first", "second"])?;
         pair.wait_for_output(
             "swarmr volume ls --deleted --format {{.Name}} | sort",
             "journal\nrows",
         )?;
+        let taken_at = pair.sync("rows")?;
+        pair.fails("swarmr volume undelete --force rows", 4)?;
+        let replica = pair.volume("rows")?.replication.unwrap_or_default();
+        ensure!(
+            replica.newest() >= Some(taken_at),
+            "a refused undelete has left {replica:?}"
+        );
         pair.sh("swarmr service stop db")?;
         eventually("the old copy is undeleted", WAIT_LIMIT, || {
             pair.sh("swarmr volume undelete --force rows")
@@ -272,6 +288,7 @@ fn an_emptied_or_recreated_source_is_not_replicated() {
         ensure!(matches!(sync.code, Some(1 | 4)), "{sync}");
 
         ensure!(pair.fail_over("rows")? == taken_at);
+        pair.wait_for_task("db", pair.manager())?;
         check_rows(pair.manager(), "rows", &["first"])?;
         check_rows(worker, "rows", &["stranger"])
     });
@@ -339,10 +356,7 @@ fn extended_an_automatic_failover_waits_until_the_old_task_is_fenced() {
         })?;
 
         worker.link_down()?;
-        eventually("a task starts on the replica", WAIT_LIMIT, || {
-            ensure!(has_running_container(manager)?, "none has");
-            Ok(())
-        })?;
+        wait_for_container(manager)?;
         ensure!(!has_running_container(worker)?, "two tasks run at once");
         check_rows(manager, "rows", &["first", "second"])?;
         let failover = pair
@@ -383,7 +397,11 @@ fn extended_a_claim_is_replicated_as_its_storage_class_says() {
         let taken_at = pair.sync(volume)?;
         worker.link_down()?;
         pair.wait_for_worker("Down")?;
-        ensure!(pair.fail_over(volume)? == taken_at);
+        let output = pair.sh(&format!(
+            "swarmr volume failover --yes --wait-timeout 60s {volume}"
+        ))?;
+        ensure!(stated_time(&output)? == taken_at, "{output}");
+        ensure!(has_running_container(manager)?, "the command did not wait");
         pair.wait_for_output(pod, "h1 Running")?;
         pair.wait_for_output(
             "kubectl get pvc data-db-0 -o jsonpath={.status.phase}",
