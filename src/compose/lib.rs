@@ -6,7 +6,7 @@
 //! keys.
 //!
 //! `dotenv` reads files of variables, `same` compares a stack with the cluster, and `import` plans a
-//! migration from Docker Swarm.
+//! migration from Docker Swarm. `traefik` translates Traefik's labels to routes.
 
 mod convert;
 mod dotenv;
@@ -18,17 +18,23 @@ pub mod import;
 mod load;
 mod merge;
 mod node;
+mod redeploy;
+mod release;
 mod same;
+pub mod traefik;
 mod variables;
 mod yaml;
 
 use std::collections::BTreeSet;
 
+pub use convert::{BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
 pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork};
 pub use file_set::{Content, Files};
 pub use finding::Finding;
-pub use forms::Folder;
+pub use forms::{Folder, is_remote_context};
 pub use load::Request;
+pub use redeploy::{Deployed, Redeployment, convert_again};
+pub use release::{REDACTED_VARIABLE, release_source};
 pub use same::{filled, same};
 pub use variables::Variables;
 pub use yaml::to_yaml;

@@ -5,6 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 use swarmr_api_types::format::namespace::grants;
 use swarmr_http_server::{Body, PAGE, UiRequest};
 use swarmr_spec::namespace::DEFAULT;
+use swarmr_spec::remote::ClientRole;
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
 use crate::auth::UiUser;
@@ -135,6 +136,7 @@ impl<'a> Layout<'a> {
         let parent = match shown {
             View::Waiting => View::Overview,
             View::Service(_) | View::Task(_) => View::Services,
+            View::Releases(_) | View::Release(..) => View::Stacks,
             View::Node(_) => View::Nodes,
             View::Route(_) => View::Routes,
             View::Volume(_) => View::Volumes,
@@ -193,6 +195,19 @@ pub(crate) fn naming_hint(ui_user: &UiUser) -> Markup {
             }
         }
     }
+}
+
+/// Responds to a user whose `role` is too low for a page.
+pub(crate) fn forbidden(
+    ui_user: &UiUser,
+    title: &str,
+    role: ClientRole,
+    required: ClientRole,
+) -> Response<Body> {
+    let body = html! {
+        p.refusal role="alert" { "You are signed in as " (role) ", but this requires the " (required) " role." }
+    };
+    Layout::of(ui_user, title).answer(StatusCode::FORBIDDEN, body)
 }
 
 /// Redirects to the start page.

@@ -3,7 +3,7 @@
 //! A request arrives from [`swarmr_http_server`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
 //! the view from a `context`, `layout` wraps it in a page, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
-//! other client's. `compose` deploys stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
+//! other client's. `stack` deploys and rolls back stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
 //!
 //! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `ViewContext`
 //! to a `RenderedView`.
@@ -13,7 +13,6 @@ mod auth;
 mod backup;
 mod change;
 mod chart;
-mod compose;
 mod context;
 mod feed;
 mod layout;
@@ -25,6 +24,7 @@ mod route_data;
 mod search;
 mod shell;
 mod sign_in;
+mod stack;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -44,7 +44,7 @@ use swarmr_state::FindError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::auth::{Authenticator, UiUser};
-use self::change::{Change as _, VolumeChange, form, object};
+use self::change::{Change as _, VolumeChange, file, form, object};
 use self::context::ViewContext;
 use self::feed::Feed;
 use self::layout::Layout;
@@ -131,7 +131,10 @@ impl WebUi {
                 return self.shell(ui_user, ui_request, task, rest);
             }
             ["logs", "download"] => return self.download(ui_user, &ui_request.query).await,
-            ["stacks", "deploy"] => return compose::show(ui_user, &ui_request.query),
+            ["stacks", "deploy"] => return stack::deploy::show(ui_user, &ui_request.query),
+            ["stacks", name, "releases", to, "rollback"] => {
+                return roll_back(ui_user, name, to, None).await;
+            }
             ["new", "service"] => return form::show(ui_user, None),
             ["services", name, "edit"] => {
                 return match ui_user.api_client.state().find_service(name) {
@@ -149,6 +152,9 @@ impl WebUi {
             }
             ["find"] => return search::answer(ui_user, &ui_request.query),
             _ => {}
+        }
+        if let Some(kind) = file::parse(parts) {
+            return file::respond(ui_user, kind, None).await;
         }
         if let Some(form) = object::parse(parts) {
             return object::respond(ui_user, form, None).await;
@@ -176,7 +182,10 @@ impl WebUi {
     ) -> Response<Body> {
         match parts {
             ["logout"] => return login::sign_out(&self.authenticator, ui_request).await,
-            ["stacks", "deploy"] => return compose::submit(ui_user, &ui_request.form).await,
+            ["stacks", "deploy"] => return stack::deploy::submit(ui_user, &ui_request.form).await,
+            ["stacks", name, "releases", to, "rollback"] => {
+                return roll_back(ui_user, name, to, Some(&ui_request.form)).await;
+            }
             ["new", "service"] => return form::submit(ui_user, None, &ui_request.form).await,
             ["services", name, "edit"] => {
                 let service = ui_user.api_client.state().find_service(name).cloned();
@@ -194,6 +203,9 @@ impl WebUi {
                 };
             }
             _ => {}
+        }
+        if let Some(kind) = file::parse(parts) {
+            return file::respond(ui_user, kind, Some(&ui_request.form)).await;
         }
         if let Some(form) = object::parse(parts) {
             return object::respond(ui_user, form, Some(&ui_request.form)).await;
@@ -260,6 +272,18 @@ impl WebUi {
             (["stream"], None) => too_many_open(ui_user, "shells", shell::SHELLS_MAX),
             _ => missing(ui_user, "There is no such page."),
         }
+    }
+}
+
+async fn roll_back(
+    ui_user: &UiUser,
+    name: &str,
+    to: &str,
+    submitted: Option<&Query>,
+) -> Response<Body> {
+    match to.parse() {
+        Ok(to) => stack::rollback::respond(ui_user, name, to, submitted).await,
+        Err(_) => missing(ui_user, "There is no such release."),
     }
 }
 

@@ -10,6 +10,7 @@ use swarmr_api_types::uri::encode;
 use swarmr_compose::NAMESPACE;
 use swarmr_http_server::PAGE;
 use swarmr_spec::Timestamp;
+use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 use swarmr_spec::service::Labels;
 use swarmr_state::objects::rejected::Kind;
 use swarmr_state::objects::task::TaskState;
@@ -19,6 +20,9 @@ use crate::context::ViewContext;
 
 /// Number of items that a short list shows. The rest are only counted.
 const MAX_LIST_ITEMS: usize = 30;
+
+pub(crate) const NO_HISTORY: &str =
+    "The cluster keeps no releases until it has reached format level 4.";
 
 /// A rendered view.
 #[derive(Debug)]
@@ -214,6 +218,23 @@ pub(crate) fn network_link(network: &Network) -> Markup {
 
 pub(crate) fn volume_link(name: &str) -> Markup {
     html! { a href=(path(&["volumes", name])) { (name) } }
+}
+
+pub(crate) fn releases_path(stack: &str) -> String {
+    path(&["stacks", stack, "releases"])
+}
+
+pub(crate) fn release_link(stack: &str, number: u64, label: &str) -> Markup {
+    html! { a href={ (releases_path(stack)) "/" (number) } { (label) } }
+}
+
+/// Returns the path of a release's file, relative to its project if it is inside it.
+pub(crate) fn file_name<'a>(source: &ReleaseSource, file: &'a ReleaseFile) -> &'a str {
+    let directory = format!("{}/", source.directory.trim_end_matches('/'));
+    match file.path.as_str() {
+        "-" => "Standard input",
+        path => path.strip_prefix(&directory).unwrap_or(path),
+    }
 }
 
 /// Renders a route's host and path, as a link to the host's view.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarmr::spec::ServiceSpec;
 
+use super::files::create;
 use super::ui_client::{UiClient, assert_shows, attribute, form, text};
 use super::upgrade;
 use crate::api::harness::{Server, TestResponse, version_of};
@@ -330,4 +331,43 @@ async fn probes_priority_and_budget_are_edited_beside_settings_that_the_form_doe
     let budget = extension.disruption_budget.get_or_insert_default();
     budget.max_unavailable = Some("50%".parse().unwrap());
     assert_eq!(stored(&pod.server, "web"), expected);
+}
+
+#[tokio::test]
+async fn secrets_configs_and_networks_are_attached_and_detached() {
+    let (server, client) = with_service().await;
+    let before = stored(&server, "web");
+    create(&client, "secret", "key", "x").await.expect(303);
+    create(&client, "config", "motd", "y").await.expect(303);
+    let network = json!({"Name": "back", "Driver": "overlay"});
+    server.post("/networks/create", &network).await.expect(201);
+    let attached = [
+        ("secrets", "source=key,target=password,uid=33,mode=0400"),
+        ("configs", "motd"),
+        ("networks", "name=back,alias=api"),
+    ];
+    let form = Form::open(&client, EDIT).await;
+    assert_shows(&form.page, &["Available: key<", "Available: back<"]);
+    form.with(&attached).preview_and_apply().await;
+    let spec = stored(&server, "web");
+    let files: Vec<_> = spec
+        .files()
+        .map(|it| (it.path(), it.uid, it.mode))
+        .collect();
+    let expected = [
+        ("/run/secrets/password".to_owned(), 33, 0o400),
+        ("/motd".to_owned(), 0, 0o444),
+    ];
+    assert_eq!(files, expected);
+    let back = server.control.state().find_network("back").unwrap().id;
+    assert_eq!(spec.networks()[0].target, back.to_string());
+    assert_eq!(spec.networks()[0].aliases, ["api"]);
+
+    let form = Form::open(&client, EDIT).await;
+    for (name, text) in attached {
+        assert_eq!(form.fields[name], text);
+    }
+    let detached = attached.map(|(name, _)| (name, ""));
+    form.with(&detached).preview_and_apply().await;
+    assert_eq!(stored(&server, "web"), before);
 }

@@ -8,10 +8,12 @@
 mod access;
 pub(crate) mod browser;
 mod compose;
+mod files;
 mod forms;
 mod logs;
 pub(crate) mod objects;
 mod pods;
+mod releases;
 mod rendering;
 pub(crate) mod routes;
 pub(crate) mod shell;
@@ -47,6 +49,10 @@ async fn with_web() -> (Server, TaskId) {
 
 /// Upgrades the cluster and all its nodes to the format level that routes and volume moves need.
 pub(crate) fn upgrade(server: &Server) {
+    upgrade_to(server, ClusterVersion::THIRD);
+}
+
+fn upgrade_to(server: &Server, level: ClusterVersion) {
     let state = server.control.state();
     let nodes = state.nodes().map(|node| {
         let mut description = node.description.clone();
@@ -54,7 +60,7 @@ pub(crate) fn upgrade(server: &Server) {
         (node.id, description)
     });
     server.control.apply(Op::RaiseLevel(Box::new(RaiseLevel {
-        level: ClusterVersion::THIRD,
+        level,
         seen: state.index(),
         nodes: nodes.collect(),
     })));

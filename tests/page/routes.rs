@@ -6,9 +6,11 @@ use serde_json::json;
 use swarmr::spec::NodeId;
 use swarmr::state::task::{Slot, TaskState};
 use swarmr_protocol::load::{DiskLoad, NodeLoad, RouteLoad, TaskLoad, Traffic, Usage};
+use swarmr_spec::routing::HttpRoute;
+use swarmr_state::ClusterVersion;
 
 use super::ui_client::{UiClient, assert_shows, text};
-use super::{spec, upgrade};
+use super::{spec, upgrade, upgrade_to};
 use crate::api::harness::{Recorded, Server};
 
 /// Starts a manager and a worker. Each runs a task of `web`, and sends it 20 requests per second.
@@ -96,4 +98,31 @@ async fn routes_are_shown_without_a_quorum() {
     faults.no_quorum.store(true, Ordering::Relaxed);
     let page = text(&client.get("/page/routes/shop.test").await.expect(200));
     assert_shows(&page, &["web.1</a> on eco1", "Cannot get the traffic"]);
+}
+
+#[tokio::test]
+async fn route_options_are_described() {
+    let server = Server::manager();
+    upgrade_to(&server, ClusterVersion::FOURTH);
+    let routes = [
+        "shop.test=80,sticky,compress,rate-limit=10/s,response-header=\"Cache-Control:a, <b>\"",
+        "www.shop.test,redirect-to=shop.test,redirect-status=301",
+    ];
+    let mut web = spec("web", 1);
+    web["Swarmr"] = json!({"Routes": routes.map(|it| it.parse::<HttpRoute>().unwrap())});
+    server.post("/services/create", &web).await.expect(201);
+    let client = UiClient::with_role(&server, "viewer").await;
+    let page = text(&client.get("/page/routes/shop.test").await.expect(200));
+    let options = [
+        "<td>port 80, sticky</td>",
+        "<dt>Compression</dt>",
+        "10/s for each client address and node, in bursts of up to 10",
+        "sets <code>Cache-Control: a, &lt;b&gt;</code>",
+    ];
+    assert_shows(&page, &options);
+    let page = text(&client.get("/page/routes/www.shop.test").await.expect(200));
+    assert_shows(
+        &page,
+        &["<td>redirect</td>", "301 to <code>shop.test</code>"],
+    );
 }

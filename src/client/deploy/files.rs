@@ -97,7 +97,12 @@ pub(super) async fn ensure(
             .await?;
         let newest = listed
             .into_iter()
-            .filter_map(|listed| Some((generation(&listed.spec.name, &file.name)?, listed)))
+            .filter_map(|listed| {
+                Some((
+                    StackFile::generation(&listed.spec.name, &file.name)?,
+                    listed,
+                ))
+            })
             .max_by_key(|(generation, _)| *generation);
         let object = match newest {
             Some((_, listed)) if file.external => FileRef {
@@ -120,19 +125,6 @@ pub(super) async fn ensure(
         file_refs.insert(file.name.clone(), object);
     }
     Ok(file_refs)
-}
-
-/// Returns the generation of `name`: 1 for `s_key`, 7 for `s_key.7`. Returns `None` if `name` is
-/// not a generation of `base`.
-fn generation(name: &str, base: &str) -> Option<u64> {
-    let rest = name.strip_prefix(base)?;
-    if rest.is_empty() {
-        return Some(1);
-    }
-    rest.strip_prefix('.')?
-        .parse()
-        .ok()
-        .filter(|generation| *generation > 1)
 }
 
 fn body(file: &StackFile, name: &str) -> Value {
@@ -275,21 +267,6 @@ pub fn files_of(spec: &ServiceSpec) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn generation_suffix_starts_at_two() {
-        for (name, expected) in [
-            ("s_key", Some(1)),
-            ("s_key.2", Some(2)),
-            ("s_key.10", Some(10)),
-            ("s_key.1", None),
-            ("s_key.x", None),
-            ("s_keys", None),
-            ("other", None),
-        ] {
-            assert_eq!(generation(name, "s_key"), expected, "{name}");
-        }
-    }
 
     #[test]
     fn references_follow_the_newest_object() {

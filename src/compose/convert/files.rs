@@ -8,6 +8,21 @@ use super::{Scope, StackFile};
 use crate::fields::Fields;
 use crate::node;
 
+impl StackFile {
+    /// Returns the generation of `name`: 1 for `s_key`, 7 for `s_key.7`. Returns `None` if `name` is
+    /// not a generation of `base`.
+    pub fn generation(name: &str, base: &str) -> Option<u64> {
+        let rest = name.strip_prefix(base)?;
+        if rest.is_empty() {
+            return Some(1);
+        }
+        rest.strip_prefix('.')?
+            .parse()
+            .ok()
+            .filter(|generation| *generation > 1)
+    }
+}
+
 /// One entry of the top-level `secrets` or `configs`.
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackFile {
     let at = fields.at().to_owned();
@@ -140,6 +155,21 @@ fn mode(text: &str) -> Option<(u32, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn generation_suffix_starts_at_two() {
+        for (name, expected) in [
+            ("s_key", Some(1)),
+            ("s_key.2", Some(2)),
+            ("s_key.10", Some(10)),
+            ("s_key.1", None),
+            ("s_key.x", None),
+            ("s_keys", None),
+            ("other", None),
+        ] {
+            assert_eq!(StackFile::generation(name, "s_key"), expected, "{name}");
+        }
+    }
 
     #[test]
     fn modes_are_octal_when_marked() {

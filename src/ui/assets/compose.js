@@ -1,7 +1,6 @@
-// Validates a Compose file as the user types, and links each diagnostic to its line.
-const file = document.getElementById("file");
+// Validates Compose files as the user types, and links each diagnostic to its line.
 const findings = document.getElementById("findings");
-const { form } = file;
+const form = findings.closest("form");
 let timer = 0;
 let checks = 0;
 
@@ -22,9 +21,11 @@ form.addEventListener("input", () => {
 });
 
 findings.addEventListener("click", (event) => {
-    const line = Number(event.target.closest("[data-line]")?.dataset.line);
-    if (!line) return;
+    const link = event.target.closest("[data-line]");
+    if (!link) return;
     event.preventDefault();
+    const line = Number(link.dataset.line);
+    const file = document.querySelector(link.hash);
     const lines = file.value.split("\n");
     const begin = lines.slice(0, line - 1).reduce((sum, line) => sum + line.length + 1, 0);
     file.focus();

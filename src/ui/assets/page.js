@@ -1,5 +1,5 @@
-// Applies live updates, one part of the page at a time, and searches as the user types ("/" focuses the search field).
-// Everything else works without this script.
+// Applies live updates, one part of the page at a time, searches as the user types ("/" focuses the search field), and
+// labels the cells of tables for narrow screens. Everything else works without this script.
 "use strict";
 
 const main = document.getElementById("main");
@@ -19,6 +19,16 @@ const selectorOf = (element) => {
 // Identifies a task and its state. Reads the raw attribute, because links in a template have no base URL.
 const shown = (task) => `${task.getAttribute("href")} ${task.textContent}`;
 
+// Gives each cell the heading of its column. On a narrow screen, the style sheet then shows each row as a block.
+const labelCells = (root) => {
+    for (const table of root.querySelectorAll("table")) {
+        const headings = [...table.querySelectorAll("thead th")].map((heading) => heading.textContent);
+        for (const cell of table.querySelectorAll("td"))
+            if (cell.textContent.trim()) cell.dataset.label = headings[cell.cellIndex] ?? "";
+        table.classList.add("labelled");
+    }
+};
+
 // Replaces a part, keeps the focus and highlights new or changed tasks. Returns false while text in it is selected.
 const put = (id, html) => {
     const place = document.getElementById(id);
@@ -29,6 +39,7 @@ const put = (id, html) => {
     const known = new Set([...main.querySelectorAll(".tasks a")].map(shown));
     const fresh = document.createElement("template");
     fresh.innerHTML = html;
+    labelCells(fresh.content);
     for (const task of fresh.content.querySelectorAll(".tasks a"))
         task.classList.toggle("came", !known.has(shown(task)));
     if (id === "parts") place.replaceChildren(fresh.content);
@@ -111,4 +122,5 @@ field?.form.addEventListener("keydown", (event) => {
     const all = [field, ...found.querySelectorAll("a")];
     all[all.indexOf(document.activeElement) + step]?.focus();
 });
+labelCells(main);
 follow();

@@ -2,6 +2,7 @@
 //! page whose preview also comes from the API.
 
 mod confirm;
+pub(crate) mod file;
 pub(crate) mod form;
 mod node;
 pub(crate) mod object;

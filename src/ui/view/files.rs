@@ -9,6 +9,7 @@ use swarmr_spec::file::FileKind;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
 
+use crate::change::file::create_buttons;
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, ago, count, empty_state, links, paginate, path};
 
@@ -83,7 +84,10 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     };
     let heading = count(files.len(), "file");
     let parts = vec![Part::section("list", &heading, Some(body))];
-    RenderedView::new("Secrets and configs", parts)
+    RenderedView {
+        tools: create_buttons(ctx.role),
+        ..RenderedView::new("Secrets and configs", parts)
+    }
 }
 
 fn row(ctx: &ViewContext, users: &Users<'_>, file: &File<'_>) -> Markup {

@@ -17,7 +17,9 @@ mod nodes;
 mod overview;
 mod policies;
 mod protection;
+mod releases;
 mod route;
+mod route_options;
 mod routes;
 mod scaling;
 mod selectors;
@@ -63,6 +65,9 @@ pub(crate) enum View {
     Objects(ObjectKind),
     Object(ObjectKind, String),
     Service(String),
+    /// The releases of a stack.
+    Releases(String),
+    Release(String, u64),
     Task(String),
     Node(String),
     Network(String),
@@ -121,6 +126,10 @@ impl View {
             ["waiting"] => Self::Waiting,
             ["nodes", node] => Self::Node(name(node)),
             ["services", service] => Self::Service(name(service)),
+            ["stacks", stack, "releases"] => Self::Releases(name(stack)),
+            ["stacks", stack, "releases", number] => {
+                Self::Release(name(stack), number.parse().ok()?)
+            }
             ["tasks", task] => Self::Task(name(task)),
             ["networks", network] => Self::Network(name(network)),
             ["routes", host] => Self::Route(name(host)),
@@ -164,6 +173,8 @@ impl View {
                 rendered.ok_or_else(|| not_found(*kind, name))?
             }
             Self::Service(name) => service::render(ctx, state.find_service(name)?),
+            Self::Releases(stack) => releases::list(ctx, stack)?,
+            Self::Release(stack, number) => releases::render(ctx, stack, *number)?,
             Self::Task(name) => task::render(ctx, state.find_task(name)?),
             Self::Node(name) => node::render(ctx, state.find_node(name)?),
             Self::Network(name) => network::render(ctx, state.find_network(name)?),

@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use swarmr_api_types::format::age;
 use swarmr_api_types::http_route::{BackendInfo, CertificateInfo, RouteInfo, RouteTarget};
 use swarmr_spec::Timestamp;
-use swarmr_spec::routing::CertificateSource;
+use swarmr_spec::routing::{CertificateSource, HttpRoute};
 
 use super::routes::{certificate_state, is_selector, target_link, traffic_error, url};
-use super::{NotFound, traffic};
+use super::{NotFound, route_options, traffic};
 use crate::change::edit_button;
 use crate::context::ViewContext;
 use crate::parts::{
@@ -46,15 +46,33 @@ fn details(ctx: &ViewContext, route: &RouteInfo) -> Markup {
         @if let Some(problems) = short_list(&route.problems, |it| state(Tone::Bad, it)) { (problems) }
         (facts(&summary))
         table { (head(&columns)) tbody { @for target in &route.targets { (row(ctx, target)) } } }
+        @for target in &route.targets {
+            @if let Some(options) = route_options::describe(&ctx.state, &target.route) {
+                h3 { "Options" @if route.targets.len() > 1 { " of " (target.service_name) } }
+                (options)
+            }
+        }
     }
+}
+
+/// Returns a route's port and the options that [`route_options`] does not describe.
+fn settings(route: &HttpRoute) -> String {
+    let text = route.to_string();
+    let described = route.further_options().into_iter();
+    let described: String = described.map(|it| format!(",{it}")).collect();
+    let text = text.strip_suffix(&described).unwrap_or(&text);
+    let first = match route.redirect_to {
+        Some(_) => "redirect".to_owned(),
+        None => format!("port {}", route.port),
+    };
+    let options = text.split(',').skip(1);
+    options.fold(first, |all, option| format!("{all}, {option}"))
 }
 
 fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
     // Show weights only if they differ, as they do during a staged update.
     let mut pairs = target.backends.windows(2);
     let is_weighted = pairs.any(|pair| pair[0].weight != pair[1].weight);
-    let settings = target.route.to_string();
-    let settings = settings.split_once('=').map_or("", |(_, rest)| rest);
     html! {
         tr {
             th scope="row" {
@@ -63,10 +81,11 @@ fn row(ctx: &ViewContext, target: &RouteTarget) -> Markup {
                     p.detail { (edit_button(ctx.role_for(&target.service_name), &target.service_name)) }
                 }
             }
-            td { "port " (settings.replace(',', ", ")) }
+            td { (settings(&target.route)) }
             td {
                 @match short_list(&target.backends, |it| backend(it, is_weighted)) {
                     Some(backends) => (backends),
+                    None if target.route.redirect_to.is_some() => "not needed",
                     None => "none",
                 }
             }

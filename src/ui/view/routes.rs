@@ -66,10 +66,14 @@ fn row(route: &RouteInfo, service: Option<ServiceId>) -> Markup {
             th scope="row" {
                 div { (route_link(&route.host, &route.path)) }
                 p.detail { (url(route)) }
+                @if let Some(redirect) = route.targets.iter().find_map(|it| it.route.redirect_to.as_ref()) {
+                    p.detail { "redirects to " (redirect.target) }
+                }
                 @for problem in &route.problems { p.detail { (state(Tone::Bad, problem)) } }
             }
             td {
                 @match own {
+                    Some(own) if own.route.redirect_to.is_some() => "none",
                     Some(own) => (own.route.port),
                     None => @for (index, target) in route.targets.iter().enumerate() {
                         @if index > 0 { ", " }

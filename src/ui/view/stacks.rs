@@ -9,8 +9,12 @@ use swarmr_api_types::uri::encode;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
 
+use super::releases;
 use crate::context::ViewContext;
-use crate::parts::{Part, RenderedView, Tone, count, empty_state, paginate, path, stack_of, state};
+use crate::parts::{
+    Part, RenderedView, Tone, count, empty_state, paginate, path, release_link, releases_path,
+    stack_of, state,
+};
 
 /// Rows per page.
 const ROWS: usize = 50;
@@ -27,7 +31,7 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let body = html! {
         @if shown.is_empty() { (empty_state(&["swarmr stack deploy"])) } @else {
             table {
-                thead { tr { @for name in ["Stack", "Services", "Tasks", "Actions"] { th scope="col" { (name) } } } }
+                thead { tr { @for name in ["Stack", "Services", "Tasks", "Release", "Actions"] { th scope="col" { (name) } } } }
                 tbody { @for (name, services) in shown { (row(ctx, name, services)) } }
             }
         }
@@ -56,15 +60,26 @@ fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
         Tone::Good
     };
     let encoded_name = encode(name);
+    let newest = ctx
+        .state
+        .stack_history(name)
+        .and_then(|it| it.releases.last());
     html! {
         tr {
             th scope="row" { a href={ (path(&["services"])) "?stack=" (encoded_name) } { (name) } }
             td { (services.len()) }
             td { (state(tone, &format!("{running}/{desired}"))) }
             td {
+                @if let Some(release) = newest {
+                    (release_link(name, release.number, &release.number.to_string())) " "
+                    (releases::status(ctx.state.release_outcome(release, ctx.now).status))
+                }
+            }
+            td {
+                a href=(releases_path(name)) { "Releases" } " · "
                 a href={ (path(&["logs"])) "?of=" (encoded_name) } { "Logs" }
-                @if ctx.role_for(&format!("{name}_")) >= ClientRole::Operator {
-                    " · " a href={ (path(&["stacks", "deploy"])) "?stack=" (encoded_name) } { "Redeploy" }
+                @if releases::may_change(ctx, name) {
+                    " · " a href=(releases::redeploy_path(name)) { "Redeploy" }
                 }
             }
         }

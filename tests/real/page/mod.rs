@@ -2,6 +2,7 @@
 //! target directory.
 
 mod fake_manager;
+mod stacks;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -155,6 +156,14 @@ fn inspect(browser: &Browser, name: &str) -> Result<()> {
         );
         let wide = "return document.documentElement.scrollWidth > innerWidth";
         ensure!(browser.run(wide)? == false, "{name} is wider than {width}");
+        let wide_tables = browser.run(
+            "return [...document.querySelectorAll('table')].map((it) => it.closest('section'))
+                .filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.id)",
+        )?;
+        ensure!(
+            wide_tables == json!([]),
+            "{name} at {width}: the tables in {wide_tables} scroll"
+        );
         let height = browser.run("return document.documentElement.scrollHeight")?;
         let height = height.as_u64().context("no height")?.clamp(1000, 4000);
         browser.resize(width, u32::try_from(height)?)?;

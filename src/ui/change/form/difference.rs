@@ -20,7 +20,9 @@ pub(super) fn between(draft: &Draft<'_>, spec: &ServiceSpec) -> Vec<Difference> 
     for &field in draft.fields() {
         let (before, after) = match field {
             Field::Image => (image(&draft.base), image(spec)),
-            _ if Field::EDITABLE.contains(&field) => (field.read(&draft.base), field.read(spec)),
+            _ if Field::EDITABLE.contains(&field) => {
+                (draft.stored_text(field), field.read(spec, draft.state))
+            }
             _ => (String::new(), draft.text(field)),
         };
         found.extend(compare(field.label(), &before, &after));

@@ -1,12 +1,14 @@
 //! The fields of the service form, and their conversion between a spec and text.
 
 use swarmr_api_types::format::{familiar_image, size};
+use swarmr_spec::file::FileKind;
 use swarmr_spec::parse::{self, ParseError};
 use swarmr_spec::service::{Replicated, Resources};
 use swarmr_spec::{Mode, ServiceSpec};
+use swarmr_state::State;
 
 use super::extension::{self, edit_budget, edit_options, optional};
-use super::lists;
+use super::{attachments, lists};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Field {
@@ -18,6 +20,9 @@ pub(super) enum Field {
     Routes,
     Ports,
     Volumes,
+    Secrets,
+    Configs,
+    Networks,
     StartupProbe,
     ReadinessProbe,
     LivenessProbe,
@@ -32,7 +37,7 @@ pub(super) enum Field {
 
 impl Field {
     /// The fields of a new service.
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 21] = [
         Self::Name,
         Self::Image,
         Self::Replicas,
@@ -41,6 +46,9 @@ impl Field {
         Self::Routes,
         Self::Ports,
         Self::Volumes,
+        Self::Secrets,
+        Self::Configs,
+        Self::Networks,
         Self::StartupProbe,
         Self::ReadinessProbe,
         Self::LivenessProbe,
@@ -53,10 +61,13 @@ impl Field {
         Self::Priority,
     ];
     /// The fields of an existing service.
-    pub(super) const EDITABLE: [Self; 13] = [
+    pub(super) const EDITABLE: [Self; 16] = [
         Self::Image,
         Self::Environment,
         Self::Routes,
+        Self::Secrets,
+        Self::Configs,
+        Self::Networks,
         Self::StartupProbe,
         Self::ReadinessProbe,
         Self::LivenessProbe,
@@ -80,6 +91,9 @@ impl Field {
             Self::Routes => "routes",
             Self::Ports => "ports",
             Self::Volumes => "volumes",
+            Self::Secrets => "secrets",
+            Self::Configs => "configs",
+            Self::Networks => "networks",
             Self::CpuLimit => "cpu-limit",
             Self::MemoryLimit => "memory-limit",
             Self::CpuReservation => "cpu-reservation",
@@ -109,6 +123,9 @@ impl Field {
             Self::Routes => "Routes",
             Self::Ports => "Published ports",
             Self::Volumes => "Volumes",
+            Self::Secrets => "Secrets",
+            Self::Configs => "Configs",
+            Self::Networks => "Networks",
             Self::CpuLimit => "CPU limit",
             Self::MemoryLimit => "Memory limit",
             Self::CpuReservation => "CPU reservation",
@@ -135,6 +152,15 @@ impl Field {
             ),
             Self::Ports => ("One PUBLISHED:TARGET per line", "8080:80"),
             Self::Volumes => ("One NAME:PATH[:ro] per line", "data:/var/lib/data"),
+            Self::Secrets => (
+                "One name per line, or options",
+                "source=key,target=db_password",
+            ),
+            Self::Configs => (
+                "One name per line, or options",
+                "source=site,target=/etc/site.conf",
+            ),
+            Self::Networks => ("One name per line, or options", "name=backend,alias=api"),
             Self::CpuLimit | Self::CpuReservation => ("In cores", "0.5"),
             Self::MemoryLimit | Self::MemoryReservation => ("With a unit", "512MiB"),
             Self::StartupProbe => (
@@ -159,7 +185,13 @@ impl Field {
     pub(super) const fn is_list(self) -> bool {
         matches!(
             self,
-            Self::Environment | Self::Routes | Self::Ports | Self::Volumes
+            Self::Environment
+                | Self::Routes
+                | Self::Ports
+                | Self::Volumes
+                | Self::Secrets
+                | Self::Configs
+                | Self::Networks
         )
     }
 
@@ -174,7 +206,7 @@ impl Field {
 
     /// Returns the field's text for a spec. Fields that only a new service has get their initial
     /// text.
-    pub(super) fn read(self, spec: &ServiceSpec) -> String {
+    pub(super) fn read(self, spec: &ServiceSpec, state: &State) -> String {
         let container = &spec.task_template.container_spec;
         let resources = spec.task_template.resources.clone().unwrap_or_default();
         let limits = resources.limits.unwrap_or_default();
@@ -200,6 +232,9 @@ impl Field {
             Self::Image => familiar_image(&container.image).to_owned(),
             Self::Environment => lists::environment_text(spec),
             Self::Routes => lists::routes_text(spec),
+            Self::Secrets => attachments::files_text(spec, FileKind::Secret),
+            Self::Configs => attachments::files_text(spec, FileKind::Config),
+            Self::Networks => attachments::networks_text(spec, state),
             Self::CpuLimit => cpus_text(limits.nano_cpus),
             Self::MemoryLimit => bytes_text(limits.memory_bytes),
             Self::CpuReservation => cpus_text(reservations.nano_cpus),
@@ -207,7 +242,12 @@ impl Field {
         }
     }
 
-    pub(super) fn write(self, spec: &mut ServiceSpec, text: &str) -> Result<(), ParseError> {
+    pub(super) fn write(
+        self,
+        spec: &mut ServiceSpec,
+        text: &str,
+        state: &State,
+    ) -> Result<(), ParseError> {
         let value = text.trim();
         if value.is_empty() && self.is_required() {
             return Err(ParseError::new(self.name(), value, "a value"));
@@ -219,7 +259,7 @@ impl Field {
         match self {
             Self::Name => spec.name = value.to_owned(),
             // The same tag keeps its digest.
-            Self::Image if value == self.read(spec) => {}
+            Self::Image if value == self.read(spec, state) => {}
             Self::Image => spec.task_template.container_spec.image = value.to_owned(),
             Self::Replicas => {
                 let replicas = Some(parse::count(value)?);
@@ -230,6 +270,9 @@ impl Field {
             Self::Routes => lists::set_routes(spec, text)?,
             Self::Ports => lists::add_ports(spec, text)?,
             Self::Volumes => lists::add_volumes(spec, text)?,
+            Self::Secrets => attachments::set_files(spec, FileKind::Secret, text, state)?,
+            Self::Configs => attachments::set_files(spec, FileKind::Config, text, state)?,
+            Self::Networks => attachments::set_networks(spec, text, state)?,
             Self::CpuLimit => limits(spec).nano_cpus = amount(parse::cpus)?,
             Self::MemoryLimit => limits(spec).memory_bytes = amount(parse::bytes)?,
             Self::CpuReservation => reservations(spec).nano_cpus = amount(parse::cpus)?,

@@ -11,7 +11,7 @@ use swarmr_spec::routing::HttpRoute;
 /// Maximum number of published ports. Each line can be a range of thousands.
 const MAX_PORTS: usize = 65_535;
 
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.trim().is_empty())
 }
 

@@ -4,6 +4,7 @@
 //! keeps all other settings, and what others changed meanwhile. It is applied only if its difference
 //! from the current spec is the one that the user previewed.
 
+mod attachments;
 mod difference;
 mod extension;
 mod field;
@@ -22,7 +23,7 @@ use swarmr_client::target;
 use swarmr_http_server::{Body, InProcessClient, Query, Refusal};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::remote::ClientRole;
-use swarmr_state::Service;
+use swarmr_state::{Service, State};
 
 use self::difference::Difference;
 use self::field::Field;
@@ -39,6 +40,8 @@ pub(crate) const ROLE: ClientRole = ClientRole::Operator;
 struct Draft<'a> {
     /// The service that is edited. `None` for a new one.
     service: Option<&'a Service>,
+    /// The cluster, for the names of secrets, configs and networks.
+    state: &'a State,
     base: ServiceSpec,
     /// The fields whose text differs from `base`.
     edited: BTreeMap<Field, String>,
@@ -63,9 +66,10 @@ struct Outcome {
 }
 
 impl<'a> Draft<'a> {
-    fn read(service: Option<&'a Service>, form: &Query) -> Self {
+    fn read(state: &'a State, service: Option<&'a Service>, form: &Query) -> Self {
         let mut draft = Self {
             service,
+            state,
             base: service.map_or_else(ServiceSpec::default, |it| ServiceSpec::clone(&it.spec)),
             edited: BTreeMap::new(),
             conflicts: Vec::new(),
@@ -77,7 +81,7 @@ impl<'a> Draft<'a> {
             };
             // Browsers submit line breaks as CRLF.
             let text = text.replace("\r\n", "\n");
-            let current = field.read(&draft.base);
+            let current = draft.stored_text(field);
             let original = form.get(&field.original());
             let original: Option<u64> = original.and_then(|it| it.parse().ok());
             if text == current || original == Some(digest(&text)) {
@@ -107,7 +111,11 @@ impl<'a> Draft<'a> {
 
     fn text(&self, field: Field) -> String {
         let edited = self.edited.get(&field).cloned();
-        edited.unwrap_or_else(|| field.read(&self.base))
+        edited.unwrap_or_else(|| self.stored_text(field))
+    }
+
+    fn stored_text(&self, field: Field) -> String {
+        field.read(&self.base, self.state)
     }
 
     /// Builds the new spec, or returns the error of each invalid field.
@@ -116,7 +124,7 @@ impl<'a> Draft<'a> {
         let mut errors = BTreeMap::new();
         for &field in self.fields() {
             if (self.service.is_none() || self.edited.contains_key(&field))
-                && let Err(error) = field.write(&mut spec, &self.text(field))
+                && let Err(error) = field.write(&mut spec, &self.text(field), self.state)
             {
                 errors.insert(field, error.to_string());
             }
@@ -179,7 +187,8 @@ impl Outcome {
 /// Renders the form for a service, or for a new one. A link cannot prefill it, so users apply only
 /// what they entered themselves.
 pub(crate) fn show(ui_user: &UiUser, service: Option<&Service>) -> Response<Body> {
-    let draft = Draft::read(service, &Query::default());
+    let state = ui_user.api_client.state();
+    let draft = Draft::read(&state, service, &Query::default());
     if draft.role(ui_user) >= ROLE {
         page::render(ui_user, &draft, &Outcome::default())
     } else {
@@ -194,7 +203,8 @@ pub(crate) async fn submit(
     form: &Query,
 ) -> Response<Body> {
     let api = &ui_user.api_client;
-    let draft = Draft::read(service, form);
+    let state = ui_user.api_client.state();
+    let draft = Draft::read(&state, service, form);
     if draft.role(ui_user) < ROLE {
         return page::forbidden(ui_user, &draft);
     }

@@ -1,20 +1,22 @@
 //! Renders the service form, and the preview beside it.
 
-use hyper::{Response, StatusCode};
+use hyper::Response;
 use maud::{Markup, html};
-use swarmr_api_types::format::familiar_image;
+use swarmr_api_types::format::{familiar_image, natural};
 use swarmr_http_server::Body;
 
 use super::lists::label_routes;
 use super::{Difference, Draft, Field, Outcome, ROLE};
 use crate::auth::UiUser;
 use crate::change::confirm::planned_steps;
-use crate::layout::{Layout, naming_hint};
+use crate::layout::{self, Layout, naming_hint};
 use crate::live::digest;
 use crate::parts::{Tone, path, state};
 
 /// Maximum height of a text area, in lines.
 const MAX_ROWS: usize = 16;
+/// Maximum number of names suggested below a field.
+const MAX_SUGGESTIONS: usize = 12;
 
 fn title(draft: &Draft<'_>) -> String {
     match draft.service {
@@ -24,11 +26,7 @@ fn title(draft: &Draft<'_>) -> String {
 }
 
 pub(super) fn forbidden(ui_user: &UiUser, draft: &Draft<'_>) -> Response<Body> {
-    let role = draft.role(ui_user);
-    let body = html! {
-        p.refusal role="alert" { "You are signed in as " (role) ", but this requires the " (ROLE) " role." }
-    };
-    Layout::of(ui_user, &title(draft)).answer(StatusCode::FORBIDDEN, body)
+    layout::forbidden(ui_user, &title(draft), draft.role(ui_user), ROLE)
 }
 
 pub(super) fn render(ui_user: &UiUser, draft: &Draft<'_>, outcome: &Outcome) -> Response<Body> {
@@ -99,7 +97,7 @@ fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
                     autocapitalize="none" spellcheck="false" aria-invalid=[invalid] aria-describedby=[described];
             }
             @if draft.service.is_some() {
-                input type="hidden" name=(field.original()) value=(digest(&field.read(&draft.base)));
+                input type="hidden" name=(field.original()) value=(digest(&draft.stored_text(field)));
             }
             @if let Some(error) = error { p.refusal id=(error_id) { (error) } }
             @if let Some((syntax, example)) = field.hint() {
@@ -113,6 +111,7 @@ fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {
 /// Renders what belongs to a field but is not in its text.
 fn field_extras(draft: &Draft<'_>, field: Field) -> Markup {
     let image = &draft.base.task_template.container_spec.image;
+    let names = attachable(draft, field);
     html! {
         @if field == Field::Image && familiar_image(image) != image {
             label {
@@ -125,7 +124,34 @@ fn field_extras(draft: &Draft<'_>, field: Field) -> Markup {
                 p.hint { "A label also defines " code { (route) } ". That route is kept." }
             }
         }
+        @if !names.is_empty() {
+            p.hint {
+                "Available: " (names[..names.len().min(MAX_SUGGESTIONS)].join(", "))
+                @if names.len() > MAX_SUGGESTIONS { " and " (names.len() - MAX_SUGGESTIONS) " more" }
+            }
+        }
     }
+}
+
+/// Returns the names of the objects that a field can attach.
+fn attachable<'a>(draft: &Draft<'a>, field: Field) -> Vec<&'a str> {
+    let state = draft.state;
+    let mut names: Vec<&str> = match field {
+        Field::Secrets => state.secrets().map(|it| it.spec.name.as_str()).collect(),
+        Field::Configs => state.configs().map(|it| it.spec.name.as_str()).collect(),
+        Field::Networks => {
+            let networks = state.networks().filter(|it| !it.spec.ingress);
+            networks.map(|it| it.name()).collect()
+        }
+        _ => Vec::new(),
+    };
+    // Only networks can be shared between namespaces.
+    if let Some(service) = draft.service.filter(|_| field != Field::Networks) {
+        let namespace = state.namespace_of(service.name());
+        names.retain(|name| state.namespace_of(name) == namespace);
+    }
+    names.sort_by(|one, other| natural::compare(one, other));
+    names
 }
 
 fn preview(draft: &Draft<'_>, outcome: &Outcome) -> Markup {

@@ -11,7 +11,7 @@ fn spec(container: serde_json::Value) -> ServiceSpec {
 }
 
 fn with_field(mut spec: ServiceSpec, field: Field, text: &str) -> Result<ServiceSpec, String> {
-    let result = field.write(&mut spec, text);
+    let result = field.write(&mut spec, text, &State::default());
     result.map(|()| spec).map_err(|error| error.to_string())
 }
 
@@ -19,7 +19,7 @@ fn with_field(mut spec: ServiceSpec, field: Field, text: &str) -> Result<Service
 fn unusual_variables_survive_an_edit_of_others() {
     let env = ["KEY=a\r\nb", "INHERITED", "PAD= x ", "\"Q=1", "D=1", "D=2"];
     let before = spec(json!({"Env": env}));
-    let text = Field::Environment.read(&before);
+    let text = Field::Environment.read(&before, &State::default());
     assert_eq!(text.lines().next(), Some(r#""KEY=a\r\nb""#));
     let text = format!("{text}\n\n  NEW=a=b\n\"PEM=1\\n2\"\n");
     let after = with_field(before, Field::Environment, &text).unwrap();
@@ -43,6 +43,13 @@ fn invalid_text_is_refused() {
         (Field::Ports, "1-65535\n1-65535/udp", "at most 65535 ports"),
         (Field::Volumes, "data", "NAME:/PATH"),
         (Field::Volumes, "data:/data:z", "NAME:/PATH"),
+        (Field::Secrets, "nothing", "an existing secret"),
+        (Field::Configs, "source=a,mode=rw", "octal digits"),
+        (
+            Field::Networks,
+            "name=nowhere,alias=a",
+            "an existing network",
+        ),
         (Field::CpuLimit, "-1", "invalid number of CPUs"),
         (Field::MemoryReservation, "lots", "invalid size"),
     ] {
@@ -55,7 +62,7 @@ fn invalid_text_is_refused() {
 fn sizes_are_shown_exactly() {
     for (text, shown) in [("512m", "512MiB"), ("1000000001", "1000000001"), ("", "")] {
         let spec = with_field(ServiceSpec::default(), Field::MemoryLimit, text).unwrap();
-        assert_eq!(Field::MemoryLimit.read(&spec), shown);
+        assert_eq!(Field::MemoryLimit.read(&spec, &State::default()), shown);
     }
 }
 
@@ -63,7 +70,7 @@ fn sizes_are_shown_exactly() {
 fn only_a_new_tag_drops_the_digest() {
     let pinned = format!("web:1@sha256:{}", "ab".repeat(32));
     let before = spec(json!({"Image": pinned}));
-    assert_eq!(Field::Image.read(&before), "web:1");
+    assert_eq!(Field::Image.read(&before, &State::default()), "web:1");
     for (text, image) in [("web:1 ", pinned.as_str()), ("web:2", "web:2")] {
         let after = with_field(before.clone(), Field::Image, text).unwrap();
         assert_eq!(after.task_template.container_spec.image, image);
@@ -73,9 +80,10 @@ fn only_a_new_tag_drops_the_digest() {
 #[test]
 fn input_stays_text_in_fields_errors_and_differences() {
     let hostile = "A=</textarea>\"><script>";
+    let state = State::default();
     let draft = Draft {
         edited: Field::ALL.map(|it| (it, hostile.to_owned())).into(),
-        ..Draft::read(None, &Query::default())
+        ..Draft::read(&state, None, &Query::default())
     };
     let outcome = Outcome {
         errors: draft.spec().unwrap_err(),
@@ -99,7 +107,7 @@ fn empty_fields_add_no_extension_and_clearing_keeps_an_empty_one() {
         let plain = with_field(ServiceSpec::default(), field, "").unwrap();
         assert_eq!(plain.swarmr, None);
         let set = with_field(plain, field, text).unwrap();
-        assert_eq!(field.read(&set), text);
+        assert_eq!(field.read(&set, &State::default()), text);
         let cleared = with_field(set, field, " ").unwrap();
         assert_eq!(cleared.swarmr, Some(Default::default()));
         assert!(with_field(cleared, field, "soon").is_err(), "{field:?}");

@@ -30,7 +30,7 @@ use crate::change::{Removal, ServiceChange, button, buttons, edit_button};
 use crate::context::ViewContext;
 use crate::parts::{
     Part, RenderedView, Tone, ago, facts, links, namespace_link, network_link, node_link, paginate,
-    path, short_digests, short_list, stack_of, state, task_link, task_remarks, task_state,
+    path, releases_path, short_digests, short_list, state, task_link, task_remarks, task_state,
     unbroken,
 };
 
@@ -127,7 +127,10 @@ fn summary(ctx: &ViewContext, service: &Service) -> Part {
         ("Image", html! { (spec.task_template.container_spec.image) }),
         ("Ports", published(PublishMode::Ingress)),
         ("Host ports", published(PublishMode::Host)),
-        ("Stack", html! { (stack_of(service)) }),
+        (
+            "Stack",
+            html! { @if let Some(stack) = spec.stack() { a href=(releases_path(stack)) { (stack) } } },
+        ),
         ("Namespace", namespace_link(&ctx.state, service.name())),
         ("Networks", networks(ctx, spec)),
         (

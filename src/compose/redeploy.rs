@@ -1,0 +1,423 @@
+//! Converts a deployed stack again, for a caller that has its Compose files but not the files that they
+//! refer to. What came from those stays as it is deployed, as long as the reference to it is unchanged.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::file::{FileId, FileKind};
+use swarmr_spec::namespace::qualify;
+use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::{ContainerSpec, ServiceSpec, image};
+
+use crate::convert::{self, Stack, StackFile};
+use crate::file_set::{FileSet, Files};
+use crate::finding::Findings;
+use crate::load::{self, Project, Request};
+use crate::node::{Entry, Node, Value, path};
+use crate::variables::Variables;
+use crate::{Outcome, REDACTED_VARIABLE, finish, yaml};
+
+/// Stands in for the inline content of a secret, which a release does not store.
+const REDACTED: &str = "(the content of this secret is not stored)";
+
+impl Variables {
+    /// Lets the files of a release load, so that [`convert_again`] can keep their inline secrets.
+    pub fn allow_redacted_secrets(&mut self) {
+        self.0
+            .insert(REDACTED_VARIABLE.to_owned(), REDACTED.to_owned());
+    }
+}
+
+/// A stack as it is deployed.
+#[derive(Debug, Clone, Default)]
+pub struct Deployed {
+    /// The Compose files that it was deployed from.
+    pub files: Files,
+    pub services: Vec<ServiceSpec>,
+    /// The arguments of [`Stack::qualify`].
+    pub namespace: String,
+    pub shared_networks: Vec<String>,
+}
+
+/// The result of [`convert_again`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Redeployment {
+    /// Already in its namespace.
+    pub stack: Stack,
+    /// One sentence for each thing that stays as it is deployed.
+    pub kept: Vec<String>,
+}
+
+/// Converts `files`, which are edited versions of those in `deployed`.
+pub fn convert_again(
+    request: &Request,
+    files: &Files,
+    deployed: &Deployed,
+) -> Outcome<Redeployment> {
+    finish(files, |file_set, findings| {
+        let mut project = load::load(request, file_set, findings);
+        if file_set.has_pending_reads() {
+            return Redeployment::default();
+        }
+        let old_files = FileSet::new(&deployed.files);
+        let before = load::load(request, &old_files, &Findings::default()).tree;
+        let mut kept = Vec::new();
+        keep_pairs(
+            &mut project.tree,
+            &before,
+            &request.name,
+            deployed,
+            &mut kept,
+        );
+        let mut kept_files = Vec::new();
+        for kind in [FileKind::Secret, FileKind::Config] {
+            for name in make_external(&mut project, &before, kind, &request.name) {
+                kept_files.push((kind, qualify(&deployed.namespace, &name)));
+            }
+        }
+        let mut stack = convert::convert(&request.name, project, file_set, findings);
+        stack.qualify(&deployed.namespace, &deployed.shared_networks);
+        for (kind, name) in kept_files {
+            if keep_file(&mut stack, kind, &name, &deployed.services) {
+                kept.push(format!("{} {name} keeps its deployed content", kind.word()));
+            }
+        }
+        keep_built_images(&mut stack, &deployed.services);
+        Redeployment { stack, kept }
+    })
+}
+
+/// A key that names files of `NAME=VALUE` lines.
+struct PairFiles {
+    key: &'static str,
+    /// The key whose pairs override those of the files.
+    inline_key: &'static str,
+    deployed: fn(&ContainerSpec) -> Vec<(&str, &str)>,
+}
+
+const PAIR_FILES: [PairFiles; 2] = [
+    PairFiles {
+        key: "env_file",
+        inline_key: "environment",
+        deployed: variables,
+    },
+    PairFiles {
+        key: "label_file",
+        inline_key: "labels",
+        deployed: labels,
+    },
+];
+
+fn variables(container: &ContainerSpec) -> Vec<(&str, &str)> {
+    let entries = container.env.iter();
+    entries.filter_map(|it| it.split_once('=')).collect()
+}
+
+fn labels(container: &ContainerSpec) -> Vec<(&str, &str)> {
+    let labels = container.labels.iter();
+    labels
+        .map(|(key, value)| (key.as_str(), value.as_str()))
+        .collect()
+}
+
+/// Replaces each service's env and label files with the deployed pairs.
+fn keep_pairs(
+    tree: &mut Node,
+    before: &Node,
+    stack: &str,
+    deployed: &Deployed,
+    kept: &mut Vec<String>,
+) {
+    let services = tree.get_mut("services").and_then(Node::as_map_mut);
+    for service in services.into_iter().flatten() {
+        let name = &service.key;
+        let Some(old) = before.get("services").and_then(|it| it.get(name)) else {
+            continue;
+        };
+        let Some(container) = container_of(&deployed.services, stack, name) else {
+            continue;
+        };
+        for files in &PAIR_FILES {
+            if is_unchanged(&service.node, old, files.key) {
+                files.replace(&mut service.node, old, container);
+                kept.push(format!(
+                    "service {name} keeps the deployed values of its {}; override them in \"{}\"",
+                    files.key, files.inline_key
+                ));
+            }
+        }
+    }
+}
+
+impl PairFiles {
+    fn replace(&self, service: &mut Node, old: &Node, container: &ContainerSpec) {
+        drop(service.take(self.key));
+        let place = service.place.clone();
+        let inline = service.take(self.inline_key);
+        let inline = inline.filter(|it| it.value != Value::Null);
+        let mut inline = inline.unwrap_or_else(|| Node::new(&place, Value::Map(Vec::new())));
+        if let Some(entries) = inline.as_map_mut() {
+            // A pair that was inline before did not come from the files, so it can be removed.
+            let old_entries = old.get(self.inline_key).and_then(Node::as_map);
+            let written = old_entries.into_iter().flatten().chain(entries.iter());
+            let written: BTreeSet<String> = written.map(|it| it.key.clone()).collect();
+            for (name, value) in (self.deployed)(container) {
+                if !written.contains(name) {
+                    entries.push(Entry::new(name, Node::text(&place, value)));
+                }
+            }
+        }
+        if let Some(entries) = service.as_map_mut() {
+            entries.push(Entry::new(self.inline_key, inline));
+        }
+    }
+}
+
+/// Finds the container of a service of the file, which may be part of another service's tasks.
+fn container_of<'a>(
+    services: &'a [ServiceSpec],
+    stack: &str,
+    name: &str,
+) -> Option<&'a ContainerSpec> {
+    let full_name = format!("{stack}_{name}");
+    if let Some(spec) = services.iter().find(|it| it.name == full_name) {
+        return Some(&spec.task_template.container_spec);
+    }
+    let mut others = services.iter().flat_map(ServiceSpec::other_containers);
+    Some(&others.find(|it| it.name == name)?.container_spec)
+}
+
+/// Returns whether both maps have `key`, with the same value.
+fn is_unchanged(new: &Node, old: &Node, key: &str) -> bool {
+    let values = new.get(key).zip(old.get(key));
+    values.is_some_and(|(new, old)| yaml::write(new) == yaml::write(old))
+}
+
+/// Declares the secrets or configs whose content is not at hand as external. Returns their names.
+fn make_external(project: &mut Project, before: &Node, kind: FileKind, stack: &str) -> Vec<String> {
+    let section = format!("{}s", kind.word());
+    let mut names = Vec::new();
+    let definitions = project.tree.get_mut(&section).and_then(Node::as_map_mut);
+    for entry in definitions.into_iter().flatten() {
+        let old = before.get(&section).and_then(|it| it.get(&entry.key));
+        let node = &mut entry.node;
+        let is_kept = |key: &str| old.is_some_and(|old| is_unchanged(node, old, key));
+        let has_value = project.contents.contains_key(&path(&section, &entry.key));
+        let content = node.get("content").and_then(Node::as_text);
+        // Empty content that was not edited comes from a variable that is now unset.
+        let source = if content == Some(REDACTED) || (content == Some("") && is_kept("content")) {
+            "content"
+        } else if is_kept("file") {
+            "file"
+        } else if is_kept("environment") && !has_value {
+            "environment"
+        } else {
+            continue;
+        };
+        drop(node.take(source));
+        let name = node.take("name");
+        let name = name.as_ref().and_then(Node::as_text);
+        let name = name.map_or_else(|| format!("{stack}_{}", entry.key), str::to_owned);
+        drop(node.take("external"));
+        if let Some(entries) = node.as_map_mut() {
+            entries.push(Entry::new("external", Node::plain(&entry.place, "true")));
+            entries.push(Entry::new("name", Node::text(&entry.place, name.as_str())));
+        }
+        names.push(name);
+    }
+    names
+}
+
+/// Points the stack at the generation of a secret or config that its services use, which after a
+/// rollback is not the newest one. Returns whether the stack refers to it at all.
+fn keep_file(stack: &mut Stack, kind: FileKind, name: &str, deployed: &[ServiceSpec]) -> bool {
+    let mut selector_routes = stack.selector_services.iter().flat_map(|it| &it.routes);
+    let has_secret = |route: &HttpRoute| route.secrets().any(|it| it == name);
+    let is_used = (kind == FileKind::Secret && selector_routes.any(has_secret))
+        || references(&stack.services, kind)
+            .iter()
+            .any(|it| it == name);
+    let mut in_use = references(deployed, kind).into_iter();
+    let current = in_use.find(|it| StackFile::generation(it, name).is_some());
+    let current = current.unwrap_or_else(|| name.to_owned());
+    let mut mounted = deployed.iter().flat_map(ServiceSpec::files);
+    let id = mounted
+        .find(|it| it.kind == kind && it.name == current)
+        .map(|it| it.id);
+    rename(stack, kind, name, &current, id);
+    let files = match kind {
+        FileKind::Secret => &mut stack.secrets,
+        FileKind::Config => &mut stack.configs,
+    };
+    if is_used && id.is_none() {
+        // The deployment looks up its ID.
+        for file in files.iter_mut().filter(|it| it.name == name) {
+            file.name.clone_from(&current);
+        }
+    } else {
+        files.retain(|it| it.name != name);
+    }
+    is_used
+}
+
+/// Returns the names of the secrets or configs that services refer to.
+fn references(services: &[ServiceSpec], kind: FileKind) -> Vec<String> {
+    let mut names = Vec::new();
+    for spec in services {
+        let mounted = spec.container_specs().flat_map(|it| it.written_files());
+        let mounted = mounted.filter_map(|(_, reference)| kind.name_in(reference));
+        names.extend(mounted.map(str::to_owned));
+        let values = spec.value_refs().filter(|it| it.kind == kind);
+        names.extend(values.map(|it| it.name.clone()));
+        if kind == FileKind::Secret {
+            let routes = spec.routes();
+            names.extend(
+                routes
+                    .iter()
+                    .flat_map(HttpRoute::secrets)
+                    .map(str::to_owned),
+            );
+        }
+    }
+    names
+}
+
+fn rename(stack: &mut Stack, kind: FileKind, from: &str, to: &str, id: Option<FileId>) {
+    let of_route = |name: &str| (kind == FileKind::Secret && name == from).then(|| to.to_owned());
+    for route in stack
+        .selector_services
+        .iter_mut()
+        .flat_map(|it| &mut it.routes)
+    {
+        route.rename_secrets(of_route);
+    }
+    for spec in &mut stack.services {
+        spec.rename_route_secrets(of_route);
+        for reference in spec.value_refs_mut() {
+            if reference.kind == kind && reference.name == from {
+                to.clone_into(&mut reference.name);
+            }
+        }
+        for (_, reference) in spec
+            .container_specs_mut()
+            .flat_map(|it| it.written_files_mut())
+        {
+            if kind.name_in(reference) == Some(from) {
+                kind.set_name(reference, to);
+                kind.set_id(reference, &id.map(|it| it.to_string()).unwrap_or_default());
+            }
+        }
+    }
+}
+
+/// Keeps a deployment from resolving the name of a built image that the stack already runs, because
+/// the name may have moved to a later build.
+fn keep_built_images(stack: &mut Stack, deployed: &[ServiceSpec]) {
+    let containers = deployed.iter().flat_map(ServiceSpec::container_specs);
+    let pinned = containers.filter(|it| it.image.contains('@'));
+    let pinned: BTreeSet<String> = pinned.map(|it| image::familiar(&it.image)).collect();
+    for build in &mut stack.builds {
+        if pinned.contains(&image::familiar(&build.image)) {
+            build.is_named = false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::SecretId;
+
+    use super::*;
+    use crate::{Content, Folder};
+
+    const FILE: &str = "\
+services:
+  web:
+    image: web:1
+    env_file: web.env
+    environment: {MODE: live, OLD: '1'}
+    secrets: [key]
+secrets:
+  key: {file: key.txt}
+  unused: {file: unused.txt}
+";
+
+    fn request() -> Request {
+        Request {
+            name: "s".to_owned(),
+            files: vec!["/app/compose.yaml".to_owned()],
+            folder: Folder {
+                path: "/app".to_owned(),
+                home: None,
+            },
+            env_files: Vec::new(),
+            environment: Variables::default(),
+            profiles: BTreeSet::new(),
+            expands: true,
+        }
+    }
+
+    fn files(contents: &[(&str, &str)]) -> Files {
+        let mut files = Files::from([("/app/.env".to_owned(), Content::Missing)]);
+        for (name, text) in contents {
+            files.insert(
+                format!("/app/{name}"),
+                Content::Bytes(text.as_bytes().to_vec()),
+            );
+        }
+        files
+    }
+
+    /// Returns `FILE` as deployed, with the second generation of its secret.
+    fn deployed() -> Deployed {
+        let all = files(&[
+            ("compose.yaml", FILE),
+            ("web.env", "TOKEN='a $b'\nLEVEL=info\n"),
+            ("key.txt", "secret"),
+            ("unused.txt", "other"),
+        ]);
+        let Outcome::Made(mut stack, _) = crate::convert(&request(), &all) else {
+            panic!("the file does not convert");
+        };
+        let id = FileId::Secret(SecretId::from_bits(7));
+        rename(&mut stack, FileKind::Secret, "s_key", "s_key.2", Some(id));
+        Deployed {
+            files: files(&[("compose.yaml", FILE)]),
+            services: stack.services,
+            ..Deployed::default()
+        }
+    }
+
+    fn again(file: &str) -> Outcome<Redeployment> {
+        convert_again(&request(), &files(&[("compose.yaml", file)]), &deployed())
+    }
+
+    #[test]
+    fn unchanged_files_give_the_deployed_specs() {
+        let Outcome::Made(result, _) = again(FILE) else {
+            panic!("{:?}", again(FILE));
+        };
+        assert_eq!(result.stack.services, deployed().services);
+        assert_eq!(result.stack.secrets, []);
+        assert_eq!(result.kept.len(), 2, "{:?}", result.kept);
+    }
+
+    #[test]
+    fn inline_variables_can_be_removed_and_override_kept_ones() {
+        let file = FILE.replace("OLD: '1'", "LEVEL: debug");
+        let Outcome::Made(result, _) = again(&file) else {
+            panic!("{:?}", again(&file));
+        };
+        assert_eq!(
+            result.stack.services[0].task_template.container_spec.env,
+            ["LEVEL=debug", "MODE=live", "TOKEN=a $b"]
+        );
+    }
+
+    #[test]
+    fn a_changed_reference_needs_its_file() {
+        for name in ["web.env", "key.txt"] {
+            let wanted = BTreeSet::from(["/app/new".to_owned()]);
+            assert_eq!(again(&FILE.replace(name, "new")), Outcome::Wants(wanted));
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Deploys a stack from a pasted Compose file, or again from the files of its newest release.
+
+use std::sync::Arc;
+
+use hyper::{Response, StatusCode};
+use swarmr_api_types::uri::encode;
+use swarmr_client::deploy::{
+    ChangeLog, DeployMode, DeployOptions, ResolvePolicy, deploy, record_release,
+};
+use swarmr_compose::{Finding, stack_name};
+use swarmr_http_server::{Body, Query, Refusal};
+use swarmr_state::objects::release::Release;
+use swarmr_state::{ClusterVersion, State};
+
+use super::ROLE;
+use super::draft::{Converted, Draft};
+use super::page;
+use super::progress::{Progress, ProgressLog, Run, outdated_preview, refusal_of};
+use crate::auth::UiUser;
+use crate::parts::{NO_HISTORY, path, releases_path};
+use crate::reply;
+
+/// The result of submitting the form.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) findings: Vec<Finding>,
+    /// An error that prevents the deployment, apart from the findings.
+    pub(super) refusal: Option<Refusal>,
+    /// The output of a dry run that succeeded.
+    pub(super) plan: Option<Progress>,
+    /// The output of a deployment that failed, or whose release was not recorded.
+    pub(super) applied: Option<Progress>,
+}
+
+impl Outcome {
+    fn refused(status: StatusCode, message: String) -> Self {
+        Self {
+            refusal: Some(Refusal { status, message }),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        match &self.refusal {
+            Some(refusal) => refusal.status,
+            None if self.findings.iter().any(|it| it.is_error) => StatusCode::BAD_REQUEST,
+            None => StatusCode::OK,
+        }
+    }
+}
+
+fn newest_release<'a>(state: &'a State, stack: &str) -> Option<&'a Arc<Release>> {
+    state.stack_history(stack)?.releases.last()
+}
+
+/// Renders the form, with the files of the stack's newest release if it has one. A link cannot prefill
+/// it with anything else.
+pub(crate) fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
+    let name = query.get("stack").unwrap_or_default();
+    let state = ui_user.api_client.state();
+    let release = newest_release(&state, name);
+    let draft = release.and_then(|release| Draft::of_release(&state, name, release));
+    let draft = draft.unwrap_or_else(|| Draft::empty(name));
+    page::render(ui_user, &draft, None)
+}
+
+/// Handles the submitted form: validates the files, runs a dry run, or deploys them.
+pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
+    let name = form.get("stack").unwrap_or_default().trim();
+    let state = ui_user.api_client.state();
+    let number: Option<u64> = form.get("release").and_then(|it| it.parse().ok());
+    let release = number.and_then(|number| state.stack_history(name)?.release(number));
+    let draft = release.and_then(|release| Draft::of_release(&state, name, release));
+    let mut draft = draft.unwrap_or_else(|| Draft::empty(name));
+    draft.read(form);
+    let action = form.get("do").unwrap_or_default();
+    let respond = |outcome: Outcome| match action {
+        // `compose.js` sends this request while the user types.
+        "check" => reply::html(StatusCode::OK, page::findings(&draft, &outcome.findings)),
+        _ => page::render(ui_user, &draft, Some(&outcome)),
+    };
+    if let Some(outcome) = obstacle(ui_user, &state, &draft, number) {
+        return respond(outcome);
+    }
+    let mut converted = match draft.convert_in_background().await {
+        Ok(converted) => converted,
+        Err(findings) => {
+            return respond(Outcome {
+                findings,
+                ..Outcome::default()
+            });
+        }
+    };
+    let mut outcome = Outcome {
+        findings: std::mem::take(&mut converted.warnings),
+        ..Outcome::default()
+    };
+    if action == "check" {
+        return respond(outcome);
+    }
+    if let Err(why) = stack_name(name) {
+        let message = format!("invalid stack name: {why}");
+        return respond(Outcome::refused(StatusCode::BAD_REQUEST, message));
+    }
+    let keeps_history = state.level() >= ClusterVersion::FOURTH;
+    if action != "deploy" || form.get("previewed").is_some() {
+        let mut dry_run = run(ui_user, &draft, &converted, DeployMode::DryRun).await;
+        if let Err(refusal) = dry_run.result {
+            outcome.refusal = Some(refusal);
+            return respond(outcome);
+        }
+        if action != "deploy" || !dry_run.progress.was_previewed(form) {
+            let notes = &mut dry_run.progress.notes;
+            notes.extend(converted.redeployment.kept);
+            notes.extend((!keeps_history).then(|| NO_HISTORY.to_owned()));
+            outcome.refusal = (action == "deploy").then(outdated_preview);
+            outcome.plan = Some(dry_run.progress);
+            return respond(outcome);
+        }
+    }
+    let applied = run(ui_user, &draft, &converted, DeployMode::Apply).await;
+    match applied.result {
+        Err(refusal) => outcome.refusal = Some(refusal),
+        // The output has the reason.
+        Ok(None) if keeps_history && !applied.progress.changes.is_empty() => {}
+        Ok(_) if draft.base.is_some() => return reply::redirect(&releases_path(name)),
+        Ok(_) => {
+            return reply::redirect(&format!("{}?stack={}", path(&["services"]), encode(name)));
+        }
+    }
+    outcome.applied = Some(applied.progress);
+    respond(outcome)
+}
+
+/// Returns why a draft cannot be deployed whatever its files contain. `release` is the one that the form
+/// showed.
+fn obstacle(
+    ui_user: &UiUser,
+    state: &State,
+    draft: &Draft,
+    release: Option<u64>,
+) -> Option<Outcome> {
+    let role = ui_user.api_client.role();
+    if role < ROLE {
+        let message =
+            format!("you are signed in as {role}, but deploying requires the {ROLE} role");
+        return Some(Outcome::refused(StatusCode::FORBIDDEN, message));
+    }
+    let newest = newest_release(state, &draft.name).map(|it| it.number);
+    if let Some(shown) = release.filter(|shown| newest != Some(*shown)) {
+        let message = format!(
+            "These are the files of release {shown}, which is no longer the stack's newest one. Copy your \
+             changes, and start again from the list of stacks."
+        );
+        return Some(Outcome::refused(StatusCode::CONFLICT, message));
+    }
+    let missing = draft.missing_variables();
+    (!missing.is_empty()).then(|| {
+        let message = format!(
+            "These variables need a value, because the cluster does not store it: {}",
+            missing.join(", ")
+        );
+        Outcome::refused(StatusCode::BAD_REQUEST, message)
+    })
+}
+
+async fn run(ui_user: &UiUser, draft: &Draft, converted: &Converted, mode: DeployMode) -> Run {
+    let client = ui_user.api_client.client();
+    let log = ProgressLog::default();
+    let state = ui_user.api_client.state();
+    let is_new = state.stack_services(&draft.name).next().is_none();
+    let options = DeployOptions {
+        client: &client,
+        // A preview waits for registries only if a tag that has moved would be a change to show.
+        resolve: match mode {
+            DeployMode::DryRun if is_new => ResolvePolicy::Never,
+            _ => ResolvePolicy::Always,
+        },
+        logins: Vec::new(),
+        prunes: draft.prunes,
+    };
+    let mut change_log = ChangeLog::new(&log, mode, false);
+    let stack = converted.redeployment.stack.clone();
+    let result = match deploy(&options, stack, &mut change_log).await {
+        Ok(deployment) => {
+            let source = converted.source.clone();
+            Ok(record_release(&client, &draft.name, source, &deployment, &change_log).await)
+        }
+        Err(error) => Err(refusal_of(error)),
+    };
+    Run {
+        progress: log.finish(),
+        result,
+    }
+}

@@ -1,0 +1,17 @@
+//! Deploys stacks and rolls them back, each after a dry run, with the same code as `swarmr stack`.
+
+pub(crate) mod deploy;
+mod draft;
+mod page;
+mod progress;
+pub(crate) mod rollback;
+
+use swarmr_spec::remote::ClientRole;
+
+/// The role that the API requires to change a stack.
+pub(crate) const ROLE: ClientRole = ClientRole::Operator;
+
+/// Returns the prefix of a stack's objects, which determines its namespace.
+pub(crate) fn prefix(stack: &str) -> String {
+    format!("{stack}_")
+}

@@ -1,0 +1,81 @@
+//! The confirmation page that returns a stack to an earlier release.
+
+use hyper::{Response, StatusCode};
+use maud::html;
+use swarmr_client::deploy::{ChangeLog, DeployMode, RollbackError, roll_back};
+use swarmr_http_server::{Body, Query, Refusal};
+
+use super::progress::{ProgressLog, Run, outdated_preview, refusal_of};
+use super::{ROLE, prefix};
+use crate::auth::UiUser;
+use crate::layout::{Layout, forbidden};
+use crate::parts::releases_path;
+use crate::reply;
+
+/// Previews the rollback to release `to` or, if the form was `submitted`, applies it.
+pub(crate) async fn respond(
+    ui_user: &UiUser,
+    stack: &str,
+    to: u64,
+    submitted: Option<&Query>,
+) -> Response<Body> {
+    let title = format!("Roll back {stack} to release {to}");
+    let role = ui_user.role_for(&prefix(stack));
+    if role < ROLE {
+        return forbidden(ui_user, &title, role, ROLE);
+    }
+    let mut last = run(ui_user, stack, to, DeployMode::DryRun).await;
+    let is_planned = last.result.is_ok();
+    let is_confirmed = is_planned && submitted.is_some_and(|it| last.progress.was_previewed(it));
+    if is_confirmed {
+        last = run(ui_user, stack, to, DeployMode::Apply).await;
+    }
+    let progress = &last.progress;
+    let has_changes = !progress.changes.is_empty();
+    let refusal = match last.result {
+        Err(refusal) => Some(refusal),
+        // If no release was recorded, the page shows the output, which has the reason.
+        Ok(release) if is_confirmed && release.is_some() => {
+            return reply::redirect(&releases_path(stack));
+        }
+        Ok(_) => (submitted.is_some() && !is_confirmed && has_changes).then(outdated_preview),
+    };
+    let can_apply = is_planned && !is_confirmed && has_changes;
+    let body = html! {
+        p { "The stack's services return to their specs in that release. The data in volumes does not change." }
+        section.card aria-labelledby="changes-heading" {
+            h2 #changes-heading { @if is_confirmed { "Result of the rollback" } @else { "Planned changes" } }
+            @if let Some(refusal) = &refusal { p.refusal role="alert" { (refusal.message) } }
+            @else if !has_changes { p { "No changes: the stack already runs that release." } }
+            (progress.render())
+            form method="post" {
+                input type="hidden" name="token" value=(ui_user.token);
+                (progress.previewed_field())
+                div.buttons {
+                    @if can_apply { button.main { "Roll back" } }
+                    a.button href=(releases_path(stack)) { @if can_apply { "Cancel" } @else { "Back to releases" } }
+                }
+            }
+        }
+    };
+    let status = refusal.map_or(StatusCode::OK, |it| it.status);
+    Layout::of(ui_user, &title).answer(status, body)
+}
+
+async fn run(ui_user: &UiUser, stack: &str, to: u64, mode: DeployMode) -> Run {
+    let client = ui_user.api_client.client();
+    let log = ProgressLog::default();
+    let mut change_log = ChangeLog::new(&log, mode, false);
+    let result = match roll_back(&client, stack, Some(to), &mut change_log).await {
+        Ok(rollback) => Ok(rollback.release),
+        Err(RollbackError::Deploy(error)) => Err(refusal_of(error)),
+        Err(error) => Err(Refusal {
+            status: StatusCode::CONFLICT,
+            message: error.to_string(),
+        }),
+    };
+    Run {
+        progress: log.finish(),
+        result,
+    }
+}

@@ -1,0 +1,194 @@
+//! The releases of a stack, and the view of one release with its services and files.
+
+use maud::{Markup, html};
+use swarmr_api_types::release::{self, ReleaseStatus, ReleasedService, StackRelease};
+use swarmr_api_types::uri::encode;
+use swarmr_spec::release::ReleaseSource;
+use swarmr_state::ClusterVersion;
+
+use super::NotFound;
+use crate::context::ViewContext;
+use crate::parts::{
+    NO_HISTORY, Part, RenderedView, Tone, ago, count, facts, file_name, head, paginate, path,
+    release_link, releases_path, service_link, short_digests, state,
+};
+use crate::stack::{ROLE, prefix};
+
+/// Services per page.
+const ROWS: usize = 50;
+
+pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFound> {
+    let releases = release::list(&ctx.state, stack, ctx.now);
+    if releases.is_empty()
+        && ctx
+            .state
+            .services()
+            .all(|it| it.spec.stack() != Some(stack))
+    {
+        return Err(format!("stack {stack} not found").into());
+    }
+    let actions = html! {
+        p.buttons {
+            @if may_change(ctx, stack) { a.button href=(redeploy_path(stack)) { "Redeploy" } }
+            a.button href={ (path(&["services"])) "?stack=" (encode(stack)) } { "Services" }
+            a.button href={ (path(&["logs"])) "?of=" (encode(stack)) } { "Logs" }
+        }
+    };
+    let body = html! {
+        @if !releases.is_empty() {
+            table {
+                (head(&["Release", "Status", "Author", "Commit", "Time", "Actions"]))
+                tbody { @for release in &releases { (row(ctx, stack, release)) } }
+            }
+        } @else if ctx.state.level() < ClusterVersion::FOURTH {
+            p { (NO_HISTORY) }
+        } @else {
+            p { "None yet. " code { "swarmr stack deploy" } " and the web UI record one whenever they change the stack." }
+        }
+    };
+    let parts = vec![
+        Part::plain("actions", actions),
+        Part::section("list", &count(releases.len(), "release"), Some(body)),
+    ];
+    Ok(RenderedView::new(format!("Stack {stack}"), parts))
+}
+
+pub(super) fn may_change(ctx: &ViewContext, stack: &str) -> bool {
+    ctx.role_for(&prefix(stack)) >= ROLE
+}
+
+pub(super) fn redeploy_path(stack: &str) -> String {
+    format!("{}?stack={}", path(&["stacks", "deploy"]), encode(stack))
+}
+
+pub(super) fn status(status: ReleaseStatus) -> Markup {
+    let tone = match status {
+        ReleaseStatus::Deploying => Tone::Busy,
+        ReleaseStatus::Succeeded => Tone::Good,
+        ReleaseStatus::Failed => Tone::Bad,
+        ReleaseStatus::Superseded => Tone::Idle,
+    };
+    state(tone, status.word())
+}
+
+fn status_with_reason(release: &StackRelease) -> Markup {
+    html! {
+        (status(release.status))
+        @if !release.message.is_empty() { p.next { (short_digests(&release.message)) } }
+    }
+}
+
+fn is_newest(ctx: &ViewContext, stack: &str, release: &StackRelease) -> bool {
+    let newest = ctx
+        .state
+        .stack_history(stack)
+        .and_then(|it| it.releases.last());
+    newest.is_some_and(|it| it.number == release.release)
+}
+
+fn rollback_button(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+    let number = release.release.to_string();
+    html! {
+        @if may_change(ctx, stack) && !is_newest(ctx, stack, release) {
+            a.button href=(path(&["stacks", stack, "releases", &number, "rollback"])) { "Roll back to " (number) }
+        }
+    }
+}
+
+fn row(ctx: &ViewContext, stack: &str, release: &StackRelease) -> Markup {
+    let number = release.release;
+    html! {
+        tr {
+            th scope="row" {
+                (release_link(stack, number, &format!("Release {number}")))
+                @if release.rollback_to.is_some() { p.detail { (release.cause()) } }
+            }
+            td { (status_with_reason(release)) }
+            td { (release.author) }
+            td { @if let Some(git) = &release.git { code.unbroken { (git.short()) } } }
+            td { (ago(release.created_at, ctx.now)) }
+            td { (rollback_button(ctx, stack, release)) }
+        }
+    }
+}
+
+pub(super) fn render(
+    ctx: &ViewContext,
+    stack: &str,
+    number: u64,
+) -> Result<RenderedView, NotFound> {
+    let stored = ctx
+        .state
+        .stack_history(stack)
+        .and_then(|it| it.release(number));
+    let releases = release::list(&ctx.state, stack, ctx.now);
+    let release = releases.iter().find(|it| it.release == number);
+    let (stored, release) = stored
+        .zip(release)
+        .ok_or_else(|| format!("stack {stack} has no release {number}"))?;
+    let source = &stored.source;
+    let actions = html! {
+        p.buttons {
+            a.button href=(releases_path(stack)) { "All releases" }
+            (rollback_button(ctx, stack, release))
+            @if may_change(ctx, stack) && is_newest(ctx, stack, release) {
+                a.button href=(redeploy_path(stack)) { "Redeploy" }
+            }
+        }
+    };
+    let commit = html! {
+        @if let Some(git) = &release.git {
+            code { (git.commit) }
+            @if git.dirty { " with uncommitted changes" }
+        }
+    };
+    let summary = facts(&[
+        ("Status", status_with_reason(release)),
+        ("Cause", html! { (release.cause()) }),
+        ("Author", html! { (release.author) }),
+        ("Time", ago(release.created_at, ctx.now)),
+        ("Commit", commit),
+        ("Variables", html! { (source.variables.join(", ")) }),
+        ("Profiles", html! { (source.profiles.join(", ")) }),
+    ]);
+    let (shown, pages) = paginate(&release.services, ROWS, ctx);
+    let services = html! {
+        table {
+            (head(&["Service", "Revision", "Replicas", "Image"]))
+            tbody { @for service in shown { (service_row(ctx, service)) } }
+        }
+        (pages)
+    };
+    let parts = vec![
+        Part::plain("actions", actions),
+        Part::section("summary", "Summary", Some(summary)),
+        Part::section("services", "Services", Some(services)),
+        Part::section("files", "Compose files", Some(files(source))),
+    ];
+    Ok(RenderedView::new(
+        format!("Release {number} of {stack}"),
+        parts,
+    ))
+}
+
+fn service_row(ctx: &ViewContext, service: &ReleasedService) -> Markup {
+    let name = &service.name;
+    html! {
+        tr {
+            th scope="row" { @if ctx.state.find_service(name).is_ok() { (service_link(name)) } @else { (name) } }
+            td { (service.revision) }
+            td { @if let Some(replicas) = service.replicas { (replicas) } }
+            td { (short_digests(&service.image)) }
+        }
+    }
+}
+
+fn files(source: &ReleaseSource) -> Markup {
+    html! {
+        @if source.files.is_empty() { p.next { "The files of this release were not kept." } }
+        @for file in &source.files {
+            h3 { (file_name(source, file)) }
+            pre tabindex="0" { (file.content) }
+        }
+    }
+}

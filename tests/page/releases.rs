@@ -1,0 +1,149 @@
+//! Redeploying and rolling back stacks in the web UI.
+
+use swarmr_state::ClusterVersion;
+
+use super::ui_client::{UiClient, assert_shows, attribute, form, text};
+use super::upgrade_to;
+use crate::api::harness::{Server, TestResponse};
+
+const DEPLOY: &str = "/page/stacks/deploy";
+const ROLLBACK: &str = "/page/stacks/shop/releases/1/rollback";
+const FILE: &str = "\
+services:
+  web:
+    image: web:1
+    environment: {PASSWORD: '${PASSWORD}', LEVEL: '${LEVEL:-info}'}
+    secrets: [key]
+secrets:
+  key: {content: inline-secret}
+";
+
+async fn submit(client: &UiClient, path: &str, fields: &[(&str, &str)]) -> TestResponse {
+    let token = client.token().await;
+    let fields = [fields, &[("token", token.as_str()), ("stack", "shop")]].concat();
+    client.post(path, &form(&fields)).await
+}
+
+fn previewed(page: &str) -> String {
+    attribute(page, "name=\"previewed\" value=\"")
+}
+
+fn environment(server: &Server) -> Vec<String> {
+    let state = server.control.state();
+    let spec = &state.find_service("shop_web").unwrap().spec;
+    spec.task_template.container_spec.env.clone()
+}
+
+/// Starts a manager with release 1 of `shop`. Also returns its file as the form shows it.
+async fn with_release() -> (Server, UiClient, String) {
+    let server = Server::manager();
+    upgrade_to(&server, ClusterVersion::FOURTH);
+    let client = UiClient::with_role(&server, "operator").await;
+    let variables = "PASSWORD=first-password\nLEVEL=debug";
+    let fields = [("file", FILE), ("variables", variables), ("do", "deploy")];
+    submit(&client, DEPLOY, &fields).await.expect(303);
+    let page = client.get("/page/stacks/deploy?stack=shop").await;
+    let page = text(&page.expect(200));
+    assert_shows(&page, &["name=\"value-PASSWORD\"", "name=\"value-LEVEL\""]);
+    assert!(
+        !page.contains("first-password") && !page.contains("inline-secret"),
+        "{page}"
+    );
+    let (_, area) = page.split_once("<textarea id=\"file\"").unwrap();
+    let (_, file) = area.split_once(">\n").unwrap();
+    let (file, _) = file.split_once("</textarea>").unwrap();
+    let file = file.replace("&quot;", "\"");
+    (server, client, file)
+}
+
+#[tokio::test]
+async fn a_redeployment_asks_for_variables_and_applies_only_its_preview() {
+    let (server, client, file) = with_release().await;
+    let before = environment(&server);
+    let base = [("release", "1"), ("file", file.as_str())];
+    let send =
+        async |fields: &[(&str, &str)]| submit(&client, DEPLOY, &[fields, &base].concat()).await;
+
+    let refused = send(&[("value-LEVEL", "debug"), ("do", "deploy")]).await;
+    assert_shows(
+        &text(&refused.expect(400)),
+        &["does not store it: PASSWORD"],
+    );
+    let password = ("value-PASSWORD", "first-password");
+    let same = send(&[password, ("value-LEVEL", "debug"), ("do", "plan")]).await;
+    let same = text(&same.expect(200));
+    assert_shows(
+        &same,
+        &["No changes.", "secret shop_key keeps its deployed content"],
+    );
+
+    let changed = [
+        ("value-PASSWORD", "$econd"),
+        ("unset-LEVEL", "1"),
+        ("do", "deploy"),
+    ];
+    let outdated =
+        send(&[&changed[..], &[("previewed", previewed(&same).as_str())]].concat()).await;
+    let outdated = text(&outdated.expect(409));
+    assert_shows(&outdated, &["~ service shop_web: env LEVEL,PASSWORD<"]);
+    assert_eq!(environment(&server), before);
+    let applied = send(
+        &[
+            &changed[..],
+            &[("previewed", previewed(&outdated).as_str())],
+        ]
+        .concat(),
+    )
+    .await;
+    assert_eq!(
+        applied.expect(303).headers["location"],
+        "/page/stacks/shop/releases"
+    );
+    assert_eq!(environment(&server), ["LEVEL=info", "PASSWORD=$econd"]);
+    assert_eq!(server.control.state().secrets().count(), 1);
+
+    let again = text(
+        &client
+            .get("/page/stacks/deploy?stack=shop")
+            .await
+            .expect(200),
+    );
+    assert_eq!(again.matches("name=\"value-").count(), 1, "{again}");
+
+    let stale = send(&changed).await.expect(409);
+    assert_shows(&text(&stale), &["no longer the stack's newest"]);
+}
+
+#[tokio::test]
+async fn operators_roll_back_after_a_preview() {
+    let (server, client, _) = with_release().await;
+    let before = environment(&server);
+    let fields = [
+        ("file", FILE),
+        ("variables", "PASSWORD=x"),
+        ("do", "deploy"),
+    ];
+    submit(&client, DEPLOY, &fields).await.expect(303);
+    let after = environment(&server);
+
+    let viewer = UiClient::with_role(&server, "viewer").await;
+    let list = text(&viewer.get("/page/stacks/shop/releases").await.expect(200));
+    assert_shows(&list, &["2 releases"]);
+    assert!(
+        !list.contains("Roll back") && !list.contains("Redeploy"),
+        "{list}"
+    );
+    submit(&viewer, ROLLBACK, &[]).await.expect(403);
+    viewer.get("/page/stacks/shop/releases/3").await.expect(404);
+    viewer.get("/page/stacks/none/releases").await.expect(404);
+
+    let page = text(&client.get(ROLLBACK).await.expect(200));
+    assert_shows(&page, &["~ service shop_web: env LEVEL,PASSWORD"]);
+    submit(&client, ROLLBACK, &[]).await.expect(409);
+    assert_eq!(environment(&server), after);
+    let confirmed = submit(&client, ROLLBACK, &[("previewed", &previewed(&page))]).await;
+    confirmed.expect(303);
+    assert_eq!(environment(&server), before);
+    let page = text(&client.get("/page/stacks/shop/releases/3").await.expect(200));
+    assert_shows(&page, &["rollback to 1", "LEVEL, PASSWORD", "image: web:1"]);
+}
