@@ -3,14 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
 use crate::pipe::Pipe;
@@ -21,86 +14,11 @@ pub async fn connect(stream: Pipe, host: &str, bundle: &[u8]) -> io::Result<Pipe
     let config = if bundle.is_empty() {
         swarmr_net::tls::outbound_config().await?
     } else {
-        config(bundle)?
+        swarmr_net::tls::bundle_config(bundle)?
     };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(config));
     Ok(Box::new(connector.connect(name, stream).await?))
-}
-
-fn config(bundle: &[u8]) -> io::Result<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let trusted = Vec::from_iter(CertificateDer::pem_slice_iter(bundle).flatten());
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone())
-        .build()
-        .map_err(|_| io::Error::other("the CA bundle has no certificate in PEM format"))?;
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(BundleVerifier { trusted, chains }))
-        .with_no_client_auth())
-}
-
-/// Also accepts a server whose own certificate is in the bundle, as Go and OpenSSL do. Self-signed
-/// certificates usually claim to be a CA, and rustls' verifier refuses such a server.
-#[derive(Debug)]
-struct BundleVerifier {
-    trusted: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
-}
-
-impl ServerCertVerifier for BundleVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if !self.trusted.contains(certificate) {
-            let chains = &self.chains;
-            return chains.verify_server_cert(certificate, intermediates, name, ocsp, now);
-        }
-        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-        let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
-            .map_err(|_| CertificateError::BadEncoding)?;
-        let now = now.as_secs().cast_signed();
-        if now < parsed.validity().not_before.timestamp() {
-            Err(CertificateError::NotValidYet.into())
-        } else if now > parsed.validity().not_after.timestamp() {
-            Err(CertificateError::Expired.into())
-        } else {
-            Ok(ServerCertVerified::assertion())
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chains
-            .verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chains
-            .verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What the proxy serves, as plain data.
 //!
 //! It travels as JSON between processes that may be of different releases, so unknown fields are
-//! ignored and missing ones take their defaults.
+//! ignored and missing ones take their defaults. A field that must not be ignored needs a new [`VERSION`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +10,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// Each process reports this, so that it gets no route with an option that it does not know. Version 0
+/// lacks [`Options`], [`BackendTls`] and the PROXY protocol.
+pub(crate) const VERSION: u32 = 1;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
@@ -17,6 +21,8 @@ pub struct Config {
     pub https_port: u16,
     /// Addresses or CIDRs of the peers whose forwarding headers are believed.
     pub trusted_proxies: Vec<String>,
+    /// Addresses or CIDRs of the peers whose connections may start with a header of the PROXY protocol.
+    pub proxy_protocol_from: Vec<String>,
     pub access_log: bool,
     pub routes: Vec<Route>,
     pub certificates: Vec<Certificate>,
@@ -49,6 +55,71 @@ pub struct Route {
     pub tls: bool,
     /// Whether plain requests are redirected to HTTPS once `host` has a certificate.
     pub redirect: bool,
+    pub options: Options,
+}
+
+/// The options of a route that cost its requests extra work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Options {
+    pub redirect_to: Option<Redirect>,
+    pub request_headers: HeaderChanges,
+    pub response_headers: HeaderChanges,
+    /// The value of `Strict-Transport-Security`.
+    pub hsts: Option<String>,
+    pub compress: bool,
+    pub rate_limit: Option<RateLimit>,
+    pub forward_auth: Option<ForwardAuth>,
+}
+
+/// The parts that are missing are taken from the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Redirect {
+    pub status: u16,
+    pub scheme: Option<String>,
+    /// `HOST[:PORT]`.
+    pub authority: Option<String>,
+    /// Replaces the route's prefix, unless it is empty.
+    pub path: String,
+    /// Whether nothing of the request's path and query is kept.
+    pub drop_path: bool,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HeaderChanges {
+    pub set: BTreeMap<String, String>,
+    pub remove: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimit {
+    pub requests: u32,
+    pub period: Duration,
+    pub burst: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ForwardAuth {
+    /// The authentication service. Without backends, it admits nobody.
+    pub target: Target,
+    /// With its query.
+    pub path: String,
+    /// The headers that are copied from its response to the request.
+    pub headers: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackendTls {
+    /// The trusted certificates, as PEM.
+    pub roots: String,
+    /// Whether any certificate is accepted.
+    pub insecure: bool,
+    /// Defaults to each backend's address.
+    pub server_name: Option<String>,
 }
 
 /// One service's share of a route.
@@ -58,8 +129,9 @@ pub struct Target {
     /// The service's ID.
     pub service: String,
     pub weight: u32,
-    /// Whether the backends speak HTTP/2 without TLS.
+    /// Whether the backends speak HTTP/2.
     pub h2c: bool,
+    pub tls: Option<BackendTls>,
     /// Whether requests are held while there is no backend, because the service starts on demand.
     pub wakes: bool,
     pub backends: Vec<Backend>,
@@ -82,6 +154,48 @@ pub struct Certificate {
     pub pem: String,
 }
 
+impl Config {
+    /// What a process of an older `version` may serve, or `None` if that is this configuration.
+    pub(crate) fn for_version(&self, version: u32) -> Option<Self> {
+        let is_new = |route: &Route| {
+            route.options != Options::default() || route.targets.iter().any(|it| it.tls.is_some())
+        };
+        if version >= VERSION
+            || (self.proxy_protocol_from.is_empty() && !self.routes.iter().any(is_new))
+        {
+            return None;
+        }
+        let mut config = self.clone();
+        config.proxy_protocol_from.clear();
+        for route in config.routes.iter_mut().filter(|route| is_new(route)) {
+            route.close();
+        }
+        Some(config)
+    }
+}
+
+impl Route {
+    /// Makes the route answer 503. Leaving it out would give its requests to a shorter route, which may
+    /// lead to the same application. The allow-list makes it count as protected for ambiguous paths.
+    pub(crate) fn close(&mut self) {
+        self.targets.clear();
+        self.options = Options::default();
+        if self.allow.is_empty() {
+            self.allow = vec!["0.0.0.0/0".to_owned(), "::/0".to_owned()];
+        }
+    }
+}
+
+/// The values are left out, because they may be tokens.
+impl fmt::Debug for HeaderChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HeaderChanges")
+            .field("set", &self.set.keys())
+            .field("remove", &self.remove)
+            .finish()
+    }
+}
+
 impl fmt::Debug for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Route")
@@ -98,6 +212,7 @@ impl fmt::Debug for Route {
             .field("max_body_bytes", &self.max_body_bytes)
             .field("tls", &self.tls)
             .field("redirect", &self.redirect)
+            .field("options", &self.options)
             .finish()
     }
 }

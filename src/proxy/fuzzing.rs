@@ -5,8 +5,10 @@ use http::{HeaderMap, HeaderValue};
 use crate::host::Host;
 use crate::passwords::{Passwords, credentials};
 use crate::path::{Path, Prefix};
+use crate::repair::Repair;
+use crate::request::compress::accepts_gzip;
 use crate::request::forwarded::client_behind;
-use crate::server::head_scan::HeadScan;
+use crate::server::proxy_protocol::{self, Start};
 use crate::table::{Affinity, Networks};
 
 /// A route's path and a request's path, separated by a space.
@@ -36,21 +38,52 @@ pub fn header(bytes: &[u8]) -> Option<()> {
     }
     credentials(&value);
     let trusted = Networks::parse(&["10.0.0.0/8".to_owned()], drop);
-    for name in ["x-forwarded-for", "forwarded", "x-real-ip", "cookie"] {
+    for name in [
+        "x-forwarded-for",
+        "forwarded",
+        "x-real-ip",
+        "cookie",
+        "accept-encoding",
+    ] {
         let mut headers = HeaderMap::new();
         headers.insert(name, value.clone());
         client_behind([10, 0, 0, 1].into(), &headers, &trusted);
         Affinity::from_cookie(&headers, "a");
+        accepts_gzip(&headers);
     }
     Some(())
 }
 
-/// What a client sends. The result must not depend on how it is split into reads.
+/// What an HTTP/1 client sends.
 pub fn head(bytes: &[u8]) -> Option<()> {
-    let whole = HeadScan::default().feed(bytes);
-    let mut scan = HeadScan::default();
-    assert_eq!(bytes.chunks(1).find_map(|byte| scan.feed(byte)), whole);
-    whole.map(drop)
+    repair(Repair::http1, bytes)
+}
+
+/// What an HTTP/2 client sends after its preface.
+pub fn frames(bytes: &[u8]) -> Option<()> {
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    repair(Repair::http2, &[&preface[..], bytes].concat())
+}
+
+/// The result must not depend on how the input is split into reads. Returns `Some` if it was repaired.
+fn repair(new: fn() -> Repair, bytes: &[u8]) -> Option<()> {
+    let whole = new().apply(bytes, usize::MAX);
+    for read_size in [1, 7] {
+        assert_eq!(new().apply(bytes, read_size), whole);
+    }
+    (whole != bytes).then_some(())
+}
+
+/// The start of a load balancer's connection. A header must end where it says, and no sooner.
+pub fn proxy_header(bytes: &[u8]) -> Option<()> {
+    let parsed = proxy_protocol::parse(bytes)?;
+    let Start::Header { length, .. } = parsed else {
+        return None;
+    };
+    assert_eq!(proxy_protocol::parse(&bytes[..length]), Some(parsed));
+    let shorter = proxy_protocol::parse(&bytes[..length - 1]);
+    assert_eq!(shorter, Some(Start::Incomplete));
+    Some(())
 }
 
 /// An htpasswd file.

@@ -67,7 +67,7 @@ pub(crate) async fn hold(shared: &Shared, route: &Route, service: &str) -> Resul
     let mut configured = shared.configured.subscribe();
     let is_awake = |(): &()| {
         let table = shared.table.load();
-        let current = table.route(&route.host, &route.prefix);
+        let current = table.current(route);
         !current.is_some_and(|route| route.lacks_backends(service))
     };
     let limit = route.timeout.map_or(HOLD_TIMEOUT, |t| t.min(HOLD_TIMEOUT));

@@ -41,6 +41,16 @@ impl<'a> Host<'a> {
         };
         Some(Self { name, port })
     }
+
+    /// The authority of a URL on this host.
+    pub(crate) fn with_port(&self, port: Option<u16>) -> String {
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        if self.name.contains(':') {
+            format!("[{}]{port}", self.name)
+        } else {
+            format!("{}{port}", self.name)
+        }
+    }
 }
 
 /// Values by host pattern. A wildcard is stored without its `*`, so that a lookup needs no copy.
@@ -91,7 +101,7 @@ impl<T> ByHost<T> {
         first.into_iter().chain(found)
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> + Clone {
         self.0.values()
     }
 }

@@ -1,11 +1,11 @@
 //! The reverse proxy that serves HTTP routes. docs/design/routing.md gives the reasons for its design.
 //!
-//! `server` accepts connections, `request` handles each request with the routes in `table`, and
-//! `backend` keeps the connections to tasks.
+//! `server` accepts connections, `repair` makes irregular requests acceptable to hyper, `request` handles
+//! each request with the routes in `table`, and `backend` keeps the connections to tasks.
 //!
-//! `tls` chooses certificates, `passwords` checks basic authentication, and `hold` keeps requests
-//! for a service that is scaled to zero. `refusal` has the proxy's own responses, and `process` its
-//! process and supervisor.
+//! `tls` chooses certificates, `passwords` checks basic authentication, `rate_limit` counts each client's
+//! requests, and `hold` keeps requests for a service that is scaled to zero. `refusal` has the proxy's
+//! own responses, and `process` its process and supervisor.
 
 mod access_log;
 mod backend;
@@ -19,7 +19,9 @@ mod passwords;
 mod path;
 pub mod process;
 mod proxy;
+mod rate_limit;
 mod refusal;
+mod repair;
 mod request;
 mod server;
 pub mod stats;
@@ -29,6 +31,7 @@ mod tests;
 mod timer;
 mod tls;
 
+pub use backend::check_roots;
 pub use config::{Backend, Certificate, Config, Route, Target};
 pub use passwords::check_passwords;
 pub use proxy::Proxy;

@@ -5,10 +5,12 @@ use std::time::Duration;
 use rustix::process::{Resource, getrlimit};
 
 /// The size of a request's line and headers. Beyond it the answer is 431.
-pub const MAX_HEADER_BYTES: usize = 32 * 1024;
+pub const MAX_HEADER_BYTES: usize = 64 * 1024;
 /// The number of a request's headers. Beyond it the answer is 431.
-pub const MAX_HEADERS: usize = 100;
-/// For the TLS handshake.
+pub const MAX_HEADERS: usize = 1000;
+/// The size of a header of the PROXY protocol. Beyond it the connection is closed.
+pub const MAX_PROXY_HEADER_BYTES: usize = 4096;
+/// For a TLS handshake with a client or a backend.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// From the start of a connection, or from a later request's first byte, to the end of its headers.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -64,6 +66,15 @@ pub const MAX_BCRYPT_COST: u32 = 14;
 pub const MAX_PASSWORD_CHECKS: usize = 2;
 /// Requests waiting for their password to be verified. Beyond it the answer is 429.
 pub const MAX_WAITING_PASSWORD_CHECKS: usize = 256;
+
+/// The longest wait for the response of an authentication service, and the longest silence within it.
+pub const AUTH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most recent clients of routes with rate limits that are remembered. Up to twice as many may be.
+pub const RATE_LIMITED_CLIENTS: usize = 100_000;
+/// Shorter responses are not compressed.
+pub const MIN_COMPRESSED_BYTES: u64 = 1024;
+/// Responses that are compressed at once. Beyond it they are sent uncompressed.
+pub const MAX_COMPRESSIONS: usize = 256;
 
 /// The limits that tests lower.
 #[derive(Clone, Copy)]

@@ -19,7 +19,7 @@ pub(crate) struct Path<'a> {
 }
 
 /// A route's path. The root is empty.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Prefix {
     key: Vec<u8>,
     segments: usize,
@@ -119,16 +119,22 @@ impl<'a> Path<'a> {
             })
     }
 
-    /// The path for the backend of a route that it is under, or `None` if it goes as it was sent.
-    pub(crate) fn for_backend(&self, prefix: &Prefix, strip: bool) -> Option<String> {
-        if !strip && matches!(self.resolved, Cow::Borrowed(_)) {
-            return None;
-        }
+    /// What follows a prefix that the path is under. It is empty, or starts with a slash.
+    pub(crate) fn after(&self, prefix: &Prefix) -> &str {
         let mut rest = &*self.resolved;
         for _ in 0..prefix.segments {
             rest = rest.trim_start_matches('/');
             rest = &rest[rest.find('/').unwrap_or(rest.len())..];
         }
+        rest
+    }
+
+    /// The path for the backend of a route that it is under, or `None` if it goes as it was sent.
+    pub(crate) fn for_backend(&self, prefix: &Prefix, strip: bool) -> Option<String> {
+        if !strip && matches!(self.resolved, Cow::Borrowed(_)) {
+            return None;
+        }
+        let rest = self.after(prefix);
         Some(if strip || prefix.segments == 0 {
             // URL parsers take what follows two leading slashes for a host.
             format!("/{}", rest.trim_start_matches('/'))

@@ -8,14 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Endpoints;
 use crate::config::Config;
 use crate::hold::HeldRequests;
-use crate::limits::Limits;
+use crate::limits::{Limits, MAX_COMPRESSIONS};
 use crate::passwords::Verifier;
+use crate::rate_limit::RateLimiter;
 use crate::server;
 use crate::stats::Stats;
 use crate::table::Table;
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) endpoints: Endpoints,
     pub(crate) held: HeldRequests,
     pub(crate) verifier: Verifier,
+    pub(crate) rate_limiter: RateLimiter,
+    pub(crate) compressions: Arc<Semaphore>,
     pub(crate) connections: AtomicU64,
     pub(crate) refused: AtomicU64,
 }
@@ -52,6 +55,8 @@ impl Proxy {
             endpoints: Endpoints::default(),
             held: HeldRequests::default(),
             verifier: Verifier::default(),
+            rate_limiter: RateLimiter::default(),
+            compressions: Arc::new(Semaphore::new(MAX_COMPRESSIONS)),
             connections: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         }))

@@ -41,12 +41,16 @@ refusals! {
     BODY_TOO_LARGE: PAYLOAD_TOO_LARGE, "http_request_error", "The request's body is larger than this route allows.";
     NO_TLS: MISDIRECTED_REQUEST, "destination_not_found", "This route is not served over TLS. Use http://.";
     TOO_MANY_PASSWORDS: TOO_MANY_REQUESTS, "http_request_error", "Too many passwords are being checked. Try again shortly.";
+    RATE_LIMITED: TOO_MANY_REQUESTS, "http_request_error", "Your address has exceeded this route's rate limit. Try again later.";
     TOO_MANY_HEADERS: REQUEST_HEADER_FIELDS_TOO_LARGE, "http_request_error", "The request has too many headers.";
     CONNECT: NOT_IMPLEMENTED, "http_request_error", "The CONNECT method is not supported.";
     UNKNOWN_ENCODING: NOT_IMPLEMENTED, "http_request_error", "The only supported Transfer-Encoding is chunked.";
     CONNECT_FAILED: BAD_GATEWAY, "connection_refused", "The service does not accept connections on the route's port.";
     CONNECTION_LOST: BAD_GATEWAY, "connection_terminated", "The service closed the connection without a response.";
     BAD_RESPONSE: BAD_GATEWAY, "http_protocol_error", "The service's response is not valid HTTP.";
+    BACKEND_HANDSHAKE: BAD_GATEWAY, "tls_protocol_error", "The TLS handshake with the service failed. Check that the route's port serves TLS 1.2 or 1.3.";
+    BACKEND_CERTIFICATE: BAD_GATEWAY, "tls_certificate_error", "The service's certificate has expired, is not from the route's CA, or does not cover the route's backend name.";
+    AUTH_UNAVAILABLE: SERVICE_UNAVAILABLE, "destination_unavailable", "This route's authentication service has no ready task, or did not respond.";
     NO_BACKEND: SERVICE_UNAVAILABLE, "destination_unavailable", "The service has no task that is ready for requests.";
     TOO_MANY_HELD: SERVICE_UNAVAILABLE, "destination_unavailable", "The service is starting, and too many requests are waiting for it.";
     NOT_AWAKE: SERVICE_UNAVAILABLE, "destination_unavailable", "The service did not start in time. Try again shortly.";

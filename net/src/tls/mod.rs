@@ -9,10 +9,12 @@
 mod acceptor;
 mod client;
 mod outbound;
+mod verifiers;
 
 pub use acceptor::{AcceptedClient, HandshakeOptions, Predecessor, TlsAcceptor};
 pub use client::{TlsClient, TlsClientError};
 pub use outbound::{call_outside, outbound_config, outbound_config_without_roots};
+pub use verifiers::{bundle_config, unverified_config};
 
 /// A TLS connection over TCP.
 pub type Stream = tokio_rustls::TlsStream<tokio::net::TcpStream>;

@@ -13,8 +13,8 @@ use futures::task::AtomicWaker;
 use hyper::body::{Body, Frame, Incoming};
 use hyper::client::conn::http1::{Builder, Connection, SendRequest};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 
+use super::BackendSocket;
 use crate::limits::MAX_BUFFER_BYTES;
 use crate::request::Upload;
 use crate::timer::Timer;
@@ -22,9 +22,9 @@ use crate::timer::Timer;
 pub(crate) struct Http1 {
     pub(super) sender: SendRequest<Upload>,
     /// `None` once hyper is done with the socket.
-    connection: Option<Connection<TokioIo<TcpStream>, Upload>>,
+    connection: Option<Connection<TokioIo<BackendSocket>, Upload>>,
     /// The socket from then on, and what was read beyond the last response.
-    pub(super) socket: Option<(TcpStream, Bytes)>,
+    pub(super) socket: Option<(BackendSocket, Bytes)>,
     relay: Arc<WakerRelay>,
     /// Wakes `relay`.
     waker: Waker,
@@ -46,7 +46,7 @@ impl Wake for WakerRelay {
 }
 
 impl Http1 {
-    pub(super) async fn new(socket: TcpStream) -> hyper::Result<Self> {
+    pub(super) async fn new(socket: BackendSocket) -> hyper::Result<Self> {
         let (sender, connection) = Builder::new()
             .max_buf_size(MAX_BUFFER_BYTES)
             .handshake(TokioIo::new(socket))

@@ -1,7 +1,6 @@
 //! One request's use of a connection to a backend, in either version of HTTP.
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -13,9 +12,10 @@ use hyper::client::conn::{TrySendError, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 use tokio::task::unconstrained;
+use tokio::time::timeout;
 
-use super::Http1;
-use crate::limits::{MAX_BACKEND_STREAMS, MAX_BUFFER_BYTES, STREAM_WINDOW_BYTES};
+use super::{BackendSocket, Endpoint, Http1};
+use crate::limits::{CONNECT_TIMEOUT, MAX_BACKEND_STREAMS, MAX_BUFFER_BYTES, STREAM_WINDOW_BYTES};
 use crate::refusal::Refusal;
 use crate::request::Upload;
 use crate::timer::Timer;
@@ -104,7 +104,7 @@ impl BackendConnection {
     }
 
     /// After a 101 response: the socket, and what the backend has already sent on it.
-    pub(crate) async fn into_socket(self) -> Option<(TcpStream, Bytes)> {
+    pub(crate) async fn into_socket(self) -> Option<(BackendSocket, Bytes)> {
         let Self::Http1(mut connection) = self else {
             return None;
         };
@@ -117,24 +117,36 @@ impl BackendConnection {
     }
 }
 
-async fn connect(address: SocketAddr) -> Result<TcpStream, Refusal> {
-    let socket = TcpStream::connect(address).await;
+async fn connect(endpoint: &Endpoint, http2: bool) -> Result<BackendSocket, Refusal> {
+    let address = endpoint.address;
+    let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    let socket = socket.map_err(|_| Refusal::CONNECT_TIMEOUT)?;
     let socket = socket.and_then(|socket| socket.set_nodelay(true).map(|()| socket));
-    socket.map_err(|error| {
+    let socket = socket.map_err(|error| {
         tracing::debug!(%address, %error, "cannot connect to a backend");
         Refusal::CONNECT_FAILED
-    })
+    })?;
+    let Some(tls) = &endpoint.tls else {
+        return Ok(BackendSocket::new(Box::new(socket)));
+    };
+    let socket = Box::pin(tls.handshake(socket, address, http2)).await?;
+    Ok(BackendSocket::new(Box::new(socket)))
 }
 
-pub(super) async fn connect_http1(address: SocketAddr) -> Result<Box<Http1>, Refusal> {
-    let connection = Http1::new(connect(address).await?).await;
+pub(super) async fn connect_http1(
+    endpoint: &Endpoint,
+    first_target: Option<Bytes>,
+) -> Result<Box<Http1>, Refusal> {
+    let mut socket = connect(endpoint, false).await?;
+    socket.first_target = first_target;
+    let connection = Http1::new(socket).await;
     connection
         .map(Box::new)
         .map_err(|_| Refusal::CONNECTION_LOST)
 }
 
-pub(super) async fn connect_http2(address: SocketAddr) -> Result<Http2, Refusal> {
-    let socket = TokioIo::new(connect(address).await?);
+pub(super) async fn connect_http2(endpoint: &Endpoint) -> Result<Http2, Refusal> {
+    let socket = TokioIo::new(connect(endpoint, true).await?);
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         // The streams belong to different clients, and slow ones must not use up the others' window.

@@ -2,6 +2,8 @@
 
 mod http1;
 mod link;
+mod socket;
+mod tls;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -10,32 +12,60 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http1::Http1;
 use link::Http2;
 pub(crate) use link::{BackendConnection, Failure};
 use parking_lot::Mutex;
+pub(crate) use socket::BackendSocket;
+pub(crate) use tls::Connector;
+pub use tls::check_roots;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
-    AVOID_FAILED_BACKEND, CONNECT_TIMEOUT, MAX_BACKEND_STREAMS, MAX_IDLE_PER_BACKEND,
+    AVOID_FAILED_BACKEND, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_BACKEND_STREAMS,
+    MAX_IDLE_PER_BACKEND,
 };
 use crate::refusal::Refusal;
 
 /// The configured endpoints, and the removed ones that still have requests in flight.
 #[derive(Default)]
 pub(crate) struct Endpoints {
-    /// The task is part of the key because a later task may get the same address.
-    all: Mutex<HashMap<(String, SocketAddr), Arc<Endpoint>>>,
+    all: Mutex<HashMap<Key, Arc<Endpoint>>>,
     drained: Arc<Notify>,
 }
 
+#[derive(PartialEq, Eq, Hash)]
+struct Key {
+    /// A later task may get the same address.
+    task: String,
+    address: SocketAddr,
+    tls: Option<[u8; 32]>,
+}
+
 impl Endpoints {
-    pub(crate) fn get(&self, task: &str, address: SocketAddr) -> Arc<Endpoint> {
+    pub(crate) fn get(
+        &self,
+        task: &str,
+        address: SocketAddr,
+        tls: Option<&Arc<Connector>>,
+    ) -> Arc<Endpoint> {
+        let key = Key {
+            task: task.to_owned(),
+            address,
+            tls: tls.map(|it| it.digest),
+        };
         let mut all = self.all.lock();
-        let new = || Arc::new(Endpoint::new(address, Arc::clone(&self.drained)));
-        let endpoint = all.entry((task.to_owned(), address)).or_insert_with(new);
+        let new = || {
+            Arc::new(Endpoint::new(
+                address,
+                tls.cloned(),
+                Arc::clone(&self.drained),
+            ))
+        };
+        let endpoint = all.entry(key).or_insert_with(new);
         endpoint.removed.store(false, SeqCst);
         Arc::clone(endpoint)
     }
@@ -61,10 +91,7 @@ impl Endpoints {
         let changed = self.drained.notified();
         let all = self.all.lock();
         let draining = all.iter().filter(|(_, endpoint)| endpoint.is_draining());
-        (
-            draining.map(|((task, _), _)| task.clone()).collect(),
-            changed,
-        )
+        (draining.map(|(key, _)| key.task.clone()).collect(), changed)
     }
 
     pub(crate) async fn drained(&self) {
@@ -95,9 +122,10 @@ impl Endpoints {
     }
 }
 
-/// One port of one task. All routes that lead to it share its connections.
+/// One port of one task. All routes that lead to it with the same TLS settings share its connections.
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
+    tls: Option<Arc<Connector>>,
     in_flight: AtomicUsize,
     removed: AtomicBool,
     drained: Arc<Notify>,
@@ -118,9 +146,10 @@ struct Pooled<T> {
 }
 
 impl Endpoint {
-    fn new(address: SocketAddr, drained: Arc<Notify>) -> Self {
+    fn new(address: SocketAddr, tls: Option<Arc<Connector>>, drained: Arc<Notify>) -> Self {
         Self {
             address,
+            tls,
             in_flight: AtomicUsize::new(0),
             removed: AtomicBool::new(false),
             drained,
@@ -183,12 +212,17 @@ impl Lease {
         Some(BackendConnection::http2(Arc::clone(&open.connection)))
     }
 
-    pub(crate) async fn connect(&self, http2: bool) -> Result<BackendConnection, Refusal> {
+    /// `first_target` replaces the target of the first request, if the connection is for HTTP/1.
+    pub(crate) async fn connect(
+        &self,
+        http2: bool,
+        first_target: Option<Bytes>,
+    ) -> Result<BackendConnection, Refusal> {
         let endpoint = &self.0;
         let connect = async {
             if !http2 {
                 return Ok(BackendConnection::Http1(
-                    link::connect_http1(endpoint.address).await?,
+                    link::connect_http1(endpoint, first_target).await?,
                 ));
             }
             // Requests that arrive together share the first one's connection.
@@ -196,11 +230,12 @@ impl Lease {
             if let Some(link) = self.pooled(true) {
                 return Ok(link);
             }
-            let connection = Arc::new(link::connect_http2(endpoint.address).await?);
+            let connection = Arc::new(link::connect_http2(endpoint).await?);
             endpoint.pool(&endpoint.multiplexed, Arc::clone(&connection));
             Ok(BackendConnection::http2(connection))
         };
-        let connected = timeout(CONNECT_TIMEOUT, connect).await;
+        let handshake = endpoint.tls.as_ref().map(|_| HANDSHAKE_TIMEOUT);
+        let connected = timeout(CONNECT_TIMEOUT + handshake.unwrap_or_default(), connect).await;
         connected.unwrap_or(Err(Refusal::CONNECT_TIMEOUT))
     }
 

@@ -25,12 +25,15 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const WORK_DEADLINE: Duration = Duration::from_secs(30);
 /// How long a killed process may take to close its sockets.
 const EXIT_DEADLINE: Duration = Duration::from_secs(2);
+const OUTDATED: &str = "the proxy process is of an older release, so it refuses the PROXY protocol, and routes \
+                        with newer options answer 503 until it is replaced";
 
 #[derive(Debug)]
 pub(super) struct Instance {
     pub(super) socket: PathBuf,
     pub(super) identity: String,
     pub(super) is_retiring: bool,
+    config_version: u32,
     /// When this daemon started or adopted it.
     pub(super) since: Instant,
     /// `None` after a request has failed.
@@ -66,16 +69,17 @@ impl Instance {
                     Response::Hello {
                         identity,
                         is_retiring,
+                        config_version,
                     },
                     sockets,
                 ) => {
                     ports.adopt(sockets);
-                    Ok((control, watching, identity, is_retiring))
+                    Ok((control, watching, identity, is_retiring, config_version))
                 }
                 _ => Err(unexpected()),
             }
         };
-        let (control, watching, identity, is_retiring) = match handshake.await {
+        let (control, watching, identity, is_retiring, config_version) = match handshake.await {
             Ok(result) => result,
             Err(error) => {
                 kill_process(&socket).await;
@@ -88,6 +92,7 @@ impl Instance {
             socket,
             identity,
             is_retiring,
+            config_version,
             since: Instant::now(),
             control: Some(control),
             applied: None,
@@ -137,7 +142,9 @@ impl Instance {
         if self.applied.as_ref().is_some_and(is_same) {
             return;
         }
-        let request = Request::Configure(config.clone());
+        let reduced = config.for_version(self.config_version);
+        let outdated = reduced.is_some().then(|| OUTDATED.to_owned());
+        let request = Request::Configure(reduced.map_or_else(|| config.clone(), Arc::new));
         let accept = |response| match response {
             Response::Configured { serial, problems } => Some((serial, problems)),
             _ => None,
@@ -147,7 +154,7 @@ impl Instance {
             config: config.clone(),
             addresses,
             serial,
-            problems,
+            problems: outdated.into_iter().chain(problems).collect(),
         });
     }
 

@@ -40,6 +40,9 @@ pub(super) enum Response {
     Hello {
         identity: String,
         is_retiring: bool,
+        /// The newest version of the configuration that the process understands.
+        #[serde(default)]
+        config_version: u32,
     },
     Configured {
         /// Counts the configurations that this process has received.

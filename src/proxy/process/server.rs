@@ -163,6 +163,7 @@ impl Server {
         let hello = Response::Hello {
             identity: self.identity.clone(),
             is_retiring: self.retiring.is_cancelled(),
+            config_version: crate::config::VERSION,
         };
         send(stream, &hello, &sockets).await
     }

@@ -15,7 +15,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
+use super::message::{REQUEST_BYTES_MAX, Request, Response, receive, send};
 use super::{Client, Launch, Status, folder, prepare, serve};
+use crate::config::ForwardAuth;
 use crate::{Backend, Config, Route, Target};
 
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
@@ -91,6 +93,7 @@ impl Host {
                 service: "web".to_owned(),
                 weight: 1,
                 h2c: false,
+                tls: None,
                 wakes: true,
                 backends: backends.collect(),
             }],
@@ -314,6 +317,68 @@ async fn the_old_process_keeps_serving_if_the_new_one_cannot_start() {
     let problems = apply(&client, host.config(&[&second])).await.problems;
     assert!(problems[0].starts_with("cannot start the proxy process"));
     round_trip(host.http, &second).await;
+}
+
+/// Plays a process of the last release on one control connection, and reports its configurations.
+async fn play_older_process(
+    mut stream: tokio::net::UnixStream,
+    configs: tokio::sync::mpsc::Sender<Arc<Config>>,
+) {
+    while let Ok((request, _)) = receive(&mut stream, REQUEST_BYTES_MAX).await {
+        let response = match request {
+            Request::Hello => {
+                serde_json::from_str(r#"{"Hello":{"identity":"old","is_retiring":false}}"#).unwrap()
+            }
+            Request::Configure(config) => {
+                configs.send(config).await.unwrap();
+                Response::Configured {
+                    serial: 1,
+                    problems: Vec::new(),
+                }
+            }
+            Request::Watch(activity) => {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                Response::Activity(activity)
+            }
+            Request::Stats | Request::Retire => unreachable!("no process replaces this one"),
+        };
+        send(&mut stream, &response, &[]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_older_process_gets_no_backend_for_a_route_whose_authentication_it_would_ignore() {
+    let host = Host::new();
+    let backend = backend().await;
+    let listener = folder::listen(&host.folder, &folder::socket_of(&host.folder, 1)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let listener = tokio::net::UnixListener::from_std(listener).unwrap();
+    let (sender, mut configs) = tokio::sync::mpsc::channel(8);
+    // The listener is then closed, so that a failure cannot make the daemon kill this test's process.
+    tokio::spawn(async move {
+        for _ in 0..2 {
+            let stream = listener.accept().await.unwrap().0;
+            tokio::spawn(play_older_process(stream, sender.clone()));
+        }
+    });
+    let mut config = host.config(&[&backend]);
+    let mut protected = config.routes[0].clone();
+    protected.path = "/admin".to_owned();
+    protected.options.forward_auth = Some(ForwardAuth::default());
+    config.routes.push(protected);
+    let client = Client::new(Launch {
+        program: host.folder.join("missing"),
+        ..host.launch("2")
+    });
+    let problems = apply(&client, config.clone()).await.problems;
+    assert!(problems[1].contains("older release"), "{problems:?}");
+
+    let received = configs.recv().await.unwrap();
+    assert_eq!(received.routes[0], config.routes[0]);
+    let closed = &received.routes[1];
+    assert_eq!(closed.path, "/admin");
+    assert_eq!(closed.targets, []);
+    assert_eq!(closed.allow, ["0.0.0.0/0", "::/0"]);
 }
 
 #[tokio::test]

@@ -11,10 +11,11 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::Instant;
 
 use super::Exchange;
+use super::compress::Compressed;
 use super::upload::Progress;
 use crate::backend::{BackendConnection, Lease};
 
-type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
+pub(super) type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 
 /// A backend's response body. Dropping it returns the connection to the pool.
 pub(super) struct Download {
@@ -45,7 +46,11 @@ impl Download {
         }
     }
 
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
+    pub(super) fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+
+    pub(super) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
         let Some(link) = &mut self.link else {
             return Poll::Ready(None);
         };
@@ -79,6 +84,7 @@ impl Drop for Download {
 pub(super) enum Source {
     Text(Bytes),
     Backend(Download),
+    Compressed(Box<Compressed>),
 }
 
 pub(crate) struct ResponseBody {
@@ -113,6 +119,7 @@ impl Body for ResponseBody {
             Source::Text(text) if text.is_empty() => Poll::Ready(None),
             Source::Text(text) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(text))))),
             Source::Backend(download) => download.poll_frame(cx),
+            Source::Compressed(compressed) => compressed.poll_frame(cx),
         };
         if let Some(exchange) = &mut self.exchange {
             exchange.set_sending(polled.is_ready());
@@ -127,13 +134,15 @@ impl Body for ResponseBody {
         match &self.source {
             Source::Text(text) => text.is_empty(),
             Source::Backend(download) => download.body.is_end_stream(),
+            Source::Compressed(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
             Source::Text(text) => SizeHint::with_exact(text.len() as u64),
-            Source::Backend(download) => download.body.size_hint(),
+            Source::Backend(download) => download.size_hint(),
+            Source::Compressed(_) => SizeHint::default(),
         }
     }
 }

@@ -9,12 +9,20 @@ use tokio::time::Instant;
 use crate::access_log::Entry;
 use crate::server::Client;
 use crate::stats::TargetCounters;
-use crate::table::Target;
+use crate::table::{Options, Target};
+
+/// A route's options, and what they must know about a request to change its response.
+pub(super) struct ResponseOptions {
+    pub(super) options: Arc<Options>,
+    pub(super) https: bool,
+    pub(super) accepts_gzip: bool,
+}
 
 pub(crate) struct Exchange {
     pub(super) client: Arc<Client>,
     pub(super) started: Instant,
     pub(super) log: Option<Box<Entry>>,
+    pub(super) response_options: Option<ResponseOptions>,
     target: Option<Arc<TargetCounters>>,
     has_response: bool,
     is_sending: bool,
@@ -27,6 +35,7 @@ impl Exchange {
             client: Arc::clone(client),
             started: Instant::now(),
             log: None,
+            response_options: None,
             target: None,
             has_response: false,
             is_sending: false,

@@ -45,7 +45,7 @@ pub(super) async fn forward(
     for attempt in 0..MAX_ATTEMPTS {
         if attempt > 0 {
             let table = shared.table.load();
-            let current = table.route(&route.host, &route.prefix);
+            let current = table.current(&route);
             route = Arc::clone(current.ok_or(Refusal::NO_ROUTE)?);
             now = Instant::now();
         }
@@ -81,12 +81,15 @@ pub(super) async fn forward(
         }
 
         let http2 = requirements.grpc || (target.h2c && !requirements.upgrade);
-        headers::convert(&mut request, http2).ok_or(Refusal::BAD_HOST)?;
+        headers::convert(&mut request, http2, target.tls.is_some()).ok_or(Refusal::BAD_HOST)?;
         let pooled = use_pool.then(|| lease.pooled(http2)).flatten();
+        // Only a new connection can replace a target. It takes a pooled one's place, or the pool would grow.
+        let sent_target = requirements.sent_target.clone().filter(|_| !http2);
+        let pooled = pooled.filter(|_| sent_target.is_none());
         let was_pooled = pooled.is_some();
         let link = match pooled {
             Some(link) => Ok(link),
-            None => Box::pin(lease.connect(http2)).await,
+            None => Box::pin(lease.connect(http2, sent_target)).await,
         };
         let retry_request = match link {
             Err(reason) => {
@@ -102,7 +105,7 @@ pub(super) async fn forward(
                 let failure = match link.send(request, poll_timeout).await {
                     Ok(response) => {
                         let reply =
-                            reply(response, link, lease, &route, requirements, progress).await;
+                            reply(response, link, lease, &route, &requirements, progress).await;
                         let status = reply.as_ref().map_or_else(|r| r.status, Response::status);
                         backend.counters.record(status);
                         let mut reply = reply?;
@@ -188,7 +191,7 @@ async fn reply(
     link: BackendConnection,
     lease: Lease,
     route: &Route,
-    requirements: ProtocolRequirements,
+    requirements: &ProtocolRequirements,
     upload: Option<Arc<Progress>>,
 ) -> Result<Response<Reply>, Refusal> {
     headers::prepare_response(&mut response, requirements.upgrade)?;

@@ -26,9 +26,9 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn of(client: &Client, headers: &HeaderMap, trusted: &Networks) -> Self {
-        if !trusted.contains(client.peer) {
+        if !trusted.contains(client.peer().address) {
             return Self {
-                address: Some(client.peer),
+                address: Some(client.peer().address),
                 https: client.tls,
                 is_trusted: false,
             };
@@ -36,7 +36,7 @@ impl Origin {
         let standard = || parameter(items(headers, &FORWARDED).next()?, "proto");
         let scheme = items(headers, &PROTO).next().or_else(standard);
         Self {
-            address: client_behind(client.peer, headers, trusted),
+            address: client_behind(client.peer().address, headers, trusted),
             https: scheme.map_or(client.tls, |scheme| scheme.eq_ignore_ascii_case(b"https")),
             is_trusted: true,
         }
@@ -63,24 +63,24 @@ impl Origin {
         headers.entry(PORT).or_insert(port);
 
         let real_ip = match self.address {
-            Some(address) if address == client.peer => Some(client.peer_text.clone()),
+            Some(address) if address == client.peer().address => Some(client.peer().text.clone()),
             other => other.and_then(|address| address.to_string().try_into().ok()),
         };
         match real_ip {
             Some(address) => headers.insert(REAL_IP, address),
             None => headers.remove(REAL_IP),
         };
-        self.extend(headers, FOR, ", ", client.peer_text.clone());
+        self.extend(headers, FOR, ", ", client.peer().text.clone());
 
         // A value with a colon must be quoted.
-        let is_ipv6 = client.peer.is_ipv6();
+        let is_ipv6 = client.peer().address.is_ipv6();
         let (open, close) = if is_ipv6 { ("\"[", "]\"") } else { ("", "") };
         let has_colon = authority.as_bytes().contains(&b':');
         let quote = if has_colon { "\"" } else { "" };
         let element = [
             b"for=",
             open.as_bytes(),
-            client.peer_text.as_bytes(),
+            client.peer().text.as_bytes(),
             close.as_bytes(),
             b";host=",
             quote.as_bytes(),

@@ -22,7 +22,7 @@ pub(super) fn items<'a>(
     items.map(<[u8]>::trim_ascii)
 }
 
-fn has_list_item(headers: &HeaderMap, name: &HeaderName, item: &str) -> bool {
+pub(super) fn has_list_item(headers: &HeaderMap, name: &HeaderName, item: &str) -> bool {
     items(headers, name).any(|found| found.eq_ignore_ascii_case(item.as_bytes()))
 }
 
@@ -68,14 +68,12 @@ fn is_hop_by_hop(name: &HeaderName) -> bool {
 
 /// Removes the headers that `is_unwanted` selects, and those that `Connection` names.
 fn remove(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
-    let named: Vec<HeaderName> = items(headers, &CONNECTION)
+    let named = items(headers, &CONNECTION)
         .filter(|name| !name.eq_ignore_ascii_case(b"keep-alive"))
-        .filter_map(|name| HeaderName::from_bytes(name).ok())
-        .collect();
-    for name in named {
-        headers.remove(name);
-    }
-    while let Some(name) = headers.keys().find(|name| is_unwanted(name)).cloned() {
+        .filter_map(|name| HeaderName::from_bytes(name).ok());
+    let unwanted = headers.keys().filter(|name| is_unwanted(name)).cloned();
+    let names: Vec<HeaderName> = named.chain(unwanted).collect();
+    for name in names {
         headers.remove(name);
     }
 }
@@ -112,7 +110,7 @@ pub(super) fn prepare_request(head: &mut Parts, is_trusted: bool) -> bool {
 
 /// Puts the host and the framing where a backend's version of HTTP expects them. A request that was
 /// not sent can be converted again.
-pub(super) fn convert(request: &mut Request<Upload>, http2: bool) -> Option<()> {
+pub(super) fn convert(request: &mut Request<Upload>, http2: bool, tls: bool) -> Option<()> {
     let absolute = request.uri().authority();
     if let Some(authority) = absolute.filter(|_| !request.headers().contains_key(HOST)) {
         let host = HeaderValue::from_str(authority.as_str()).ok()?;
@@ -121,7 +119,7 @@ pub(super) fn convert(request: &mut Request<Upload>, http2: bool) -> Option<()> 
     if http2 {
         let host = request.headers_mut().remove(HOST)?;
         let mut parts = std::mem::take(request.uri_mut()).into_parts();
-        parts.scheme = Some(Scheme::HTTP);
+        parts.scheme = Some(if tls { Scheme::HTTPS } else { Scheme::HTTP });
         parts.authority = Some(Authority::try_from(host.as_bytes()).ok()?);
         *request.uri_mut() = Uri::from_parts(parts).ok()?;
         *request.version_mut() = Version::HTTP_2;

@@ -1,21 +1,24 @@
 //! Handling one request: the route's rules, then a backend.
 
 mod admit;
+mod auth;
+pub(crate) mod compress;
 mod download;
 mod exchange;
 mod forward;
 pub(crate) mod forwarded;
 mod headers;
+mod redirect;
 mod upload;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use admit::{Admission, admit};
+use admit::{Admission, Admitted, admit};
 use bytes::Bytes;
 use download::{Download, ResponseBody, Source};
 pub(crate) use exchange::Exchange;
-use http::header::{AUTHORIZATION, CONNECTION};
+use http::header::{AUTHORIZATION, CONNECTION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 pub(crate) use upload::Upload;
@@ -41,6 +44,15 @@ pub(crate) async fn handle(
     let (mut head, reply) = response.into_parts();
     exchange.record_response(head.status);
 
+    // This includes the proxy's own responses, which are the first that many clients get.
+    let response_options = exchange.response_options.take();
+    if let Some(it) = &response_options {
+        it.options.response_headers.apply(&mut head.headers);
+        if let Some(hsts) = it.options.hsts.clone().filter(|_| it.https) {
+            head.headers.insert(STRICT_TRANSPORT_SECURITY, hsts);
+        }
+    }
+
     // The backend's version says nothing about the client's connection.
     head.version = Version::HTTP_11;
     if version != Version::HTTP_2
@@ -53,7 +65,16 @@ pub(crate) async fn handle(
     }
     let body = match reply {
         Reply::Generated(text) => ResponseBody::new(Source::Text(text), exchange),
-        Reply::Backend(download) => ResponseBody::new(Source::Backend(download), exchange),
+        Reply::Backend(download) => {
+            let source = match response_options.filter(|it| it.options.compress) {
+                Some(it) => {
+                    let slots = &exchange.client.shared.compressions;
+                    compress::compress(&mut head, download, it.accepts_gzip, slots)
+                }
+                None => Source::Backend(download),
+            };
+            ResponseBody::new(source, exchange)
+        }
         Reply::Upgrade(backend) => {
             if let Some(slot) = tunnel {
                 *slot.lock() = Some((backend, exchange));
@@ -70,14 +91,29 @@ async fn respond(
 ) -> Result<Response<Reply>, Refusal> {
     let client = Arc::clone(&exchange.client);
     let (mut head, body) = request.into_parts();
-    let (route, requirements) = match admit(exchange, &client, &mut head, &body)? {
+    let Admitted {
+        route,
+        requirements,
+        resource,
+    } = match admit(exchange, &client, &mut head, &body)? {
         Admission::Respond(response) => return Ok(response.map(Reply::Generated)),
-        Admission::Forward(route, requirements) => (route, requirements),
+        Admission::Forward(admitted) => admitted,
     };
     if let Some(passwords) = &route.passwords {
         let header = head.headers.get(AUTHORIZATION);
         // Boxed, like the other uncommon steps, to keep every connection's future small.
         Box::pin(client.shared.verifier.verify(passwords, header)).await?;
+    }
+    if let Some(options) = &route.options {
+        if let Some(auth) = &options.auth {
+            let resource = *resource.ok_or(Refusal::AUTH_UNAVAILABLE)?;
+            let denial = auth::denial(&client.shared, exchange, auth, resource, &mut head);
+            if let Some(response) = Box::pin(denial).await? {
+                return Ok(response);
+            }
+        }
+        // After authentication, so that a route can hide the credentials from its backends.
+        options.request_headers.apply(&mut head.headers);
     }
     let request = Request::from_parts(head, Upload::new(body, route.max_body_bytes)?);
     forward::forward(&client.shared, exchange, route, request, requirements).await

@@ -3,20 +3,20 @@
 //! Ages are counted in ticks of the sweep, so that recording progress reads no clock.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::task::Context;
 
 use futures::task::AtomicWaker;
 use http::HeaderValue;
 
-use super::head_scan::{Framing, HeadScan};
 use crate::proxy::Shared;
 
 pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) peer: IpAddr,
-    pub(crate) peer_text: HeaderValue,
+    peer: Peer,
+    /// The client that the peer has named with the PROXY protocol.
+    source: OnceLock<Peer>,
     pub(crate) tls: bool,
     /// Requests in progress.
     active: AtomicU32,
@@ -27,12 +27,24 @@ pub(crate) struct Client {
     /// One more than the ticks for which a request's head has been incomplete, or zero.
     head_age: AtomicU32,
     has_sent_request: AtomicBool,
-    /// Whether the bytes that arrive are a body's.
-    in_body: AtomicBool,
-    ambiguous_length: AtomicBool,
     stopping: AtomicBool,
     closing: AtomicBool,
     task: AtomicWaker,
+}
+
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
+    pub(crate) text: HeaderValue,
+}
+
+impl Peer {
+    fn new(address: IpAddr) -> Self {
+        let text = address.to_string().try_into();
+        Self {
+            address,
+            text: text.unwrap_or(HeaderValue::from_static("unknown")),
+        }
+    }
 }
 
 pub(super) enum TickAction {
@@ -44,23 +56,29 @@ pub(super) enum TickAction {
 
 impl Client {
     pub(super) fn new(shared: &Arc<Shared>, peer: IpAddr, tls: bool) -> Self {
-        let peer_text = peer.to_string().try_into();
         Self {
             shared: Arc::clone(shared),
-            peer,
-            peer_text: peer_text.unwrap_or(HeaderValue::from_static("unknown")),
+            peer: Peer::new(peer),
+            source: OnceLock::new(),
             tls,
             active: AtomicU32::new(0),
             sending: AtomicU32::new(0),
             inactivity: AtomicU32::new(0),
             head_age: AtomicU32::new(1),
             has_sent_request: AtomicBool::new(false),
-            in_body: AtomicBool::new(false),
-            ambiguous_length: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             task: AtomicWaker::new(),
         }
+    }
+
+    /// The other end of the connection, as if no TCP load balancer were in between.
+    pub(crate) fn peer(&self) -> &Peer {
+        self.source.get().unwrap_or(&self.peer)
+    }
+
+    pub(super) fn set_source(&self, address: IpAddr) {
+        self.source.get_or_init(|| Peer::new(address));
     }
 
     pub(crate) fn request_began(&self) {
@@ -71,7 +89,6 @@ impl Client {
 
     pub(crate) fn request_ended(&self) {
         self.made_progress();
-        self.in_body.store(false, Relaxed);
         self.active.fetch_sub(1, Relaxed);
     }
 
@@ -95,25 +112,6 @@ impl Client {
 
     pub(super) fn is_within_head(&self) -> bool {
         self.head_age.load(Relaxed) > 0
-    }
-
-    /// Notes bytes that arrived on an HTTP/1 connection.
-    pub(super) fn received(&self, bytes: &[u8], scan: &mut HeadScan) {
-        if self.active.load(Relaxed) == 0 && !self.is_within_head() {
-            self.expect_head(true);
-        }
-        if !self.in_body.load(Relaxed)
-            && let Some(framing) = scan.feed(bytes)
-        {
-            self.in_body.store(true, Relaxed);
-            let is_ambiguous = framing == Framing::Ambiguous;
-            self.ambiguous_length.store(is_ambiguous, Relaxed);
-        }
-    }
-
-    /// Whether the last head with a body had both `Content-Length` and `Transfer-Encoding`.
-    pub(crate) fn sent_ambiguous_length(&self) -> bool {
-        self.ambiguous_length.load(Relaxed)
     }
 
     pub(super) fn has_sent_request(&self) -> bool {

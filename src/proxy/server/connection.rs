@@ -13,24 +13,44 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use super::Client;
-use super::head_scan::HeadScan;
 use super::stream::{ClientStream, Socket};
 use super::tunnel::TunnelSlot;
+use super::{Client, proxy_protocol};
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, MAX_BUFFER_BYTES, MAX_ERROR_RESETS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_PENDING_RESETS, MAX_STREAMS, STREAM_WINDOW_BYTES,
 };
+use crate::repair::Repair;
 use crate::request::{Exchange, handle};
 
-pub(super) async fn serve_plain(socket: TcpStream, client: Arc<Client>) {
+/// `is_balancer` tells whether the peer may use the PROXY protocol.
+pub(super) async fn serve_plain(mut socket: TcpStream, client: Arc<Client>, is_balancer: bool) {
+    let mut first = Vec::new();
+    if is_balancer {
+        match Box::pin(proxy_protocol::accept(&mut socket, &client)).await {
+            Some(read) => first = read,
+            None => return,
+        }
+    }
     let mut stream = ClientStream::new(socket, &client);
-    if let Some(is_http2) = stream.begins_with_preface().await {
+    if let Some(is_http2) = stream.begins_with_preface(first).await {
         serve(&mut stream, &client, is_http2).await;
     }
 }
 
-pub(super) async fn serve_tls(socket: TcpStream, config: Arc<ServerConfig>, client: Arc<Client>) {
+pub(super) async fn serve_tls(
+    mut socket: TcpStream,
+    config: Arc<ServerConfig>,
+    client: Arc<Client>,
+    is_balancer: bool,
+) {
+    if is_balancer {
+        // A TLS handshake differs from a header in its first byte, so none of it can have been read.
+        let read = Box::pin(proxy_protocol::accept(&mut socket, &client)).await;
+        if read.is_none_or(|read| !read.is_empty()) {
+            return;
+        }
+    }
     let handshake = TlsAcceptor::from(config).accept(socket);
     let limit = client.shared.limits.handshake_timeout;
     let Ok(Ok(socket)) = Box::pin(timeout(limit, handshake)).await else {
@@ -51,7 +71,8 @@ async fn serve<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<Client>
 }
 
 async fn serve_http1<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<Client>) {
-    stream.scan = Some(HeadScan::default());
+    stream.repair = Some(Repair::http1());
+    stream.is_http1 = true;
     let slot = TunnelSlot::default();
     let service = service_fn(|request| handle(Exchange::begin(client), request, Some(&slot)));
     let mut connection = http1::Builder::new()
@@ -77,9 +98,7 @@ async fn serve_http1<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<C
     let unread = connection.into_parts().read_buf;
     let upgraded = slot.lock().take();
     if let (Ok(()), Some((tunnel, _exchange))) = (result, upgraded) {
-        stream.scan = None;
-        stream.unread = [&unread[..], &stream.unread[..]].concat().into();
-        drop(unread);
+        stream.begin_tunnel(unread);
         Box::pin(tunnel.run(stream)).await;
     }
 }
@@ -87,6 +106,7 @@ async fn serve_http1<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<C
 async fn serve_http2<T: Socket>(stream: &mut ClientStream<'_, T>, client: &Arc<Client>) {
     // Clients such as gRPC's connect before they have a request. The idle timeout covers them.
     client.expect_head(false);
+    stream.repair = Some(Repair::http2());
     let service = service_fn(|request| handle(Exchange::begin(client), request, None));
     let mut connection = http2::Builder::new(TokioExecutor::new())
         .max_header_list_size(MAX_HEADER_BYTES as u32)

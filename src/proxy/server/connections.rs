@@ -27,7 +27,7 @@ pub(super) struct Connections<'a> {
 struct OpenConnection {
     client: Arc<Client>,
     task: AbortHandle,
-    /// `None` for a trusted proxy, whose connections stand for many clients.
+    /// `None` for a trusted proxy or a load balancer, whose connections stand for many clients.
     source: Option<Arc<()>>,
 }
 
@@ -37,7 +37,7 @@ fn share(source: Option<&Arc<()>>) -> usize {
 }
 
 /// One IPv6 client usually has a whole /64.
-fn source_of(peer: IpAddr) -> IpAddr {
+pub(crate) fn source_of(peer: IpAddr) -> IpAddr {
     match peer {
         IpAddr::V4(_) => peer,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -60,7 +60,9 @@ impl<'a> Connections<'a> {
     }
 
     pub(super) fn add(&mut self, socket: TcpStream, peer: IpAddr) {
-        let is_trusted = self.shared.table.load().trusted_proxies.contains(peer);
+        let table = self.shared.table.load();
+        let is_balancer = table.proxy_protocol_from.contains(peer);
+        let is_trusted = is_balancer || table.trusted_proxies.contains(peer);
         let source = (!is_trusted).then(|| {
             let source = self.sources.entry(source_of(peer)).or_default();
             Arc::clone(source)
@@ -77,12 +79,14 @@ impl<'a> Connections<'a> {
         let client = Arc::new(Client::new(self.shared, peer, self.tls.is_some()));
         let served = Arc::clone(&client);
         let task = match &self.tls {
-            None => self.tasks.spawn(connection::serve_plain(socket, served)),
+            None => self
+                .tasks
+                .spawn(connection::serve_plain(socket, served, is_balancer)),
             Some(tls) => {
                 let local = || Some(socket.local_addr().ok()?.ip().to_canonical());
                 let config = tls.for_connection(local);
                 self.tasks
-                    .spawn(connection::serve_tls(socket, config, served))
+                    .spawn(connection::serve_tls(socket, config, served, is_balancer))
             }
         };
         let open = OpenConnection {

@@ -3,7 +3,7 @@
 mod client;
 mod connection;
 mod connections;
-pub(crate) mod head_scan;
+pub(crate) mod proxy_protocol;
 mod stream;
 pub(crate) mod tunnel;
 
@@ -13,6 +13,8 @@ use std::time::Duration;
 
 pub(crate) use client::Client;
 use connections::Connections;
+pub(crate) use connections::source_of;
+pub(crate) use stream::Socket;
 use tokio::net::TcpListener;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;

@@ -1,4 +1,4 @@
-//! A client's socket, which reports its activity to the connection's state.
+//! A client's socket, which reports its activity to the connection's state, and repairs what it reads.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,15 +9,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
 use super::Client;
-use super::head_scan::HeadScan;
 use crate::limits::LINGER_TIMEOUT;
+use crate::repair::Repair;
 
 /// How a client with prior knowledge of HTTP/2 begins (RFC 9113, section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 /// Enough for most requests, so that looking for the preface costs no extra read.
 const FIRST_READ_BYTES: usize = 2048;
 
-pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
@@ -25,9 +25,12 @@ pub(super) struct ClientStream<'a, T> {
     socket: T,
     client: &'a Client,
     /// Bytes that were read ahead, and are delivered first.
-    pub(super) unread: Bytes,
-    /// `Some` while the connection carries HTTP/1.
-    pub(super) scan: Option<HeadScan>,
+    unread: Bytes,
+    /// `Some` while the connection carries HTTP.
+    pub(super) repair: Option<Repair>,
+    /// The output of `repair` that has not been delivered.
+    repaired: Bytes,
+    pub(super) is_http1: bool,
 }
 
 impl<'a, T: Socket> ClientStream<'a, T> {
@@ -36,19 +39,33 @@ impl<'a, T: Socket> ClientStream<'a, T> {
             socket,
             client,
             unread: Bytes::new(),
-            scan: None,
+            repair: None,
+            repaired: Bytes::new(),
+            is_http1: false,
         }
     }
 
-    /// `None` if the client leaves before that is clear.
-    pub(super) async fn begins_with_preface(&mut self) -> Option<bool> {
-        let mut first = Vec::with_capacity(FIRST_READ_BYTES);
+    /// `first` has the bytes that were read already. `None` if the client leaves before it is clear.
+    pub(super) async fn begins_with_preface(&mut self, mut first: Vec<u8>) -> Option<bool> {
+        first.reserve(FIRST_READ_BYTES);
         while first.len() < PREFACE.len() && PREFACE.starts_with(&first) {
             let read = self.socket.read_buf(&mut first).await;
             read.ok().filter(|&bytes| bytes > 0)?;
         }
         self.unread = first.into();
         Some(self.unread.starts_with(PREFACE))
+    }
+
+    /// Stops interpreting the input. `unparsed` is what hyper has read beyond the last request.
+    pub(super) fn begin_tunnel(&mut self, unparsed: Bytes) {
+        let repaired = std::mem::take(&mut self.repaired);
+        let held = self
+            .repair
+            .take()
+            .map(Repair::into_rest)
+            .unwrap_or_default();
+        let parts: [&[u8]; 4] = [&unparsed, &repaired, &held, &self.unread];
+        self.unread = parts.concat().into();
     }
 
     /// Closes the sending side, and discards input until the client closes too.
@@ -76,19 +93,49 @@ impl<T: Socket> AsyncRead for ClientStream<'_, T> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = buf.filled().len();
-        if this.unread.is_empty() {
-            ready!(Pin::new(&mut this.socket).poll_read(cx, buf))?;
-        } else if this.unread.len() <= buf.remaining() {
-            buf.put_slice(&std::mem::take(&mut this.unread));
-        } else {
-            let remaining = buf.remaining();
-            buf.put_slice(&this.unread[..remaining]);
-            this.unread.advance(remaining);
-        }
-        if let Some(scan) = &mut this.scan {
-            this.client.received(&buf.filled()[before..], scan);
+        loop {
+            if this.repaired.is_empty()
+                && let Some(output) = this.repair.as_mut().and_then(Repair::next_output)
+            {
+                this.repaired = output;
+            }
+            if !this.repaired.is_empty() {
+                deliver(&mut this.repaired, buf);
+                break;
+            }
+            if this.unread.is_empty() {
+                ready!(Pin::new(&mut this.socket).poll_read(cx, buf))?;
+            } else {
+                deliver(&mut this.unread, buf);
+            }
+            let read = &buf.filled()[before..];
+            let Some(repair) = this.repair.as_mut().filter(|_| !read.is_empty()) else {
+                break;
+            };
+            if this.is_http1 && this.client.idle_ticks().is_some() {
+                repair.note_idle();
+                if !this.client.is_within_head() {
+                    this.client.expect_head(true);
+                }
+            }
+            let passed = repair.feed(read);
+            buf.set_filled(before + passed);
+            if passed > 0 {
+                break;
+            }
         }
         Poll::Ready(Ok(()))
+    }
+}
+
+fn deliver(bytes: &mut Bytes, buf: &mut ReadBuf<'_>) {
+    let space = buf.remaining();
+    if bytes.len() <= space {
+        // Taking them releases their buffer.
+        buf.put_slice(&std::mem::take(bytes));
+    } else {
+        buf.put_slice(&bytes[..space]);
+        bytes.advance(space);
     }
 }
 

@@ -8,17 +8,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use super::stream::Socket;
+use crate::backend::BackendSocket;
 use crate::request::Exchange;
 
 /// Where a request leaves its tunnel, for the connection to run once it has sent the 101 response.
 pub(crate) type TunnelSlot = Mutex<Option<(Box<Tunnel>, Exchange)>>;
 
 pub(crate) struct Tunnel {
-    pub(crate) backend: TcpStream,
+    pub(crate) backend: BackendSocket,
     /// What the backend sent right after its response.
     pub(crate) received: Bytes,
     pub(crate) idle_timeout: Option<Duration>,

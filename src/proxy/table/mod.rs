@@ -4,6 +4,7 @@ mod affinity;
 mod balance;
 mod build;
 mod networks;
+mod options;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +14,9 @@ pub(crate) use affinity::Affinity;
 pub(crate) use balance::Choice;
 use balance::RoundRobin;
 pub(crate) use networks::Networks;
+pub(crate) use options::{ForwardAuth, Options, Redirect, remove_all_spellings};
 
-use crate::backend::Endpoint;
+use crate::backend::{Connector, Endpoint};
 use crate::host::ByHost;
 use crate::passwords::Passwords;
 use crate::path::{Path, Prefix};
@@ -31,6 +33,7 @@ pub(crate) struct Table {
     pub(crate) address_identities: Vec<Identity>,
     pub(crate) challenges: BTreeMap<String, String>,
     pub(crate) trusted_proxies: Networks,
+    pub(crate) proxy_protocol_from: Networks,
     pub(crate) https_port: u16,
     pub(crate) access_log: bool,
 }
@@ -53,6 +56,20 @@ pub(crate) struct Route {
     pub(crate) tls: bool,
     /// False while the host has no certificate.
     pub(crate) redirect: bool,
+    /// `None` if the route has none of them, so that its requests skip them all at once.
+    pub(crate) options: Option<Arc<Options>>,
+    /// Whether it leads to the authentication service of the route with this host and path.
+    is_for_auth: bool,
+}
+
+impl Route {
+    pub(crate) fn auth(&self) -> Option<&ForwardAuth> {
+        self.options.as_ref()?.auth.as_ref()
+    }
+
+    fn is_protected(&self) -> bool {
+        self.passwords.is_some() || self.allow.is_some() || self.auth().is_some()
+    }
 }
 
 pub(crate) struct Target {
@@ -62,6 +79,7 @@ pub(crate) struct Target {
     /// Zero if the target has no backend and does not wake.
     weight: u32,
     pub(crate) h2c: bool,
+    pub(crate) tls: Option<Arc<Connector>>,
     backends: Vec<Backend>,
     round_robin: RoundRobin,
     pub(crate) counters: Arc<TargetCounters>,
@@ -90,8 +108,7 @@ impl Table {
                 };
             }
             // A later route may lead to the same application, without this one's protection.
-            let is_protected = route.passwords.is_some() || route.allow.is_some();
-            if is_protected && path.may_be_under(&route.prefix) {
+            if route.is_protected() && path.may_be_under(&route.prefix) {
                 return Err(Refusal::AMBIGUOUS_PATH);
             }
         }
@@ -99,14 +116,25 @@ impl Table {
     }
 
     /// The route that is configured with exactly this host and path.
-    pub(crate) fn route(&self, host: &str, prefix: &Prefix) -> Option<&Arc<Route>> {
+    fn route(&self, host: &str, prefix: &Prefix) -> Option<&Arc<Route>> {
         let routes = self.routes.get(host)?;
         routes.iter().find(|route| route.prefix == *prefix)
     }
 
+    /// This table's version of a route from an earlier table.
+    pub(crate) fn current(&self, earlier: &Route) -> Option<&Arc<Route>> {
+        let route = self.route(&earlier.host, &earlier.prefix)?;
+        if earlier.is_for_auth {
+            Some(&route.auth()?.route)
+        } else {
+            Some(route)
+        }
+    }
+
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
         let routes = self.routes.values().flatten();
-        let targets = routes.flat_map(|route| &route.targets);
+        let auth_routes = routes.clone().filter_map(|it| Some(&it.auth()?.route));
+        let targets = routes.chain(auth_routes).flat_map(|route| &route.targets);
         let backends = targets.flat_map(|target| &target.backends);
         backends.map(|backend| &backend.endpoint)
     }

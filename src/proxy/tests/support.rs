@@ -170,25 +170,30 @@ pub(super) async fn echo(name: &'static str) -> SocketAddr {
     tokio::spawn(async move {
         while let Ok((socket, peer)) = listener.accept().await {
             socket.set_nodelay(true).unwrap();
-            let service = service_fn(move |request: Request<Incoming>| async move {
-                let mut response = Response::builder()
-                    .header("backend", name)
-                    .header("peer", peer.to_string())
-                    .header("target", request.uri().to_string())
-                    .header("version", format!("{:?}", request.version()));
-                for (name, value) in request.headers() {
-                    response = response.header(format!("got-{name}"), value);
-                }
-                Ok::<_, Infallible>(response.body(request.into_body()).unwrap())
-            });
-            tokio::spawn(async move {
-                let builder = auto::Builder::new(TokioExecutor::new());
-                let served = builder.serve_connection(TokioIo::new(socket), service);
-                served.await.ok();
-            });
+            tokio::spawn(serve_echo(name, socket, peer));
         }
     });
     address
+}
+
+pub(super) async fn serve_echo<T>(name: &'static str, socket: T, peer: SocketAddr)
+where
+    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        let mut response = Response::builder()
+            .header("backend", name)
+            .header("peer", peer.to_string())
+            .header("target", request.uri().to_string())
+            .header("version", format!("{:?}", request.version()));
+        for (name, value) in request.headers() {
+            response = response.header(format!("got-{name}"), value);
+        }
+        Ok::<_, Infallible>(response.body(request.into_body()).unwrap())
+    });
+    let builder = auto::Builder::new(TokioExecutor::new());
+    let served = builder.serve_connection(TokioIo::new(socket), service);
+    served.await.ok();
 }
 
 #[derive(Debug)]
@@ -235,18 +240,24 @@ impl RawConnection {
 
 impl<T: AsyncRead + AsyncWrite + Unpin> RawConnection<T> {
     pub(super) async fn send(&mut self, text: &str) {
-        with_timeout(self.0.write_all(text.as_bytes()))
-            .await
-            .unwrap();
+        self.send_bytes(text.as_bytes()).await;
+    }
+
+    pub(super) async fn send_bytes(&mut self, bytes: &[u8]) {
+        with_timeout(self.0.write_all(bytes)).await.unwrap();
     }
 
     pub(super) async fn read_through(&mut self, end: &str) -> String {
+        String::from_utf8_lossy(&self.read_bytes_through(end).await).into_owned()
+    }
+
+    pub(super) async fn read_bytes_through(&mut self, end: &str) -> Vec<u8> {
         let mut bytes = Vec::new();
         while !bytes.ends_with(end.as_bytes()) {
             let byte = with_timeout(self.0.read_u8()).await;
             bytes.push(byte.unwrap_or_else(|_| panic!("closed after {}", bytes.escape_ascii())));
         }
-        String::from_utf8_lossy(&bytes).into_owned()
+        bytes
     }
 
     /// What arrives until the other end closes or resets the connection.
@@ -328,6 +339,10 @@ static AUTHORITIES: LazyLock<(Authority, Authority)> = LazyLock::new(|| {
     let intermediate = CertifiedIssuer::signed_by(params("intermediate"), key(), &root).unwrap();
     (root, intermediate)
 });
+
+pub(super) fn root_pem() -> String {
+    AUTHORITIES.0.pem()
+}
 
 /// The intermediate's certificate, the key, and the host's certificate.
 pub(super) fn pem_blocks(host: &str) -> [String; 3] {

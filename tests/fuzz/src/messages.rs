@@ -97,6 +97,14 @@ pub(crate) const TARGETS: &[Target] = &[
         swarmr_net::fuzzing::data_plane_answer,
         || without_lengths(&["answer-"]),
     ),
+    target("build-request", fuzzing::build_request, || {
+        texts(&[
+            r#"{"Name":"hub:5000/web:2","Platform":"linux/arm/v7","Args":{"A":"1"},"Secrets":{"a":"Yg=="}}"#,
+        ])
+    }),
+    target("build-progress", fuzzing::build_progress, || {
+        texts(&["\n\x0e\n\x01a\x1a\x01b*\x02\x08\x012\x02\x08\x03\x1a\x07\n\x01a\"\x02c\n"])
+    }),
     target("request-line", fuzzing::request_line, || {
         texts(&["/v1.41/services/web%2F1?all=1&filters=%7B%22name%22%3A%5B%22a+b%22%5D%7D"])
     }),
@@ -121,14 +129,35 @@ pub(crate) const TARGETS: &[Target] = &[
             "Shop.Example.test.:8080",
             "[::1]:80",
             "Basic YW5uOm9uZQ==",
+            "br, gzip;q=0.5, *;q=0",
             "192.0.2.1, 10.0.0.2:80",
             "for=\"[::1]:80\";proto=https, for=10.0.0.2",
             "b=1; a=0123456789abcdef0123456789abcdef",
         ])
     }),
     target("route-head", swarmr_proxy::fuzzing::head, || {
-        texts(&["POST / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n"])
+        texts(&[
+            "POST / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n1;a\r\nb\r\n0\r\nA: b\r\n\r\n",
+            "PUT  /?\" HTTP/1.2\r\nA[]: b\r\nB: \x01\r\nContent-Length: 1\r\n\r\naGET / HTTP/1.1\nUpgrade: a\n\n",
+        ])
     }),
+    target("route-frames", swarmr_proxy::fuzzing::frames, || {
+        vec![
+            b"\0\0\0\x04\0\0\0\0\0\0\0\x07\x01\x05\0\0\0\x01\x82\x44\x84\x63\xfc\xfe\x7f\0\0\x01\x01\x05\0\0\0\x03\xbe".to_vec(),
+            b"\0\0\x0a\x01\x28\0\0\0\x01\x01\0\0\0\0\x10\x04\x02/\0\0\0\x01\x09\x04\0\0\0\x01<".to_vec(),
+        ]
+    }),
+    target(
+        "route-proxy-header",
+        swarmr_proxy::fuzzing::proxy_header,
+        || {
+            vec![
+                b"PROXY TCP4 192.0.2.1 192.0.2.2 40000 80\r\nGET".to_vec(),
+                b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x01\xc0\0\x02\x02\x01\x01\0\x50"
+                    .to_vec(),
+            ]
+        },
+    ),
     target("route-passwords", swarmr_proxy::fuzzing::passwords, || {
         texts(&[&format!("# users\nann:$2y$05${}\n", "a".repeat(53))])
     }),

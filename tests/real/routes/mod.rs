@@ -1,7 +1,9 @@
 //! HTTP routes on real hosts, seen by curl from outside the cluster.
 
-mod acme;
+pub(super) mod acme;
+mod dns;
 mod examples;
+mod options;
 mod rollouts;
 mod run;
 

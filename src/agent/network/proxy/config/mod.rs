@@ -1,18 +1,19 @@
 //! Computes the proxy's configuration from an assignment. Pure.
 
+mod options;
 mod outside;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use self::options::{Secrets, backend_tls, options, text};
 use self::outside::OutsideBackends;
 pub(super) use self::outside::names_to_resolve;
 use super::external_names::Addresses;
 use swarmr_proxy::{Backend, Certificate, Config, Route, Target};
-use swarmr_spec::routing::{BackendProtocol, HttpRoute};
-use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{Nanos, NetworkId, NodeId};
+use swarmr_spec::routing::BackendProtocol;
+use swarmr_spec::{NetworkId, NodeId};
 use swarmr_state::assignment::{AssignedRoute, Assignment, RouteBackend};
 
 use crate::network::backend_selection;
@@ -29,13 +30,9 @@ pub(super) fn proxy_config(
     let routing = &assignment.routing;
     let settings = routing.settings.as_ref()?;
     let services = backend_selection::services(assignment);
-    let secrets = Secrets {
-        passwords: BTreeMap::from_iter(routing.passwords.iter().map(|(name, it)| (&**name, it))),
-        certified: routing.certificates.iter().map(|it| &*it.host).collect(),
-    };
+    let secrets = Secrets::new(assignment);
     let outside = OutsideBackends::new(assignment, exclusions, resolved);
-    let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
-    for assigned in &routing.routes {
+    let target_of = |assigned: &AssignedRoute| {
         let service = services.get(&(assigned.network, assigned.service));
         let preferred = service
             .filter(|it| it.prefer_local)
@@ -45,8 +42,7 @@ pub(super) fn proxy_config(
         } else {
             Vec::new()
         };
-        let options = options(&assigned.route, &secrets);
-        let mut target = target(assigned, &backends);
+        let mut target = target(assigned, &backends, &secrets);
         if installed.contains(&assigned.network) {
             let backends = outside.of(assigned).into_iter().map(SocketAddr::from);
             target.backends.extend(backends.map(|address| Backend {
@@ -55,6 +51,13 @@ pub(super) fn proxy_config(
                 weight: 1,
             }));
         }
+        target
+    };
+    let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
+    for assigned in &routing.routes {
+        let auth = assignment.auth_route(assigned).map(|it| target_of(&it));
+        let options = options(&assigned.route, auth, &secrets);
+        let target = target_of(assigned);
         let is_weighted = assigned.route.weight.is_some();
         match groups.entry((options.host.clone(), assigned.route.pattern())) {
             Entry::Vacant(entry) => {
@@ -86,6 +89,7 @@ pub(super) fn proxy_config(
         http_port: settings.http_port(),
         https_port: settings.https_port(),
         trusted_proxies: settings.trusted_proxies.clone(),
+        proxy_protocol_from: settings.proxy_protocol_from.clone(),
         access_log: settings.access_log,
         routes: routes.collect(),
         certificates: certificates.collect(),
@@ -101,38 +105,7 @@ struct Group {
     targets: Vec<Target>,
 }
 
-struct Secrets<'a> {
-    passwords: BTreeMap<&'a str, &'a SecretPayload>,
-    /// The hosts that have a certificate.
-    certified: BTreeSet<&'a str>,
-}
-
-fn options(route: &HttpRoute, secrets: &Secrets<'_>) -> Route {
-    let host = route.host();
-    // A missing secret gives an empty list of users, which admits nobody.
-    let passwords = |name: &str| secrets.passwords.get(name).map(|it| text(it));
-    // By default, clients are not sent to HTTPS before it works.
-    let may_redirect = route.redirect == Some(true) || secrets.certified.contains(&*host);
-    let mut allow = route.allow.clone();
-    allow.sort();
-    Route {
-        path: route.path().to_owned(),
-        exact: route.exact,
-        targets: Vec::new(),
-        sticky: route.sticky,
-        strip_prefix: route.strip_prefix,
-        passwords: (route.basic_auth.as_deref()).map(|name| passwords(name).unwrap_or_default()),
-        allow,
-        timeout: route.timeout().map(Nanos::to_std),
-        idle_timeout: route.idle_timeout().map(Nanos::to_std),
-        max_body_bytes: route.max_body_bytes,
-        tls: route.certificate_source().is_some(),
-        redirect: route.redirects() && may_redirect,
-        host,
-    }
-}
-
-fn target(assigned: &AssignedRoute, backends: &[&RouteBackend]) -> Target {
+fn target(assigned: &AssignedRoute, backends: &[&RouteBackend], secrets: &Secrets<'_>) -> Target {
     let route = &assigned.route;
     let backends = backends.iter().map(|backend| Backend {
         task: backend.task.to_string(),
@@ -143,6 +116,7 @@ fn target(assigned: &AssignedRoute, backends: &[&RouteBackend]) -> Target {
         service: assigned.service.to_string(),
         weight: route.weight.unwrap_or(1),
         h2c: route.protocol == BackendProtocol::H2c,
+        tls: backend_tls(route, secrets),
         wakes: assigned.wakes,
         backends: backends.collect(),
     }
@@ -173,10 +147,6 @@ fn prefer(backends: &mut Vec<&RouteBackend>, is_preferred: impl Fn(NodeId) -> bo
     {
         backends.retain(|it| is_preferred(it.node));
     }
-}
-
-fn text(payload: &SecretPayload) -> String {
-    String::from_utf8_lossy(payload.expose()).into_owned()
 }
 
 #[cfg(test)]

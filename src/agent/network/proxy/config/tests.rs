@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarmr_spec::routing::Routing;
+use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{ServiceId, TaskId};
 use swarmr_state::assignment::{AssignedCertificate, AssignedSelector};
 use swarmr_state::objects::selector::route_id;
@@ -116,6 +117,67 @@ fn missing_password_secret_denies_all_requests() {
         routes(&assignment)[0].passwords.as_deref(),
         Some("ann:hash")
     );
+}
+
+#[test]
+fn further_options_reach_the_proxy() {
+    let mut assignment = routed(&[
+        "a.test=80,request-header=A:1,remove-response-header=Server,hsts=1h,compress,rate-limit=5/m",
+        "b.test,redirect-to=https://a.test:8443/new,redirect-status=302",
+    ]);
+    let settings = assignment.routing.settings.as_mut().unwrap();
+    settings.proxy_protocol_from = vec!["192.0.2.0/24".to_owned()];
+    let config = config_excluding(&assignment, &Exclusions::default());
+    assert_eq!(config.proxy_protocol_from, ["192.0.2.0/24"]);
+    let options = &config.routes[0].options;
+    assert_eq!(options.request_headers.set["A"], "1");
+    assert_eq!(options.response_headers.remove, ["Server"]);
+    assert_eq!(options.hsts.as_deref(), Some("max-age=3600"));
+    assert!(options.compress);
+    let limit = options.rate_limit.unwrap();
+    assert_eq!(
+        (limit.requests, limit.period.as_secs(), limit.burst),
+        (5, 60, 5)
+    );
+    let expected = swarmr_proxy::config::Redirect {
+        status: 302,
+        scheme: Some("https".to_owned()),
+        authority: Some("a.test:8443".to_owned()),
+        path: "/new".to_owned(),
+        drop_path: false,
+    };
+    assert_eq!(config.routes[1].options.redirect_to, Some(expected));
+}
+
+#[test]
+fn a_route_without_further_options_has_none_in_the_proxy() {
+    let route = &routes(&routed(&["shop.test=80"]))[0];
+    assert_eq!(route.options, Default::default());
+    assert_eq!(route.targets[0].tls, None);
+}
+
+#[test]
+fn a_missing_authentication_service_leaves_the_route_protected() {
+    let backends = |service: &str| {
+        let assignment = routed(&[&format!("shop.test=80,forward-auth={service}:9091/verify")]);
+        let auth = routes(&assignment).remove(0).options.forward_auth.unwrap();
+        assert_eq!(auth.path, "/verify");
+        Vec::from_iter(auth.target.backends.iter().map(|it| it.address.to_string()))
+    };
+    let existing = assignment().networks[0].services[0].name.clone();
+    assert_eq!(backends(&existing), ["10.0.1.21:9091", "10.0.1.22:9091"]);
+    assert_eq!(backends("missing"), [""; 0]);
+}
+
+#[test]
+fn a_missing_backend_ca_does_not_turn_verification_off() {
+    let mut assignment = routed(&["shop.test=443,backend-tls=ca:roots"]);
+    let tls = |it: &Assignment| routes(it)[0].targets[0].tls.clone().unwrap();
+    let missing = tls(&assignment);
+    assert_eq!((&*missing.roots, missing.insecure), ("", false));
+    assert_eq!(missing.server_name.as_deref(), Some("shop.test"));
+    assignment.routing.passwords = vec![("roots".to_owned(), SecretPayload::new("pem"))];
+    assert_eq!(tls(&assignment).roots, "pem");
 }
 
 #[test]
