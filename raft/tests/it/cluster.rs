@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::{Cluster, RELAXED_TIMING, WAIT_LIMIT, encode, member, was_refused};
+use crate::support::{
+    Cluster, RELAXED_TIMING, STABLE_TIMING, WAIT_LIMIT, encode, member, was_refused,
+};
 use bytes::Bytes;
 use raft::{
     InitializeError, MAX_PROPOSAL_BYTES, ProposeError, Raft, ReadError, Role, StartError, Status,
@@ -54,7 +56,7 @@ async fn a_directory_that_is_in_use_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_agree_and_followers_report_the_leader() {
-    let cluster = Cluster::of(3, RELAXED_TIMING).await;
+    let cluster = Cluster::of(3, STABLE_TIMING).await;
     for key in 0..50 {
         cluster.set(key, key * 2).await;
     }
@@ -79,7 +81,7 @@ async fn three_members_agree_and_followers_report_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_what_the_leader_acknowledged() {
-    let cluster = Cluster::of(3, RELAXED_TIMING).await;
+    let cluster = Cluster::of(3, STABLE_TIMING).await;
     let follower = cluster.followers()[0];
     for value in 1..100 {
         cluster.set(5, value).await;
@@ -205,7 +207,7 @@ async fn cluster_converges_despite_loss_and_delay() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_proposals_share_flushes() {
-    let cluster = Cluster::of(3, RELAXED_TIMING).await;
+    let cluster = Cluster::of(3, STABLE_TIMING).await;
     let leader = cluster.leader().await;
     let raft = cluster.nodes[&leader].raft.clone();
     let before = raft.log_stats();

@@ -19,6 +19,8 @@ const WAIT_LIMIT: Duration = Duration::from_secs(20);
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Size of each packet's IP and UDP headers.
 const IP_AND_UDP: u64 = 28;
+/// Number of handshakes whose size is measured.
+const SIZE_SAMPLES: usize = 8;
 
 /// The QUIC endpoints of two nodes, with certificates like those that managers issue.
 #[derive(Debug)]
@@ -65,7 +67,20 @@ impl Endpoints {
 
     /// Returns the bytes that the client and the server send for a new connection, including IPv4
     /// and UDP headers.
-    pub async fn bytes(&mut self) -> Result<[u64; 2]> {
+    ///
+    /// Loopback has so short a round trip that any pause of the host causes retransmissions. They
+    /// only add bytes, so this takes the least of several handshakes.
+    pub async fn bytes() -> Result<[u64; 2]> {
+        let mut least = [u64::MAX; 2];
+        for _ in 0..SIZE_SAMPLES {
+            // New endpoints, so that no handshake resumes an earlier session.
+            let [client, server] = Self::open()?.bytes_of_one_handshake().await?;
+            least = [least[0].min(client), least[1].min(server)];
+        }
+        Ok(least)
+    }
+
+    async fn bytes_of_one_handshake(&mut self) -> Result<[u64; 2]> {
         let ends = self.connect(self.server.local_addr()?).await?;
         let sent = || ends.each_ref().map(Connection::sent);
         let mut before = sent();

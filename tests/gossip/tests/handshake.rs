@@ -6,7 +6,7 @@ use gossipsim::{Endpoints, HANDSHAKE_BYTES, HANDSHAKE_ROUND_TRIPS};
 
 #[tokio::test]
 async fn real_handshake_size_matches_simulation() {
-    let bytes = Endpoints::open().unwrap().bytes().await.unwrap();
+    let bytes = Endpoints::bytes().await.unwrap();
     for (measured, charged) in bytes.into_iter().zip(HANDSHAKE_BYTES) {
         assert!(
             measured.abs_diff(charged) * 10 < charged,

@@ -25,6 +25,13 @@ pub(crate) const RELAXED_TIMING: Timing = Timing {
     election_max: Duration::from_millis(900),
 };
 
+/// Timing for tests that need one leader throughout, even if the host stalls for seconds.
+pub(crate) const STABLE_TIMING: Timing = Timing {
+    heartbeat: Duration::from_millis(50),
+    lease: Duration::from_secs(5),
+    election_max: Duration::from_secs(10),
+};
+
 /// Timeout for any event that must happen.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
@@ -180,13 +187,19 @@ impl Cluster {
 
     /// Waits for a leader that has a quorum, and returns its ID.
     pub(crate) async fn leader(&self) -> MemberId {
+        self.leader_and_read_index().await.0
+    }
+
+    /// Like [`Self::leader`], but also returns an index that covers every acknowledged write. Asking
+    /// for it afterwards could fail, because a busy host can cost the leader its quorum at any time.
+    async fn leader_and_read_index(&self) -> (MemberId, u64) {
         let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             for (id, node) in &self.nodes {
                 if node.raft.status().is_leader()
-                    && node.raft.read_barrier_confirmed().await.is_ok()
+                    && let Ok(index) = node.raft.read_barrier_confirmed().await
                 {
-                    return *id;
+                    return (*id, index);
                 }
             }
             assert!(
@@ -225,8 +238,7 @@ impl Cluster {
     /// Waits until all members have caught up, asserts that their states are equal, and returns the
     /// state.
     pub(crate) async fn converged_values(&self) -> BTreeMap<u64, u64> {
-        let leader = self.leader().await;
-        let index = self.nodes[&leader].raft.read_barrier().await.unwrap();
+        let (leader, index) = self.leader_and_read_index().await;
         for node in self.nodes.values() {
             node.raft.wait_applied(index, WAIT_LIMIT).await.unwrap();
         }

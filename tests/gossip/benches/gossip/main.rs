@@ -82,7 +82,7 @@ fn simulated(seed: u64, scale: usize) -> Vec<Row> {
 #[tokio::main(flavor = "current_thread")]
 async fn handshake() -> Result<[Row; 3]> {
     let mut endpoints = Endpoints::open()?;
-    let bytes = endpoints.bytes().await?;
+    let bytes = Endpoints::bytes().await?;
     let round_trips = endpoints.round_trips(Duration::from_millis(50)).await?;
     let time = endpoints.cpu_time(200).await?;
     let time = time.as_secs_f64() * 1_000_000.0;
