@@ -182,8 +182,12 @@ pub mod fuzzing {
     pub use swarmr_agent::fuzzing::{
         grpc_health, image_archive, image_description, kept_tasks, tunnel_keys,
     };
-    pub use swarmr_cli::fuzzing::{output_template, run_option, streams};
+    pub use swarmr_cli::fuzzing::{
+        dockerignore, output_template, run_option, ssh_address, streams,
+    };
     pub use swarmr_daemon::fuzzing::{node_keys, settings};
-    pub use swarmr_docker_api::fuzzing::{body, filters, log, request_line};
+    pub use swarmr_docker_api::fuzzing::{
+        body, build_progress, build_request, filters, log, request_line,
+    };
     pub use swarmr_state::encoding::round_trip::{again, again_in_json};
 }

@@ -6,6 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::audit::AuditArgs;
 use crate::commands::backup::{BackupCommand, RestoreArgs};
+use crate::commands::build::BuildArgs;
 use crate::commands::client::ClientCommand;
 use crate::commands::client::kubeconfig::KubeconfigArgs;
 use crate::commands::cluster::ca::CaArgs;
@@ -71,6 +72,9 @@ pub(crate) enum Command {
     /// Run the process that keeps DNS, published ports and tunnels up across daemon restarts
     #[command(hide = true)]
     Dataplane(DataplaneFlags),
+    /// Carry the connections of a client that has logged in over SSH
+    #[command(hide = true)]
+    SshRelay,
     /// Initialize a cluster on this node
     Init(Box<InitArgs>),
     /// Join a cluster as a worker or a manager, depending on the token
@@ -96,7 +100,7 @@ pub(crate) enum Command {
     /// Show or rotate the root CA
     Ca(CaArgs),
     /// Update the cluster's settings
-    Update(UpdateArgs),
+    Update(Box<UpdateArgs>),
     /// Unlock a locked manager; reads the unlock key from the terminal or standard input
     Unlock,
     /// Show or rotate the unlock key
@@ -134,6 +138,8 @@ pub(crate) enum Command {
     },
     /// Run an image as a service, or update it, and print its URL
     Run(Box<RunArgs>),
+    /// Build an image from a Dockerfile on one of the nodes
+    Build(Box<BuildArgs>),
     /// List the tasks that run in the cluster, with their ports and URLs
     Ps(PsArgs),
     /// Fetch the logs of a service, task or container
@@ -233,6 +239,7 @@ impl Command {
     pub(crate) const fn takes_namespace(&self) -> bool {
         match self {
             Self::Run(_)
+            | Self::Build(_)
             | Self::Ps(_)
             | Self::Logs(_)
             | Self::Events(_)

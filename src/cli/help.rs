@@ -11,7 +11,7 @@ use crate::output;
 
 /// The headings of `swarmr --help`, each with its commands in display order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Common commands", &["run", "ps", "logs"]),
+    ("Common commands", &["run", "build", "ps", "logs"]),
     (
         "Workloads",
         &[
@@ -253,7 +253,7 @@ mod tests {
         let text = root.find_subcommand("run").unwrap().get_after_help();
         let text = text.unwrap().to_string();
         let examples = text.lines().filter(|line| line.starts_with("  swarmr "));
-        assert_eq!(examples.clone().count(), 3);
+        assert_eq!(examples.clone().count(), 4);
         for example in examples {
             if let Err(error) = command().try_get_matches_from(example.split_whitespace()) {
                 panic!("{example}: {error}");

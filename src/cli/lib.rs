@@ -27,9 +27,9 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _};
 
 use self::commands::{
-    audit, backup, client, cluster, events, file, image, import, load, namespace, network, node,
-    operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall, user,
-    volume, webhook,
+    audit, backup, build, client, cluster, events, file, image, import, load, namespace, network,
+    node, operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall,
+    user, volume, webhook,
 };
 use self::connect::{endpoint, options};
 use self::host::check;
@@ -110,8 +110,18 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     // SWARMR_NAMESPACE applies only where it has a meaning, so that it can stay set.
     let names_namespace =
         matches.value_source(options::NAMESPACE) == Some(ValueSource::CommandLine);
-    let cli =
+    let names_socket = matches.value_source("socket") == Some(ValueSource::CommandLine);
+    let mut cli =
         Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
+    let is_client = !matches!(
+        cli.command,
+        Command::Daemon(_) | Command::Dataplane(_) | Command::SshRelay
+    );
+    if is_client && !names_socket {
+        let selected = cli.global.select_daemon_from_environment();
+        selected
+            .map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error:#}\n")))?;
+    }
     let problem = match cli.global.namespace.as_deref().filter(|_| names_namespace) {
         Some("") => "--namespace is empty",
         Some(_) if !cli.command.takes_namespace() => {
@@ -188,7 +198,7 @@ async fn dispatch(
         return Err(Failure::usage(
             "this command acts on the local host and cannot be used with a remote manager",
         )
-        .next("Omit -H tcp://… and --context, or run the command on that host."));
+        .next("Run it on that host, or omit -H and --context and unset SWARMR_HOST and SWARMR_CONTEXT."));
     }
     let mut context = context.clone();
     if command.takes_namespace() {
@@ -200,6 +210,11 @@ async fn dispatch(
         Command::Daemon(_) | Command::Dataplane(_) => Err(Failure::usage(
             "the daemon cannot be run as a client command",
         )),
+        Command::SshRelay => {
+            let stdio = tokio::io::join(tokio::io::stdin(), tokio::io::stdout());
+            let served = swarmr_client::serve_relay(Box::new(stdio), &global.socket()).await;
+            served.map_err(|error| Failure::from_stdout_error(&error))
+        }
         Command::Init(args) => cluster::init::run(context, global, *args).await,
         Command::Join(args) => cluster::join::run(context, global, args).await,
         Command::Leave(args) => cluster::leave(context, args).await,
@@ -209,7 +224,7 @@ async fn dispatch(
         Command::Restore(args) => backup::restore(context, global, *args).await,
         Command::Token { command } => cluster::tokens::run(context, command).await,
         Command::Ca(args) => cluster::ca::run(context, args).await,
-        Command::Update(args) => cluster::update::run(context, args).await,
+        Command::Update(args) => cluster::update::run(context, *args).await,
         Command::Unlock => cluster::lock::unlock(context).await,
         Command::UnlockKey(args) => cluster::lock::key(context, args).await,
         Command::Swarm { command } => cluster::run(context, global, command).await,
@@ -225,6 +240,7 @@ async fn dispatch(
         Command::Version(args) => system::version(context, args).await,
         Command::Node { command } => node::run(context, command).await,
         Command::Run(args) => service::run::run(context, *args).await,
+        Command::Build(args) => build::run(context, *args).await,
         Command::Ps(args) => ps::run(context, &args).await,
         Command::Logs(args) => service::logs::run_like_docker(context, args).await,
         Command::Route { command } => route::run(context, command).await,

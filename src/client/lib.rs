@@ -1,19 +1,22 @@
-//! A small HTTP/1.1 client, over a Unix socket or over TLS to a remote manager. The CLI uses it for
+//! A small HTTP/1.1 client, over a Unix socket, TLS or SSH. The CLI uses it for
 //! the daemon and, where necessary, the local engine. The web UI uses it too. Each request has its
 //! own connection and a deadline.
 //!
-//! `connection` has the transports, `exchange` sends a request, and `streamed` reads long responses.
+//! `connection` and `ssh` have the transports, `exchange` sends a request, and `streamed` reads long responses.
 //! `write` adds idempotency keys, `stale` reads without a quorum, and `deploy` deploys stacks.
-//! `protection` has the requests for backups and replicas.
+//! `protection` has the requests for backups and replicas, and `builds` starts builds.
 
+mod builds;
 mod connection;
 pub mod deploy;
 mod error;
 mod exchange;
 mod json;
 mod protection;
+mod releases;
 #[doc(hidden)]
 pub mod shared_decoders;
+mod ssh;
 mod stale;
 mod streamed;
 mod target;
@@ -35,12 +38,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
+pub use self::builds::BuildEvents;
 pub use self::connection::Connector;
 pub use self::connection::Identity;
 use self::connection::Transport;
 pub use self::error::ClientError;
 use self::error::{decode, error_from_response};
 use self::exchange::Content;
+pub use self::ssh::{SshAddress, SshAddressError, serve_relay};
 use self::stale::Stale;
 pub use self::streamed::Streamed;
 pub use self::target::{filters, target};
@@ -59,7 +64,7 @@ pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 /// Sends requests to one daemon.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The server's address, as shown in messages. For a remote manager it is `tcp://HOST:PORT`.
+    /// The server's address, as shown in messages. For another host it is a `tcp://` or `ssh://` URL.
     socket: PathBuf,
     transport: Transport,
     request_id: String,
@@ -120,9 +125,9 @@ impl Client {
         &self.socket
     }
 
-    /// Returns whether the client calls a remote manager rather than the local daemon.
+    /// Returns whether the client calls a daemon on another host rather than the local daemon.
     pub const fn is_remote(&self) -> bool {
-        matches!(self.transport, Transport::Manager(_))
+        matches!(self.transport, Transport::Manager(_) | Transport::Ssh(_))
     }
 
     pub fn request_id(&self) -> &str {

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod build;
 pub(crate) mod client;
 pub(crate) mod cluster;
 mod doctor;
@@ -16,6 +17,7 @@ pub(crate) mod network;
 pub(crate) mod node;
 mod objects;
 pub(crate) mod operation;
+mod pipe;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod route;

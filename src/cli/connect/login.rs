@@ -1,7 +1,7 @@
 //! Reads the registry credentials that `docker login` stores in `config.json` or a credential
 //! helper.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -75,8 +75,24 @@ fn path() -> PathBuf {
 
 /// Like `for_image`, but returns `None` if there are no credentials.
 pub(crate) async fn find_for_image(image: &str) -> Result<Option<String>, Failure> {
+    let json = find_for_registry(registry(image)).await?;
+    Ok(json.map(|json| URL_SAFE.encode(json)))
+}
+
+/// Returns the registries that the user has logged in to.
+pub(crate) fn registries() -> Result<BTreeSet<String>, Failure> {
     let config = read(&path())?;
-    let host = registry(image);
+    let servers = config.auths.keys().chain(config.cred_helpers.keys());
+    let hosts = servers.map(|server| match host_of(server) {
+        "index.docker.io" => "docker.io".to_owned(),
+        host => host.to_owned(),
+    });
+    Ok(hosts.collect())
+}
+
+/// Returns the credentials for a registry as Docker's `AuthConfig` in JSON, if there are any.
+pub(crate) async fn find_for_registry(host: &str) -> Result<Option<Vec<u8>>, Failure> {
+    let config = read(&path())?;
     let server = server(host);
     let helper = config
         .cred_helpers
@@ -99,7 +115,7 @@ pub(crate) async fn find_for_image(image: &str) -> Result<Option<String>, Failur
     let json = auth
         .to_json()
         .map_err(|error| Failure::error(error.to_string()))?;
-    Ok(Some(URL_SAFE.encode(json)))
+    Ok(Some(json))
 }
 
 fn read(path: &Path) -> Result<Config, Failure> {

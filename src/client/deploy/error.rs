@@ -10,6 +10,10 @@ pub enum DeployError {
     Client(#[from] ClientError),
     #[error("{noun} {name} is declared as external, but the cluster has no such {noun}")]
     Missing { noun: &'static str, name: String },
+    #[error(
+        "service {service} has no image yet: build it from the directory of the Compose file with \"swarmr stack deploy --build {stack}\""
+    )]
+    NotBuilt { service: String, stack: String },
     #[error("timed out: {left} tasks of removed services have not stopped")]
     TimedOut { left: usize },
     /// Progress could not be reported, for example because standard output is closed.

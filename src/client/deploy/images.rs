@@ -12,6 +12,7 @@ use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
 use tokio::time::timeout;
 
+use super::builds::BuiltImages;
 use super::{ChangeLog, DeployOptions};
 use crate::{Client, target};
 
@@ -159,6 +160,7 @@ pub(super) async fn pin_all(
     options: &DeployOptions<'_>,
     services: &mut [ServiceSpec],
     existing: &[Service],
+    built: &BuiltImages,
     change_log: &ChangeLog<'_>,
 ) -> BTreeMap<String, Client> {
     let each = services.iter_mut().enumerate();
@@ -172,15 +174,19 @@ pub(super) async fn pin_all(
         };
         let explicit = spec.task_template.placement.clone();
         let explicit = explicit.filter(|it| !it.platforms.is_empty());
-        if options.resolve.should_resolve(spec, previous) {
+        let is_built = built.contains(&spec.task_template.container_spec.image);
+        if !is_built && options.resolve.should_resolve(spec, previous) {
             pin_stack_service(&client, spec, previous, change_log).await;
         }
-        let should_pin =
-            |container: &TaskContainer| options.resolve.should_resolve_other(container, previous);
+        let should_pin = |container: &TaskContainer| {
+            !built.contains(&container.container_spec.image)
+                && options.resolve.should_resolve_other(container, previous)
+        };
         pin_others(&client, spec, should_pin, |text| change_log.say(text)).await;
         if explicit.is_some() {
             spec.task_template.placement = explicit;
         }
+        built.constrain(spec, change_log);
         (spec.name.clone(), client)
     });
     join_all(each).await.into_iter().collect()

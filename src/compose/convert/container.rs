@@ -13,15 +13,13 @@ use crate::dotenv;
 use crate::fields::Fields;
 use crate::node::Value;
 
-pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> ContainerSpec {
-    let image = fields.text("image").unwrap_or_default();
+pub(super) fn container(
+    scope: &Scope<'_>,
+    image: String,
+    fields: &mut Fields<'_>,
+) -> ContainerSpec {
     if image.is_empty() {
-        let message = if fields.take("build").is_some() {
-            "\"image\" is required with \"build\": a stack runs only prebuilt images"
-        } else {
-            "\"image\" is required"
-        };
-        fields.error(message);
+        fields.error("\"image\" is required, or \"build\"");
     }
     let add: BTreeSet<String> = fields
         .parsed_each("cap_add", parse::capability)
@@ -80,7 +78,7 @@ fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
 }
 
 /// Adds `:latest` to an image without a tag or digest, as Docker's client does.
-fn with_default_tag(image: String) -> String {
+pub(super) fn with_default_tag(image: String) -> String {
     let last = image.rsplit('/').next().unwrap_or_default();
     if last.is_empty() || last.contains([':', '@']) {
         image

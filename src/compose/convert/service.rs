@@ -7,6 +7,7 @@ use swarmr_spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSp
 use swarmr_spec::validate::{Problem, validate, warnings};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
 
+use super::build::{StackBuild, build};
 use super::{IMAGE, Scope, container, deploy, extension, networks, pod, ports, routes, tmpfs};
 use crate::fields::Fields;
 use crate::finding::Findings;
@@ -38,20 +39,14 @@ const IGNORED_KEYS: &[(&str, &str)] = &[
 ];
 
 /// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
-const HARMLESS_KEYS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
+const HARMLESS_KEYS: [&str; 4] = ["attach", "container_name", "develop", "expose"];
 
 /// Consumes the `HARMLESS_KEYS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
     let mut keys = BTreeSet::new();
     let mut first = None;
     for (_, fields) in services {
-        // Leave `build` in a service without an image, so that the service gets a specific error
-        // later.
-        let has_image = fields.peek("image").is_some();
-        for key in HARMLESS_KEYS
-            .into_iter()
-            .filter(|key| has_image || *key != "build")
-        {
+        for key in HARMLESS_KEYS {
             if let Some(node) = fields.take(key) {
                 keys.insert(key);
                 first.get_or_insert(node.place);
@@ -71,6 +66,7 @@ pub(super) struct ConvertedService<'a> {
     pub(super) spec: ServiceSpec,
     /// The value of `x-swarmr.role`.
     pub(super) role: Option<ContainerRole>,
+    pub(super) build: Option<StackBuild>,
     pub(super) fields: Fields<'a>,
 }
 
@@ -91,9 +87,12 @@ pub(super) fn service<'a>(
     };
     let mut resources = deploy.inner("resources");
     let mut labels = scope.with_stack_label(deploy.pairs("labels"));
-    let image = fields.peek("image").and_then(Node::as_text);
-    labels.insert(IMAGE.to_owned(), image.unwrap_or_default().to_owned());
-    let container = container::container(scope, &mut fields);
+    let build = build(scope, name, &mut fields);
+    let image = fields.text("image").filter(|it| !it.is_empty());
+    let image = image.or_else(|| Some(build.as_ref()?.image.clone()));
+    let image = image.unwrap_or_default();
+    labels.insert(IMAGE.to_owned(), image.clone());
+    let container = container::container(scope, image, &mut fields);
     let extension = extension::extension(scope, &mut fields, resources.as_mut());
     let mut spec = ServiceSpec {
         name: scope.scoped(name),
@@ -135,6 +134,7 @@ pub(super) fn service<'a>(
         name: name.to_owned(),
         spec,
         role,
+        build,
         fields,
     }
 }

@@ -2,6 +2,7 @@
 //! form of each key. Paths become absolute here, because later stages do not know their source
 //! file.
 
+mod build;
 mod lists;
 mod paths;
 mod ports;
@@ -14,6 +15,8 @@ use crate::merge::remove_duplicates;
 use crate::node::{Entry, Merging, Node, Value, path};
 use lists::{hosts_to_list, list_to_map, names_to_map, pairs_to_map, words_to_list};
 
+pub(crate) use build::add_default_contexts;
+pub use build::is_remote_context;
 pub(crate) use lists::one_to_list;
 pub use paths::Folder;
 
@@ -96,6 +99,7 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
             "environment" | "labels" | "annotations" | "sysctls" => {
                 pairs_to_map(node, &at, findings)
             }
+            "build" => build::normalize(node, &at, context),
             "extra_hosts" => hosts_to_list(node),
             "dns" | "dns_search" | "dns_opt" | "tmpfs" | "profiles" => one_to_list(node),
             "label_file" => each(node, |item| folder.resolve(Some(item))),

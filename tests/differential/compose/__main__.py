@@ -11,7 +11,7 @@ import table
 
 from . import schema
 from .case import IGNORED_KEYS, Case
-from .cases import combinations, files, keys, merging, variables
+from .cases import builds, combinations, files, keys, merging, variables
 from .compare import Result, compare
 from .programs import Programs, write_files
 
@@ -48,6 +48,7 @@ def main() -> int:
     programs = Programs(options.swarmr.resolve(), options.compose.resolve())
     groups = {
         "keys": keys.cases(),
+        "builds": builds.cases(),
         "variables": variables.cases(),
         "merging": merging.cases(),
         "files": files.cases(),

@@ -15,7 +15,7 @@ from .case import Case
 from .programs import Json, Output, Programs, write_files
 
 # Maps whose keys are the user's, and in which an empty value counts.
-USER_MAPS = {"Labels", "Options", "Sysctls", "DriverOpts", "StorageOpt", "Annotations", "Tmpfs"}
+USER_MAPS = {"BuildArgs", "Labels", "Options", "Sysctls", "DriverOpts", "StorageOpt", "Annotations", "Tmpfs"}
 # Lists whose order means nothing.
 SETS = {"Env", "Hosts", "Secrets", "Configs", "Ulimits", "Ports", "Networks", "DependsOn", "HostIPs", "Aliases"}
 # Fields in which zero is not the same as absent.
@@ -82,7 +82,8 @@ def expected_values(model: Json, case: Case) -> dict[tuple[str, ...], str]:
 
 def compare_deployed(programs: Programs, case: Case, directory: Path, model: Json, result: Result) -> None:
     """Compares the created objects with Compose's values, and removes those from the model."""
-    output, created = programs.deploy(case, directory)
+    has_builds = any("build" in keys for keys in model.get("services", {}).values())
+    output, created = programs.deploy(case, directory, has_builds)
     if output.status != 0:
         result.faults.append(f"`stack config` accepts it, but `stack deploy` fails: {output.stderr}")
     wanted, actual = expected_values(model, case), values(created)

@@ -26,11 +26,12 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
     if any(keys.get("network_mode", "host") not in ("host", "none") for keys in services.values()):
         defined["networks"].setdefault("default", {"name": f"{STACK}_default"})
         used.add("default")
+    builds = [build(name, keys, defined) for name, keys in services.items() if "build" in keys]
     owners = {name: owner for name, keys in services.items() if (owner := take_task_owner(keys))}
     specs = {name: service(name, keys, defined, set(services)) for name, keys in services.items()}
     for name, owner in owners.items():
         add_peer(specs[owner], name, specs.pop(name))
-    created: Json = {"services": list(specs.values())}
+    created: Json = {"services": list(specs.values()), "builds": builds}
     model.pop("volumes", None)
     for kind in ("networks", "secrets", "configs"):
         created[kind] = []
@@ -40,6 +41,32 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
             else:
                 created[kind].append(network(keys) if kind == "networks" else payload(keys, variables))
     return {kind: {body["Name"]: body for body in bodies} for kind, bodies in created.items()}
+
+
+def build(name: str, service: Json, defined: Json) -> Json:
+    """Returns a build as the recording server describes it."""
+    keys = service["build"]
+    image = service.setdefault("image", f"{STACK}-{name}:latest")
+    context, dockerfile = keys.pop("context"), keys.pop("dockerfile", "Dockerfile")
+    if context.startswith("/"):
+        dockerfile = keys.pop("dockerfile_inline", None) or Path(context, dockerfile).read_text()
+        context = Path(context, "marker").read_text()
+    secrets = {}
+    for secret in keys.pop("secrets", []):
+        content = Path(defined["secrets"][secret["source"]]["file"]).read_bytes()
+        secrets[secret.get("target", secret["source"])] = base64.b64encode(content).decode()
+    # The service is limited to the platform of its build.
+    for platform in keys.pop("platforms", []):
+        service.setdefault("platform", platform)
+    return {
+        "Name": image if ":" in image else f"{image}:latest",
+        "Context": context,
+        "Dockerfile": dockerfile,
+        "BuildArgs": {name: value for name, value in keys.pop("args", {}).items() if value is not None},
+        "BuildSecrets": secrets,
+        "Platform": service.get("platform"),
+        **take(keys, Target="target", Labels="labels", NoCache="no_cache", Pull="pull"),
+    }
 
 
 def take_task_owner(keys: Json) -> str | None:

@@ -12,7 +12,8 @@ from .programs import Json
 
 # A key's path, the type of its value, with `*` for a name that the user chooses.
 Form = tuple[str, str]
-# Their contents do not matter, because the whole key has no effect. Hooks are covered in their usual forms only.
+# Their contents do not matter, because the whole key has no effect. Hooks and builds are covered in their usual
+# forms only.
 OPAQUE = ("build", "credential_spec", "develop", "models", "post_start", "pre_start", "pre_stop", "provider")
 
 

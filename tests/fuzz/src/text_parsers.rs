@@ -90,7 +90,14 @@ pub(crate) const TARGETS: &[Target] = &[
             "data:/data:nocopy",
             "a.html:/www/",
             "on-failure:3",
+            "id=token,type=env,src=TOKEN",
         ])
+    }),
+    target("dockerignore", fuzzing::dockerignore, || {
+        texts(&["app/é.py\n# c\n**/*.py?\n!/app/../[^a-c\\]]/**\n**.é\n"])
+    }),
+    target("ssh-address", fuzzing::ssh_address, || {
+        texts(&["ssh://prod", "ssh://me@corp@[fd00::1]:2222/run/a.sock"])
     }),
     target("join-token", join_token, || {
         let digest = "49nj1cmql0jkz5s954yi3oex3nedyz0fb0xx14ie39trti4wxv";
@@ -135,6 +142,9 @@ fn stacks() -> Vec<Vec<u8>> {
          b: {image: b, network_mode: \"service:a\", ports: [80], x-swarmr: {scratch: [\"s:/s\"]}}\n  \
          c: {image: c, network_mode: \"service:b\", depends_on: [a], x-swarmr: {role: peer}}\n\
          x-swarmr: {selector_services: {d: {selector: a=b}}, network_policies: {e: {ingress: [nodes]}}}\n",
+        "services:\n  web:\n    image: a\n    labels:\n      traefik.http.routers.a.middlewares: m\n      \
+         traefik.http.routers.a.rule: Host(`a.test`) && (Path(`/b`) || PathPrefix(`/c`))\n      \
+         traefik.http.middlewares.m.headers.stsSeconds: 60\n",
         "include: [other.yml]\nservices:\n  web:\n    extends: {file: other.yml, service: base}\n    \
          command: echo $$HOME ${TAG}\n\0services:\n  base: {image: b, labels: {a: b}}\n\0TAG=\"2\\n\"\nB='$TAG'\n",
     ])
@@ -169,9 +179,11 @@ fn compose(bytes: &[u8]) -> Option<()> {
         files.extend(paths.into_iter().map(|path| (path, Content::Missing)));
         outcome = stack::convert(&request, &files);
     }
-    let Outcome::Made(..) = outcome else {
+    let Outcome::Made(converted, _) = outcome else {
         return None;
     };
+    let suggested = stack::traefik::equivalent_routes(&converted);
+    assert!(suggested.iter().all(|line| !line.contains('\n')));
     if let Outcome::Made(text, _) = stack::compose(&request, &files) {
         files.insert(FILES[0].to_owned(), Content::Bytes(text.into_bytes()));
         let again = stack::compose(&request, &files);

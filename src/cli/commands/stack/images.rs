@@ -17,7 +17,7 @@ pub(super) struct ImageFlags {
     /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
     /// of their own
     #[arg(long)]
-    with_registry_auth: bool,
+    pub(super) with_registry_auth: bool,
 }
 
 fn parse_resolve_policy(text: &str) -> Result<ResolvePolicy, &'static str> {

@@ -153,7 +153,11 @@ fn merged_file_converts_like_its_sources() {
             "printed.yml" => stack::Content::Bytes(file.clone().into_bytes()),
             path => read(path),
         };
-        let (again, _) = run_with_files(&first, read_again, stack::convert).unwrap();
+        let (mut again, _) = run_with_files(&first, read_again, stack::convert).unwrap();
+        // A build knows its file and line.
+        for (build, original) in again.builds.iter_mut().zip(&stack.builds) {
+            build.place = original.place.clone();
+        }
         assert_eq!(stack, again, "{files:?}");
         assert_eq!(
             run_with_files(&first, read_again, stack::compose)

@@ -65,11 +65,6 @@ fn every_error_has_its_line_and_the_allowed_values() {
             "c.yml:1: web: services must be under the \"services\" key",
         ),
         (
-            "only build",
-            "services:\n  web:\n    build: .\n",
-            "\"image\" is required with \"build\"",
-        ),
-        (
             "no image",
             "services:\n  web:\n    tty: true\n",
             "services.web: \"image\" is required",

@@ -85,7 +85,7 @@ def cases() -> list[Case]:
         *(Case(name, {MAIN: text}).invalid() for name, text in INVALID.items()),
         *(Case(name, {MAIN: text}).differs(LENIENT, "accepted") for name, text in LENIENT_FILES.items()),
         Case("a misspelt tag", {MAIN: f"{APP}    ports: !overide [80]"}).differs(STRICTER, "warning"),
-        Case("a service with only build", {MAIN: "services: {app: {build: .}}"}).differs(STRICTER, "refused"),
+        Case("neither image nor build", {MAIN: "services: {app: {tty: true}}"}).invalid(),
         Case("a dot in a service's name", {MAIN: "services: {a.b: {image: a}}"}),
         *(saved_with(how, name, save(text)) for how, save in ENCODINGS.items() for name, text in TEXT_FILES.items()),
         saved_with("Latin-1", MAIN, TEXT_FILES[MAIN].encode("latin-1")).invalid(),

@@ -280,8 +280,8 @@ OTHER = lines(r"""
 
 # swarmr must name each of these in a warning.
 IGNORED = lines("""
-    attach: false ;; build: . ;; container_name: one ;; expose: [80, 90-91/udp]
-    attach: "true" ;; build: {context: ., args: [A=1]} ;; develop: {watch: [{path: ., action: rebuild}]}
+    attach: false ;; container_name: one ;; expose: [80, 90-91/udp]
+    attach: "true" ;; develop: {watch: [{path: ., action: rebuild}]}
     cpu_count: 2 ;; cpu_percent: 50
     cpu_count: "2" ;; cpu_percent: "50" ;; develop:
     credential_spec: {file: spec.json}

@@ -2,7 +2,6 @@
 
 mod destination;
 mod pack;
-mod pipe;
 mod unpack;
 
 use std::io::Write as _;
@@ -18,6 +17,7 @@ use tokio_util::io::ReaderStream;
 
 use self::destination::{FileKind, Source, base_name, resolve_destination};
 use super::locate::{self, TaskContainer};
+use crate::commands::pipe;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 

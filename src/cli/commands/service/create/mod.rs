@@ -80,6 +80,9 @@ pub(crate) struct CreateArgs {
     pub(super) pod: PodFlags,
     #[command(flatten)]
     pub(super) common: CommonFlags,
+    /// Set by `run --build`, whose image is in no registry.
+    #[arg(skip)]
+    pub(super) is_image_built: bool,
 }
 
 /// Flags that may be repeated.
@@ -172,12 +175,15 @@ pub(super) async fn prepare(
     // Later entries win, so those of --env come last.
     spec.task_template.container_spec.env.splice(0..0, env);
     args.pod.resolve(context, &args.common).await?;
-    let context = args
-        .common
-        .context_with_registry_auth(context, &spec)
-        .await?;
-    if !args.common.no_resolve_image {
-        image::pin(&context, &mut spec).await;
+    let mut context = context.clone();
+    if !args.is_image_built {
+        context = args
+            .common
+            .context_with_registry_auth(&context, &spec)
+            .await?;
+        if !args.common.no_resolve_image {
+            image::pin(&context, &mut spec).await;
+        }
     }
     let container = &mut spec.task_template.container_spec;
     container.configs = references::configs(&context, &args.lists.config).await?;

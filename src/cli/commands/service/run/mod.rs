@@ -1,5 +1,6 @@
 //! `swarmr run`: creates or replaces a service from `docker run` options, and waits for its URL.
 
+mod build;
 mod files;
 mod name;
 mod options;
@@ -20,6 +21,7 @@ use swarmr_spec::routing::{HttpRoute, Routing};
 use swarmr_spec::{Mode, Nanos, ServiceSpec, UpdateOrder, validate};
 use tokio::time::Instant;
 
+use self::build::SourceBuild;
 use self::files::LocalFile;
 pub(super) use self::files::remove_unused_configs;
 pub(crate) use self::options::RunArgs;
@@ -34,17 +36,19 @@ const TASKS_TIMEOUT: Nanos = Nanos::from_secs(10 * 60);
 const URL_TIMEOUT: Nanos = Nanos::from_secs(2 * 60);
 
 pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Failure> {
+    let build = SourceBuild::prepare(context, &mut args).await?;
     args.unsupported.reject_if_set()?;
     let files = args.file.iter().map(LocalFile::read);
     let files = files.collect::<Result<Vec<_>, _>>()?;
     let image = args.service.image.first().cloned().unwrap_or_default();
+    name::reject_directory(&image)?;
     let given_name = args.service.name.clone();
     let name = match &given_name {
         Some(name) => name.clone(),
         None => name::of_image(&image)?,
     };
     let name = context.scope.qualify_checked(&name)?;
-    let existing = find(context, &name).await?;
+    let mut existing = find(context, &name).await?;
     if let Some(existing) = &existing {
         name::check_replaceable(&existing.spec, &image, given_name.is_some())?;
     }
@@ -66,6 +70,15 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
 
     let is_dry = args.service.dry_run;
     let flags = &args.service.progress;
+    match build {
+        Some(build) if is_dry => build.skip(context, &mut spec, existing.as_ref()),
+        Some(build) => {
+            build.run(context, &mut spec, flags.is_quiet()).await?;
+            // A build can take long enough for the service to change.
+            existing = find(context, &name).await?;
+        }
+        None => {}
+    }
     let reporter = StandardError(context);
     let mut change_log = if is_dry {
         ChangeLog::new(context, DeployMode::DryRun, false)

@@ -1,6 +1,7 @@
 //! The name of the service that `swarmr run` writes, and whether it may replace one of that name.
 
 use swarmr_compose::NAMESPACE;
+use swarmr_spec::build::{internal_name, namespace_of};
 use swarmr_spec::{ServiceSpec, image};
 
 use crate::output::failure::{Exit, Failure};
@@ -15,6 +16,18 @@ pub(super) fn of_image(reference: &str) -> Result<String, Failure> {
         .map_err(|error| Failure::usage(format!("invalid image {reference:?}: {error}")))?;
     let repository = image::repository(reference);
     Ok(label(repository.rsplit('/').next().unwrap_or_default()))
+}
+
+/// Says what to run if a path is given in place of the image.
+pub(super) fn reject_directory(image: &str) -> Result<(), Failure> {
+    if !image.starts_with(['.', '/']) {
+        return Ok(());
+    }
+    Err(
+        Failure::usage(format!("{image} is a path, not an image")).next(format!(
+            "To build and run it, use \"swarmr run --build {image}\"."
+        )),
+    )
 }
 
 /// Turns a name into a label of a host name.
@@ -39,11 +52,14 @@ pub(super) fn check_replaceable(
             .next("Change it with \"swarmr stack deploy\", or choose another --name."));
     }
     let running = image::repository(&existing.task_template.container_spec.image);
+    // A non-admin's build of `reference` is named after its namespace.
+    let built = namespace_of(&running).map(|namespace| internal_name(namespace, reference));
+    let is_same = |reference: &str| running == image::repository(reference);
     let reason = if is_named {
         return Ok(());
     } else if !existing.labels.contains_key(CREATED_BY_RUN) {
         "was not created by \"swarmr run\"".to_owned()
-    } else if running == image::repository(reference) {
+    } else if is_same(reference) || built.as_deref().is_some_and(is_same) {
         return Ok(());
     } else {
         format!("runs another image, {running}")

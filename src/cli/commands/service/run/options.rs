@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use clap::{Arg, Args, value_parser};
 use swarmr_spec::container::Mount;
 
+use super::build::BuildFlags;
 use super::values::{self, FileOption, Restart};
 use crate::commands::service::create::CreateArgs;
 use crate::commands::service::flags::Words;
@@ -17,6 +18,9 @@ Examples:
   # Serve a local file, and print the URL once it answers
   swarmr run --http 80 --file index.html:/usr/share/nginx/html/index.html nginx
 
+  # Build the current directory on a node and serve it; repeat the command to ship a change
+  swarmr run --build . --http 8000
+
   # Run three replicas at https://shop.example.com
   swarmr run --name shop --http 8080 --domain shop.example.com --replicas 3 -e MODE=production shop:2
 
@@ -24,7 +28,7 @@ Examples:
   swarmr run -v cache:/data -p 6379:6379 redis";
 
 /// The options that the help lists. The others are hidden, because there are more than a hundred.
-const LISTED: &str = "image name http domain route file replicas volume mount secret publish network env \
+const LISTED: &str = "image name build dockerfile build_arg target build_secret no_cache http domain route file replicas volume mount secret publish network env \
     env_file label workdir user entrypoint limit_cpu limit_memory restart detach quiet wait_timeout dry_run";
 
 #[derive(Debug, Args)]
@@ -53,6 +57,8 @@ pub(crate) struct RunArgs {
     )]
     pub(super) restart: Option<Restart>,
     #[command(flatten)]
+    pub(super) build: BuildFlags,
+    #[command(flatten)]
     pub(super) unsupported: Unsupported,
     #[command(flatten)]
     pub(super) service: CreateArgs,
@@ -63,8 +69,11 @@ fn adapt(arg: Arg) -> Arg {
     let id = arg.get_id().clone();
     let arg = match id.as_str() {
         // Otherwise `-p80:80` would be taken for the image.
-        "image" => arg.allow_hyphen_values(false),
-        "name" => arg.help("Service name [default: from the image]"),
+        "image" => arg
+            .allow_hyphen_values(false)
+            .required(false)
+            .required_unless_present("build"),
+        "name" => arg.help("Service name [default: from the image, or the directory of --build]"),
         "label" => arg.help("Set a label on the service and its containers"),
         "replicas" => arg.help("Number of tasks to run [default: 1]"),
         "detach" => arg.help("Print the URL without waiting until it answers"),
@@ -117,10 +126,10 @@ pub(super) struct Unsupported {
     tmpfs: Vec<String>,
     /// Not supported
     #[arg(long)]
-    pull: Option<String>,
+    pub(super) pull: Option<String>,
     /// Not supported
     #[arg(long)]
-    platform: Option<String>,
+    pub(super) platform: Option<String>,
     /// Not supported
     #[arg(long)]
     stop_timeout: Option<String>,

@@ -1,0 +1,326 @@
+//! Lists the files of a build context, and packs them into a tar archive.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use swarmr_api_types::build::MAX_CONTEXT_BYTES;
+use swarmr_compose::Dockerfile;
+use tar::{Builder, Header};
+
+use super::ignore::{IgnoreRules, PatternError, Verdict};
+use crate::connect::input;
+
+/// The name in the archive of a Dockerfile that is not a file of the context.
+const ADDED_DOCKERFILE: &str = ".swarmr.Dockerfile";
+const IGNORE_FILE: &str = ".dockerignore";
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ContextError {
+    #[error("the build context {} is not a directory", .0.display())]
+    NoDirectory(PathBuf),
+    #[error("{} does not exist", .0.display())]
+    NoDockerfile(PathBuf),
+    #[error("cannot read {}: {error}", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
+    #[error("{}:{error}", path.display())]
+    Pattern { path: PathBuf, error: PatternError },
+    #[error("the build context {} is larger than {} GiB", .0.display(), MAX_CONTEXT_BYTES >> 30)]
+    TooLarge(PathBuf),
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ContextError {
+    let path = path.to_owned();
+    move |error| ContextError::Unreadable { path, error }
+}
+
+/// What a build sends of a local directory.
+#[derive(Debug)]
+pub(super) struct Archive {
+    root: PathBuf,
+    /// Paths relative to `root`. A directory precedes its entries, which are sorted by name.
+    entries: Vec<PathBuf>,
+    /// The Dockerfile's path in the archive.
+    pub(super) dockerfile_name: String,
+    pub(super) dockerfile: Vec<u8>,
+    /// The number of regular files.
+    pub(super) files: usize,
+    pub(super) bytes: u64,
+}
+
+impl Archive {
+    pub(super) fn scan(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, ContextError> {
+        if !directory.is_dir() {
+            return Err(ContextError::NoDirectory(directory.to_owned()));
+        }
+        let root = directory.canonicalize().map_err(unreadable(directory))?;
+        let mut archive = Self {
+            root,
+            entries: Vec::new(),
+            dockerfile_name: ADDED_DOCKERFILE.to_owned(),
+            dockerfile: Vec::new(),
+            files: 0,
+            bytes: 0,
+        };
+        let path = match dockerfile {
+            Dockerfile::Default => Some(default_dockerfile(&archive.root)),
+            Dockerfile::Path(path) => Some(archive.root.join(path)),
+            Dockerfile::Inline(text) => {
+                archive.dockerfile = text.clone().into_bytes();
+                None
+            }
+        };
+        if let Some(path) = &path {
+            archive.read_dockerfile(path)?;
+        }
+        let rules = ignore_rules(&archive.root, path.as_deref())?;
+        archive.add_directory(Path::new(""), &rules, &Verdict::default())?;
+        Ok(archive)
+    }
+
+    fn read_dockerfile(&mut self, path: &Path) -> Result<(), ContextError> {
+        self.dockerfile = read(path)?.ok_or_else(|| ContextError::NoDockerfile(path.to_owned()))?;
+        // A pipe has no canonical path, and is treated like a file outside the context.
+        let real = path.canonicalize().unwrap_or_default();
+        if let Some(name) = real.strip_prefix(&self.root).ok().and_then(Path::to_str) {
+            name.clone_into(&mut self.dockerfile_name);
+        }
+        Ok(())
+    }
+
+    fn add_directory(
+        &mut self,
+        directory: &Path,
+        rules: &IgnoreRules,
+        parent: &Verdict,
+    ) -> Result<(), ContextError> {
+        let path = self.root.join(directory);
+        let listed = fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let mut listed = match listed {
+            // Such as the data directory of a database on the developer's machine.
+            Err(error) if parent.is_ignored && error.kind() == io::ErrorKind::PermissionDenied => {
+                return Ok(());
+            }
+            listed => listed.map_err(unreadable(&path))?,
+        };
+        listed.sort_by_cached_key(fs::DirEntry::file_name);
+        for entry in listed {
+            let name = directory.join(entry.file_name());
+            let text = name.to_string_lossy();
+            let verdict = rules.check(&text, parent);
+            let kind = entry.file_type().map_err(unreadable(&entry.path()))?;
+            if kind.is_dir() && (!verdict.is_ignored || rules.has_exception_below(&text)) {
+                self.entries.push(name.clone());
+                let count = self.entries.len();
+                self.add_directory(&name, rules, &verdict)?;
+                if verdict.is_ignored && self.entries.len() == count {
+                    self.entries.pop();
+                }
+            } else if !verdict.is_ignored && !kind.is_socket() {
+                if kind.is_file() {
+                    self.files += 1;
+                    self.bytes += entry.metadata().map_err(unreadable(&entry.path()))?.len();
+                }
+                if self.bytes > MAX_CONTEXT_BYTES {
+                    return Err(ContextError::TooLarge(self.root.clone()));
+                }
+                self.entries.push(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the archive. The same files give the same bytes, for any user.
+    pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        let mut tar = Builder::new(to);
+        for name in &self.entries {
+            let path = self.root.join(name);
+            append(&mut tar, &path, name).map_err(|error| {
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            })?;
+        }
+        // The engine needs the Dockerfile even if it is ignored.
+        let name = Path::new(&self.dockerfile_name);
+        if !self.entries.iter().any(|it| it == name) {
+            let mut header = Header::new_gnu();
+            header.set_mode(0o644);
+            header.set_uid(0);
+            header.set_gid(0);
+            header.set_size(self.dockerfile.len() as u64);
+            tar.append_data(&mut header, name, self.dockerfile.as_slice())?;
+        }
+        tar.finish()
+    }
+}
+
+fn default_dockerfile(root: &Path) -> PathBuf {
+    let usual = root.join("Dockerfile");
+    let lower_case = root.join("dockerfile");
+    if !usual.exists() && lower_case.exists() {
+        lower_case
+    } else {
+        usual
+    }
+}
+
+/// Reads a file, or returns `None` if it does not exist.
+fn read(path: &Path) -> Result<Option<Vec<u8>>, ContextError> {
+    match File::open(path).and_then(input::bytes) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(unreadable(path)),
+    }
+}
+
+/// Reads the Dockerfile's own ignore file, or else that of the context.
+fn ignore_rules(root: &Path, dockerfile: Option<&Path>) -> Result<IgnoreRules, ContextError> {
+    let own = dockerfile.map(|path| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(IGNORE_FILE);
+        PathBuf::from(name)
+    });
+    for path in own.into_iter().chain([root.join(IGNORE_FILE)]) {
+        if let Some(bytes) = read(&path)? {
+            return IgnoreRules::parse(&String::from_utf8_lossy(&bytes))
+                .map_err(|error| ContextError::Pattern { path, error });
+        }
+    }
+    Ok(IgnoreRules::default())
+}
+
+/// Keeps modification times, as Docker does. The engine's cache ignores them, but compilers with a
+/// cache mount and web servers rely on them to notice a change.
+fn append(tar: &mut Builder<&mut dyn Write>, path: &Path, name: &Path) -> io::Result<()> {
+    let metadata = fs::symlink_metadata(path)?;
+    let mut header = Header::new_gnu();
+    header.set_metadata(&metadata);
+    header.set_mode(metadata.mode() & 0o7777);
+    header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
+    header.set_uid(0);
+    header.set_gid(0);
+    if metadata.is_symlink() {
+        return tar.append_link(&mut header, name, fs::read_link(path)?);
+    }
+    if !metadata.is_file() {
+        return tar.append_data(&mut header, name, io::empty());
+    }
+    let mut content = File::open(path)?.take(metadata.len());
+    tar.append_data(&mut header, name, &mut content)?;
+    if content.limit() > 0 {
+        return Err(io::Error::other("the file changed while it was read"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    use std::os::unix::net::UnixListener;
+
+    use tempfile::TempDir;
+
+    use super::*;
+
+    fn directory(files: &[(&str, &str)]) -> TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, content) in files {
+            let path = directory.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, content).unwrap();
+        }
+        directory
+    }
+
+    fn packed(directory: &Path, dockerfile: &Dockerfile) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let archive = Archive::scan(directory, dockerfile).unwrap();
+        archive.write(&mut bytes).unwrap();
+        bytes
+    }
+
+    fn names(directory: &Path, dockerfile: &Dockerfile) -> String {
+        let bytes = packed(directory, dockerfile);
+        let mut tar = tar::Archive::new(bytes.as_slice());
+        let entries = tar.entries().unwrap().map(Result::unwrap);
+        let names = entries.map(|it| it.path().unwrap().display().to_string());
+        names.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn ignored_files_are_left_out_except_the_dockerfile() {
+        let rules = "Dockerfile\n.*\ndocs\nmedia\n!**/keep\n**/*.pyc";
+        let directory = directory(&[
+            (".dockerignore", rules),
+            (".env", ""),
+            ("Dockerfile", "FROM a"),
+            ("app/b.py", ""),
+            ("app/a.py", ""),
+            ("app/a.pyc", ""),
+            ("docs/deep/keep", ""),
+            ("docs/other", ""),
+            ("media/other", ""),
+        ]);
+        assert_eq!(
+            names(directory.path(), &Dockerfile::Default),
+            "app app/a.py app/b.py docs docs/deep docs/deep/keep Dockerfile"
+        );
+    }
+
+    #[test]
+    fn a_dockerfile_may_be_outside_and_have_its_own_ignore_file() {
+        let directory = directory(&[
+            ("prod.Dockerfile", "FROM a"),
+            ("prod.Dockerfile.dockerignore", "b\n.dockerignore"),
+            ("app/.dockerignore", "a"),
+            ("app/a", ""),
+            ("app/b", ""),
+        ]);
+        let context = directory.path().join("app");
+        let outside = Dockerfile::Path("../prod.Dockerfile".to_owned());
+        assert_eq!(names(&context, &outside), "a .swarmr.Dockerfile");
+        let inline = Dockerfile::Inline("FROM b".to_owned());
+        assert_eq!(
+            names(&context, &inline),
+            ".dockerignore b .swarmr.Dockerfile"
+        );
+        symlink("../prod.Dockerfile", context.join("dockerfile")).unwrap();
+        let linked = Archive::scan(&context, &Dockerfile::Default).unwrap();
+        assert_eq!(linked.dockerfile_name, ADDED_DOCKERFILE);
+        assert_eq!(linked.dockerfile, b"FROM a");
+    }
+
+    #[test]
+    fn links_modes_and_long_names_survive_and_sockets_do_not() {
+        let long = format!("{}/file", "d".repeat(150));
+        let directory = directory(&[("Dockerfile", ""), ("run.sh", "exit"), (&long, "long")]);
+        let root = directory.path();
+        fs::set_permissions(root.join("run.sh"), fs::Permissions::from_mode(0o750)).unwrap();
+        symlink("../nowhere", root.join("link")).unwrap();
+        symlink(".", root.join("loop")).unwrap();
+        let _socket = UnixListener::bind(root.join("socket")).unwrap();
+        let bytes = packed(root, &Dockerfile::Default);
+        assert_eq!(bytes, packed(root, &Dockerfile::Default));
+
+        let copy = tempfile::tempdir().unwrap();
+        let copy = copy.path();
+        tar::Archive::new(bytes.as_slice()).unpack(copy).unwrap();
+        let script = copy.join("run.sh").metadata().unwrap();
+        assert_eq!(script.mode() & 0o7777, 0o750);
+        let original = root.join("run.sh").metadata().unwrap();
+        assert_eq!(script.mtime(), original.mtime());
+        assert_eq!(fs::read_to_string(copy.join(long)).unwrap(), "long");
+        for (link, target) in [("link", "../nowhere"), ("loop", ".")] {
+            assert_eq!(fs::read_link(copy.join(link)).unwrap(), Path::new(target));
+        }
+        assert!(!copy.join("socket").exists());
+    }
+
+    #[test]
+    fn an_oversized_context_is_refused_before_it_is_read() {
+        let directory = directory(&[("Dockerfile", "FROM a")]);
+        let sparse = File::create(directory.path().join("dump")).unwrap();
+        sparse.set_len(MAX_CONTEXT_BYTES).unwrap();
+        let error = Archive::scan(directory.path(), &Dockerfile::Default).unwrap_err();
+        assert!(matches!(error, ContextError::TooLarge(_)), "{error}");
+    }
+}

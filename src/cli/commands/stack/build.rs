@@ -1,0 +1,194 @@
+//! `stack deploy --build`: builds the images of the services that have `build`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use swarmr_client::deploy::{DeployMode, files_of};
+use swarmr_compose::{Finding, Stack, StackBuild};
+use swarmr_spec::image::familiar;
+use swarmr_spec::policy::RestartCondition;
+
+use crate::commands::build::BuildJob;
+use crate::commands::build::values::{self, BuildArg};
+use crate::connect::context::Context;
+use crate::output::SafeText;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(super) struct BuildFlags {
+    /// Build the images of the services that have "build" on a node, and deploy them
+    #[arg(long)]
+    build: bool,
+    /// Set a build argument for all builds; without =VALUE, the value comes from your environment
+    #[arg(long, value_name = "NAME[=VALUE]", requires = "build", value_parser = values::build_arg)]
+    build_arg: Vec<BuildArg>,
+    /// Run every step of the builds again instead of using the cache
+    #[arg(long, requires = "build")]
+    no_cache: bool,
+    /// Pull the builds' base images even if the node has them
+    #[arg(long, requires = "build")]
+    pull: bool,
+}
+
+/// The options of the command that also apply to its builds.
+pub(super) struct BuildSettings {
+    pub(super) mode: DeployMode,
+    pub(super) is_quiet: bool,
+    pub(super) with_registry_auth: bool,
+}
+
+impl BuildFlags {
+    /// Runs the stack's builds, and records their images in it. Without `--build`, only says that
+    /// there are some.
+    pub(super) async fn run(
+        &self,
+        context: &Context,
+        stack: &mut Stack,
+        settings: BuildSettings,
+    ) -> Result<(), Failure> {
+        if !self.build {
+            return skip(context, stack, settings.mode);
+        }
+        if stack.builds.is_empty() {
+            context.say("warning: nothing is built, because no service has \"build\"");
+        }
+        report_findings(context, &stack.builds)?;
+        check_names(&stack.builds)?;
+        remove_build_secrets(stack);
+        // All inputs are checked first, so that a mistake in the last does not show only after minutes.
+        let mut jobs = Vec::new();
+        let owners = stack.builds.iter().map(|build| owner(stack, build));
+        let owners: Vec<StackBuild> = owners.cloned().collect();
+        let mut seen = BTreeSet::new();
+        for build in owners.iter().filter(|it| seen.insert(&it.image)) {
+            let job = self.job(build, &settings).await;
+            jobs.push((build, job.map_err(|failure| about(failure, build))?));
+        }
+        if settings.mode == DeployMode::DryRun {
+            if !jobs.is_empty() {
+                context.say("a dry run does not build, so it cannot show whether images change");
+            }
+            return Ok(());
+        }
+        let mut images = BTreeMap::new();
+        for (build, job) in jobs {
+            let built = job.run(context, settings.is_quiet).await;
+            let built = built.map_err(|failure| {
+                let mut failure = about(failure, build);
+                let unchanged = SafeText::exact("The stack was not changed.");
+                failure.next.get_or_insert(unchanged);
+                failure
+            })?;
+            images.insert(&build.image, built);
+        }
+        for (build, owner) in stack.builds.iter_mut().zip(&owners) {
+            build.built = images.get(&owner.image).cloned();
+        }
+        Ok(())
+    }
+
+    async fn job(&self, build: &StackBuild, settings: &BuildSettings) -> Result<BuildJob, Failure> {
+        let mut options = build.options.clone();
+        options.args.extend(values::resolve_args(&self.build_arg));
+        options.no_cache |= self.no_cache;
+        options.pull |= self.pull;
+        let mut job = BuildJob::new(&build.image, &options)?;
+        if settings.with_registry_auth {
+            job.add_registry_auth().await?;
+        }
+        Ok(job)
+    }
+}
+
+fn about(failure: Failure, build: &StackBuild) -> Failure {
+    failure.about(&format!("cannot build service {}", build.service))
+}
+
+/// Explains what happens to the builds without `--build`.
+pub(super) fn skip(context: &Context, stack: &mut Stack, mode: DeployMode) -> Result<(), Failure> {
+    let unnamed = stack.builds.iter().filter(|it| !it.is_named);
+    let errors = unnamed.map(|build| {
+        let StackBuild { place, service, .. } = build;
+        format!("{place}: service {service} has \"build\" and no \"image\", so it must be built")
+    });
+    let errors: Vec<String> = errors.collect();
+    if errors.is_empty() {
+        let services: Vec<&str> = stack.builds.iter().map(|it| it.service.as_str()).collect();
+        if let Some(first) = stack.builds.first() {
+            context.say(&format!(
+                "warning: {}: build: ignored without --build, so changes to the source of {} are not deployed",
+                first.place,
+                services.join(", ")
+            ));
+        }
+    } else if mode == DeployMode::DryRun {
+        remove_build_secrets(stack);
+    } else {
+        let next = format!(
+            "Add --build, as in \"swarmr stack deploy --build {}\".",
+            context.scope.short_stack(&stack.name)
+        );
+        return Err(Failure::usage(SafeText::join(errors, "\n")).next(next));
+    }
+    Ok(())
+}
+
+fn report_findings(context: &Context, builds: &[StackBuild]) -> Result<(), Failure> {
+    let findings = builds.iter().flat_map(|it| &it.findings);
+    for warning in findings.clone().filter(|it| !it.is_error) {
+        context.say(&format!("warning: {warning}"));
+    }
+    let errors = findings.filter(|it| it.is_error).map(Finding::to_string);
+    let errors: Vec<String> = errors.collect();
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(SafeText::join(errors, "\n")))
+}
+
+/// Refuses different builds of one name, because services would silently get the wrong one.
+fn check_names(builds: &[StackBuild]) -> Result<(), Failure> {
+    let mut by_name = BTreeMap::new();
+    for build in builds {
+        let first: &StackBuild = by_name.entry(familiar(&build.image)).or_insert(build);
+        if first.options != build.options {
+            return Err(Failure::usage(format!(
+                "{}: services {} and {} build the image {} in different ways",
+                build.place, first.service, build.service, build.image
+            ))
+            .next("Give them different images, or remove \"build\" from one of them."));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the build that makes the image for `build`. Services without `image` share an identical
+/// build, so that a migration and its application cannot differ. It is named after the application.
+fn owner<'a>(stack: &'a Stack, build: &'a StackBuild) -> &'a StackBuild {
+    if build.is_named {
+        return build;
+    }
+    let keeps_running = |build: &StackBuild| {
+        let name = format!("{}_{}", stack.name, build.service);
+        let spec = stack.services.iter().find(|spec| spec.name == name);
+        spec.is_some_and(|spec| {
+            let policy = spec.task_template.restart_policy.as_ref();
+            !spec.mode.is_job() && policy.is_none_or(|it| it.condition() == RestartCondition::Any)
+        })
+    };
+    let identical = stack.builds.iter().filter(|it| it.options == build.options);
+    let first = identical.min_by_key(|it| (!it.is_named, !keeps_running(it)));
+    first.unwrap_or(build)
+}
+
+/// Keeps the secrets that only builds read out of the cluster.
+fn remove_build_secrets(stack: &mut Stack) {
+    let mut used: BTreeSet<String> = stack.services.iter().flat_map(files_of).collect();
+    let routes = stack.selector_services.iter().flat_map(|it| &it.routes);
+    used.extend(routes.flat_map(|it| it.secrets()).map(str::to_owned));
+    let of_builds = stack.builds.iter().flat_map(|it| &it.secret_names);
+    let unused: BTreeSet<&String> = of_builds.filter(|name| !used.contains(*name)).collect();
+    stack
+        .secrets
+        .retain(|secret| !unused.contains(&secret.name));
+}

@@ -1,0 +1,233 @@
+//! Converts a service's `build`.
+
+use std::collections::BTreeMap;
+
+use swarmr_spec::config::Payload;
+use swarmr_spec::image;
+use swarmr_spec::service::{Labels, Platform};
+
+use super::Scope;
+use super::container::with_default_tag;
+use crate::fields::Fields;
+use crate::finding::{Finding, Findings};
+use crate::forms::is_remote_context;
+use crate::node::{Node, Place, Value, path};
+
+const NO_REMOTE_CACHE: &str = "a build uses the cache of its node";
+const NO_ENTITLEMENTS: &str = "builds have no extra privileges";
+const NO_ATTESTATIONS: &str = "builds have no attestations";
+const UNSUPPORTED: &str = "it is not supported";
+
+/// Keys of the Compose Specification that builds do not follow, each with the reason or a hint.
+const IGNORED_KEYS: &[(&str, &str)] = &[
+    ("additional_contexts", "a build has one context"),
+    ("cache_from", NO_REMOTE_CACHE),
+    ("cache_to", NO_REMOTE_CACHE),
+    ("entitlements", NO_ENTITLEMENTS),
+    ("extra_hosts", UNSUPPORTED),
+    ("isolation", "it applies only to Windows"),
+    ("network", "builds use the engine's default network"),
+    ("no_cache_filter", "use no_cache"),
+    ("privileged", NO_ENTITLEMENTS),
+    ("provenance", NO_ATTESTATIONS),
+    ("sbom", NO_ATTESTATIONS),
+    ("shm_size", UNSUPPORTED),
+    ("ssh", "pass a key in \"secrets\" instead"),
+    ("tags", "name the image with \"image\""),
+    ("ulimits", UNSUPPORTED),
+];
+
+/// The `build` of one service.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StackBuild {
+    /// The service's name in the file.
+    pub service: String,
+    pub place: Place,
+    /// The name by which the stack's containers refer to the image, with a tag.
+    pub image: String,
+    /// Whether the service has `image`, so that it can be deployed without a build.
+    pub is_named: bool,
+    pub options: BuildOptions,
+    /// The top-level secrets that the build reads, by their names in the stack.
+    pub secret_names: Vec<String>,
+    /// The errors and warnings about a build that [is named](Self::is_named). They matter only if it
+    /// runs.
+    pub findings: Vec<Finding>,
+    /// Set by the caller, once it has built the image.
+    pub built: Option<PinnedImage>,
+}
+
+/// Everything that determines the content of an image.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BuildOptions {
+    /// A directory, or a [URL](is_remote_context).
+    pub context: String,
+    pub dockerfile: Dockerfile,
+    pub args: BTreeMap<String, String>,
+    pub target: Option<String>,
+    pub platform: Option<String>,
+    pub labels: Labels,
+    /// The values of secrets, by their IDs in the Dockerfile.
+    pub secrets: BTreeMap<String, Payload>,
+    pub no_cache: bool,
+    pub pull: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Dockerfile {
+    /// `Dockerfile` in the context.
+    #[default]
+    Default,
+    /// A path that is absolute, or relative to the context.
+    Path(String),
+    Inline(String),
+}
+
+/// A built image, as a service's spec refers to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PinnedImage {
+    pub reference: String,
+    pub platform: Platform,
+}
+
+/// Consumes the `build` of the service `name`. Must run before its other keys are consumed.
+pub(super) fn build(scope: &Scope<'_>, name: &str, service: &mut Fields<'_>) -> Option<StackBuild> {
+    let node = service.take("build")?;
+    let text_of = |key| {
+        let text = service.peek(key).and_then(Node::as_text);
+        text.filter(|it| !it.is_empty()).map(str::to_owned)
+    };
+    let image = text_of("image");
+    let deferred = Findings::default();
+    let findings = if image.is_some() {
+        &deferred
+    } else {
+        scope.findings
+    };
+    let place = node.place.clone();
+    let mut fields = Fields::new(node, path(service.at(), "build"), findings);
+    let context = fields.text("context").unwrap_or_default();
+    let mut secret_names = Vec::new();
+    let args = fields.pairs_or_names("args").into_iter();
+    let options = BuildOptions {
+        dockerfile: dockerfile(&mut fields, &context),
+        // A name without a value leaves the Dockerfile's default.
+        args: args
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect(),
+        target: fields.unless_empty("target").text("target"),
+        platform: platform(&mut fields, text_of("platform")),
+        labels: fields.pairs("labels"),
+        secrets: secrets(scope, &mut fields, &mut secret_names),
+        no_cache: fields.boolean("no_cache").unwrap_or(false),
+        pull: fields.boolean("pull").unwrap_or(false),
+        context,
+    };
+    if image.as_ref().is_some_and(|it| it.contains('@')) {
+        fields.error("a built image cannot be named by a digest: remove it from \"image\"");
+    }
+    warn_of_mounted_context(service, &fields, &options.context);
+    fields.warn_ignored(IGNORED_KEYS);
+    fields.end();
+    Some(StackBuild {
+        service: name.to_owned(),
+        place,
+        is_named: image.is_some(),
+        image: with_default_tag(
+            image.unwrap_or_else(|| image_name(&format!("{}-{name}", scope.stack))),
+        ),
+        options,
+        secret_names,
+        findings: deferred.into_sorted(),
+        built: None,
+    })
+}
+
+/// Derives the name of an image from that of a service or directory, which may have characters that
+/// images do not allow.
+pub fn image_name(name: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    if !name.contains([':', '@', '/']) && image::check_reference(&name).is_ok() {
+        return name;
+    }
+    let words = name.split(|it: char| !it.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|it| !it.is_empty()).collect();
+    words.join("-")
+}
+
+fn dockerfile(fields: &mut Fields<'_>, context: &str) -> Dockerfile {
+    let path = fields.unless_empty("dockerfile").text("dockerfile");
+    let inline = fields
+        .unless_empty("dockerfile_inline")
+        .text("dockerfile_inline");
+    let Some(text) = inline else {
+        return path.map_or(Dockerfile::Default, Dockerfile::Path);
+    };
+    if path.is_some() {
+        fields.error("dockerfile conflicts with dockerfile_inline: remove one of them");
+    } else if is_remote_context(context) {
+        fields
+            .error("dockerfile_inline needs a local context: add the Dockerfile to the repository");
+    }
+    Dockerfile::Inline(text)
+}
+
+/// Returns the service's platform, or else the only entry of `platforms`.
+fn platform(fields: &mut Fields<'_>, of_service: Option<String>) -> Option<String> {
+    let mut platforms = fields.strings("platforms");
+    if of_service.is_some() && !platforms.is_empty() {
+        platforms.retain(|it| Some(it) != of_service.as_ref());
+        if !platforms.is_empty() {
+            fields.warn("platforms: ignored: the image is built only for the service's platform");
+        }
+    } else if platforms.len() > 1 {
+        fields.warn(
+            "platforms: ignored: the image is built for one platform, which the service's \"platform\" selects",
+        );
+        return None;
+    }
+    of_service.or(platforms.pop())
+}
+
+fn secrets(
+    scope: &Scope<'_>,
+    build: &mut Fields<'_>,
+    names: &mut Vec<String>,
+) -> BTreeMap<String, Payload> {
+    let mut secrets = BTreeMap::new();
+    for mut fields in build.maps("secrets") {
+        let source = fields.text("source").unwrap_or_default();
+        let id = fields.text("target").unwrap_or_else(|| source.clone());
+        let reason = "set it in the Dockerfile's --mount";
+        fields.warn_ignored(&[("uid", reason), ("gid", reason), ("mode", reason)]);
+        let secret = scope.secrets.get(&source);
+        match secret.map(|it| &it.data) {
+            Some(Some(data)) => {
+                secrets.insert(id, data.clone());
+                names.extend(secret.map(|it| it.name.clone()));
+            }
+            Some(None) => fields.error(format!(
+                "a build cannot read the cluster's secrets: give {source:?} a file or an environment variable"
+            )),
+            None => fields.error(format!(
+                "{source:?} is not defined in the top-level \"secrets\": define it there"
+            )),
+        }
+        fields.end();
+    }
+    secrets
+}
+
+/// Files for development often mount the source over the image's copy of it.
+fn warn_of_mounted_context(service: &Fields<'_>, build: &Fields<'_>, context: &str) {
+    let Some(Value::List(mounts)) = service.peek("volumes").map(|it| &it.value) else {
+        return;
+    };
+    let mut sources = mounts.iter().filter_map(|it| it.get("source")?.as_text());
+    if sources.any(|source| source == context) {
+        build.warn(format!(
+            "the service also mounts {context}, which must exist on the nodes and hides the built \
+             files: move that entry of \"volumes\" to compose.override.yaml"
+        ));
+    }
+}

@@ -1,0 +1,196 @@
+//! Tests `build`, `run --build` and `stack deploy --build` on a daemon with the fake engine, whose
+//! builds list their context and fail on `RUN false`.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testhosts::{LocalNode, Output};
+
+use super::helpers::{cluster, list, text};
+
+const SHOP: &str = "
+services:
+  migrate:
+    build: &build {context: ., secrets: [pip], args: {MODE: production}}
+    deploy: {mode: replicated-job}
+  web:
+    build: *build
+    secrets: [key]
+  worker: {image: shop-web}
+  proxy: {image: 'proxy:1'}
+  exporter:
+    image: exporter
+    build: {dockerfile_inline: FROM exporter, context: static}
+    network_mode: service:proxy
+secrets: {pip: {content: for builds}, key: {content: for tasks}}
+";
+
+/// The source of an application, in a directory named `shop`.
+struct Project(TempDir);
+
+impl Project {
+    fn new() -> Self {
+        let project = Self(tempfile::tempdir().unwrap());
+        std::fs::create_dir_all(project.path("static")).unwrap();
+        project.write("Dockerfile", "FROM python\nCOPY . .\n");
+        project.write(".dockerignore", "*.log\ncompose.yml\n");
+        project.write("app.py", "one");
+        project.write("debug.log", "one");
+        project
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/shop/{name}", self.0.path().display())
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        std::fs::write(self.path(name), content).unwrap();
+    }
+
+    /// Runs a command in which `DIR/` stands for the project's directory.
+    fn run(&self, node: &LocalNode, line: &str) -> Output {
+        let words = line.split(' ').map(|it| it.replace("DIR/", &self.path("")));
+        let words: Vec<String> = words.collect();
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        node.swarmr(&words).unwrap()
+    }
+
+    fn succeed(&self, node: &LocalNode, line: &str) -> Output {
+        let output = self.run(node, line);
+        assert!(output.succeeded(), "{line}: {output:?}");
+        output
+    }
+
+    fn fail(&self, node: &LocalNode, line: &str, expected: &str) -> Output {
+        let output = self.run(node, line);
+        assert!(!output.succeeded(), "{line}: {output:?}");
+        assert!(output.stderr.contains(expected), "{line}: {output:?}");
+        output
+    }
+}
+
+fn specs(node: &LocalNode, kind: &str) -> Vec<Value> {
+    let objects = list(&node.api(), &format!("/{kind}")).unwrap();
+    objects.iter().map(|it| it["Spec"].clone()).collect()
+}
+
+fn spec(node: &LocalNode, name: &str) -> Value {
+    let mut services = specs(node, "services").into_iter();
+    services.find(|it| it["Name"] == name).unwrap()
+}
+
+fn image(node: &LocalNode, name: &str) -> String {
+    text(&spec(node, name), "/TaskTemplate/ContainerSpec/Image")
+}
+
+#[test]
+fn a_stack_ships_changes_to_its_source() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    project.write("compose.yml", SHOP);
+    let deploy = "stack deploy -d -c DIR/compose.yml shop";
+    let build = &format!("{deploy} --build");
+
+    project.fail(node, deploy, "\"swarmr stack deploy --build shop\"");
+    let dry = project.succeed(node, &format!("{build} --dry-run"));
+    assert!(dry.stdout.contains("+ service shop_web\n"), "{dry:?}");
+    assert!(!dry.stderr.contains("Building"), "{dry:?}");
+
+    let first = project.succeed(node, &format!("{build} --build-arg EXTRA=1"));
+    assert_eq!(first.stderr.matches("Building ").count(), 2, "{first:?}");
+    for line in ["context: app.py", "arg: EXTRA=1", "secret: pip"] {
+        assert!(first.stderr.contains(line), "{line}: {first:?}");
+    }
+    assert!(!first.stderr.contains("debug.log"), "{first:?}");
+    let built = image(node, "shop_web");
+    assert!(built.starts_with("shop-web:latest@sha256:"), "{built}");
+    assert_eq!(image(node, "shop_migrate"), built);
+    assert_eq!(image(node, "shop_worker"), built);
+    let proxy = spec(node, "shop_proxy");
+    let sidecar = text(&proxy, "/Swarmr/Containers/0/ContainerSpec/Image");
+    assert!(sidecar.starts_with("exporter:latest@sha256:"), "{proxy}");
+    assert_eq!(
+        proxy["TaskTemplate"]["Placement"]["Platforms"],
+        json!([{"Architecture": "amd64", "OS": "linux"}])
+    );
+    let secrets = specs(node, "secrets");
+    let secrets: Vec<String> = secrets.iter().map(|it| text(it, "/Name")).collect();
+    assert_eq!(secrets, ["shop_key"]);
+
+    project.write("app.py", "two");
+    let changed = project.succeed(node, build);
+    assert!(changed.stdout.contains("Updating service shop_web: image"));
+    assert_ne!(image(node, "shop_web"), built);
+
+    let before = specs(node, "services");
+    project.write("debug.log", "two");
+    let again = project.succeed(node, build);
+    assert_eq!(again.stdout, "", "{again:?}");
+    let diff = project.succeed(node, "stack diff -c DIR/compose.yml shop");
+    assert_eq!(diff.stdout, "", "{diff:?}");
+
+    // The last build fails, after the first has made a new image.
+    project.write("app.py", "three");
+    project.write("compose.yml", &SHOP.replace("FROM exporter", "RUN false"));
+    let failed = project.fail(node, build, "cannot build service exporter: ");
+    assert!(failed.stderr.ends_with("The stack was not changed.\n"));
+    assert_eq!(specs(node, "services"), before);
+}
+
+#[test]
+fn run_ships_changes_to_its_source() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    let run = "run -d --build DIR/ serve --port 80";
+
+    project.fail(node, "run .", "\"swarmr run --build .\"");
+    project.fail(node, "run --build DIR/ shop:1", "Leave the image out.");
+    let first = project.succeed(node, run);
+    assert_eq!(first.stdout, "shop\n");
+    let before = spec(node, "shop");
+    let arguments = &before["TaskTemplate"]["ContainerSpec"]["Args"];
+    assert_eq!(*arguments, json!(["serve", "--port", "80"]));
+    let built = project.succeed(node, "build -q DIR/");
+    assert_eq!(built.stderr, "");
+    assert_eq!(built.stdout.trim_end(), image(node, "shop"));
+    assert!(built.stdout.starts_with("shop:build@sha256:"), "{built:?}");
+
+    project.succeed(node, run);
+    assert_eq!(spec(node, "shop"), before);
+    project.write("app.py", "two");
+    let dry = project.succeed(node, &run.replace("-d", "--dry-run"));
+    assert_eq!(dry.stdout, "", "{dry:?}");
+    project.succeed(node, run);
+    assert_ne!(image(node, "shop"), built.stdout.trim_end());
+
+    // A quiet build shows its output once it has failed.
+    project.write("Dockerfile", "RUN false");
+    project.fail(node, "build -q DIR/", "context: app.py\n");
+}
+
+#[test]
+fn mistakes_are_found_before_anything_is_built() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    let build = "stack deploy -d --build -c DIR/compose.yml shop";
+    for (second, expected) in [
+        ("{build: nowhere}", "nowhere is not a directory"),
+        ("{build: static}", "static/Dockerfile does not exist"),
+        ("{image: b, build: {contxt: .}}", "did you mean context?"),
+        ("{image: a, build: {target: t}}", "in different ways"),
+    ] {
+        let file = format!("services: {{a: {{image: a, build: .}}, b: {second}}}");
+        project.write("compose.yml", &file);
+        let failed = project.fail(node, build, expected);
+        assert!(!failed.stderr.contains("Building"), "{failed:?}");
+    }
+    let unbuilt = project.succeed(node, &build.replace(" --build", ""));
+    let warning = "build: ignored without --build";
+    assert!(unbuilt.stderr.contains(warning), "{unbuilt:?}");
+    assert_eq!(image(node, "shop_a"), "a:latest");
+
+    project.write(".dockerignore", "a\n[z-a]\n");
+    project.fail(node, "build DIR/", ".dockerignore:2: invalid pattern");
+}
