@@ -1,19 +1,21 @@
 //! The `ImageEngine` implementation for the Docker engine.
 
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::errors::Error;
-use bollard::models::{ImageInspect, ImageSummary};
+use bollard::models::{ImageInspect, ImageSummary, SystemInfo};
 use bollard::query_parameters::{
     ImportImageOptionsBuilder, ListContainersOptionsBuilder, ListImagesOptionsBuilder,
-    RemoveImageOptions, TagImageOptionsBuilder,
+    PruneBuildOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Map, Value};
 use swarmr_io::fetch::fetch;
 use swarmr_protocol::image::{HeldImage, ImagePlatform};
-use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageView};
+use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageStore, ImageView};
 use swarmr_runtime::{ListedContainer, RuntimeError};
 use swarmr_spec::image::{self, check_reference};
 use swarmr_spec::secret::SecretPayload;
@@ -25,6 +27,8 @@ use crate::{Docker, observe};
 
 /// The placeholder that the engine lists for an untagged image.
 const UNTAGGED: &str = "<none>:<none>";
+/// The directory of blobs, below containerd's data directory.
+const CONTAINERD_BLOBS: &str = "io.containerd.content.v1.content/blobs/sha256";
 
 #[async_trait]
 impl ImageEngine for Docker {
@@ -157,6 +161,52 @@ impl ImageEngine for Docker {
         let found = client.bollard.inspect_registry_image(reference, login);
         let found = found.await.map(drop);
         found.map_err(|error| runtime_error(Call::Pull, error))
+    }
+
+    async fn store(&self) -> Option<ImageStore> {
+        let client = self.client().await.ok()?;
+        for store in &client.image_stores {
+            let directory = match store {
+                ImageStore::Overlay2 { root } => root.join("image/overlay2/layerdb"),
+                ImageStore::Containerd { blobs } => blobs.clone(),
+            };
+            if tokio::fs::try_exists(directory).await.unwrap_or(false) {
+                return Some(store.clone());
+            }
+        }
+        None
+    }
+
+    async fn prune_build_cache(&self, unused_for: Duration) -> Result<u64, RuntimeError> {
+        let client = self.client().await?;
+        let mut options = PruneBuildOptionsBuilder::default().all(true);
+        if !unused_for.is_zero() {
+            let age = format!("{}s", unused_for.as_secs());
+            options = options.filters(&HashMap::from([("until", vec![age])]));
+        }
+        let pruned = client.bollard.prune_build(Some(options.build())).await;
+        let pruned = pruned.map_err(|error| runtime_error(Call::Other, error))?;
+        Ok(u64::try_from(pruned.space_reclaimed.unwrap_or_default()).unwrap_or_default())
+    }
+}
+
+/// Returns the places where an engine may keep its images. It does not report containerd's directory,
+/// which is in its own unless it uses the system's containerd.
+pub(crate) fn possible_stores(info: &SystemInfo) -> Vec<ImageStore> {
+    let Some(root) = info.docker_root_dir.as_deref().map(PathBuf::from) else {
+        return Vec::new();
+    };
+    let mut status = info.driver_status.iter().flatten().flatten();
+    if status.any(|text| text.starts_with("io.containerd.snapshotter")) {
+        let store = |directory: &Path| ImageStore::Containerd {
+            blobs: directory.join(CONTAINERD_BLOBS),
+        };
+        let own = root.join("containerd/daemon");
+        vec![store(&own), store(Path::new("/var/lib/containerd"))]
+    } else if info.driver.as_deref() == Some("overlay2") {
+        vec![ImageStore::Overlay2 { root }]
+    } else {
+        Vec::new()
     }
 }
 

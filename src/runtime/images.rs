@@ -2,6 +2,7 @@
 //! its data types. Implemented by `swarmr_runtime_docker` and by a test engine.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use swarmr_protocol::image::{HeldImage, ImagePlatform};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{Digest, Timestamp};
+use swarmr_spec::{Digest, Timestamp, build};
 
 use crate::deadlines::within;
 use crate::{ListedContainer, RuntimeError};
@@ -66,6 +67,26 @@ pub trait ImageEngine: Send + Sync + fmt::Debug {
             "this engine cannot look up {reference} in a registry"
         )))
     }
+
+    /// Returns where the engine keeps its images, if the layout is known.
+    async fn store(&self) -> Option<ImageStore> {
+        None
+    }
+
+    /// Removes the build cache's entries that have not been used for `unused_for`, and returns the
+    /// number of bytes that this has freed. Running builds keep their entries.
+    async fn prune_build_cache(&self, _unused_for: Duration) -> Result<u64, RuntimeError> {
+        Ok(0)
+    }
+}
+
+/// The location of an engine's images on this host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImageStore {
+    /// The classic store with the `overlay2` driver, in the engine's data directory.
+    Overlay2 { root: PathBuf },
+    /// The containerd store, whose blobs are files named after their SHA-256 digests.
+    Containerd { blobs: PathBuf },
 }
 
 /// An image as its engine sees it.
@@ -90,6 +111,17 @@ pub struct ImageView {
     pub tagged_at: Option<Timestamp>,
 }
 
+impl ImageView {
+    /// Returns the permanent names that mark an image which swarmr has built, here or on another node.
+    pub fn build_names(&self) -> impl Iterator<Item = &String> {
+        self.tags.iter().filter(|tag| build::is_permanent_name(tag))
+    }
+
+    pub fn is_built_by_swarmr(&self) -> bool {
+        self.build_names().next().is_some()
+    }
+}
+
 /// The settings of an image that decide whether and how a container may run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImageConfig {
@@ -106,6 +138,8 @@ const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Deadline for loading an image. Unpacking a large one is slow.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Deadline for pruning the build cache, which may delete many files.
+const PRUNE_TIMEOUT: Duration = Duration::from_secs(4 * 60);
 
 /// Wraps an [`ImageEngine`] and adds deadlines to its calls.
 #[derive(Debug)]
@@ -172,5 +206,15 @@ impl ImageEngine for Bounded {
     ) -> Result<(), RuntimeError> {
         let lookup = self.0.find_in_registry(reference, login);
         within("query the registry", REGISTRY_TIMEOUT, lookup).await
+    }
+
+    async fn store(&self) -> Option<ImageStore> {
+        let store = tokio::time::timeout(INSPECT_TIMEOUT, self.0.store());
+        store.await.ok().flatten()
+    }
+
+    async fn prune_build_cache(&self, unused_for: Duration) -> Result<u64, RuntimeError> {
+        let pruning = self.0.prune_build_cache(unused_for);
+        within("prune the build cache", PRUNE_TIMEOUT, pruning).await
     }
 }

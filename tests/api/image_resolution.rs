@@ -23,6 +23,7 @@ struct Cluster {
 #[derive(Clone, Copy)]
 enum Source {
     Build,
+    SwarmrBuild,
     /// By this registry digest.
     Pull(Digest),
     /// In the containerd image store, which does not report whether it was pulled.
@@ -48,7 +49,7 @@ impl Cluster {
     fn add(&self, node: u128, tag: &str, image: Digest, source: Source) {
         let mut provenance = Provenance::default();
         match source {
-            Source::Build => {}
+            Source::Build | Source::SwarmrBuild => {}
             Source::Pull(digest) => {
                 provenance.aliases.push(digest);
                 provenance
@@ -77,6 +78,10 @@ impl Cluster {
                 bytes: 7,
                 created_at: Timestamp(holders.len().try_into().unwrap()),
                 provenance,
+                build_names: match source {
+                    Source::SwarmrBuild => vec![format!("{tag}-permanent")],
+                    _ => Vec::new(),
+                },
             }),
             is_trusted: node == 1,
         };
@@ -365,4 +370,27 @@ async fn a_forced_update_ends_a_fallback_but_keeps_a_build_from_a_public_image()
         warning.starts_with(&format!("keeping image {pinned}")),
         "{warning}"
     );
+}
+
+#[tokio::test]
+async fn builds_of_swarmr_are_resolved_without_a_registry() {
+    let cluster = Cluster::start().await;
+    let internal = "swarmr.internal/shop/app:1";
+    let path = format!("/distribution/{internal}/json");
+    let missing = cluster.server.get(&path).await.expect(404).json();
+    let message = missing["message"].as_str().unwrap();
+    assert!(message.contains("swarmr build"), "{message}");
+
+    // A query to the registry of `DOWN` would add a warning, or fail.
+    let pinned = format!("{DOWN}@{}", id(3));
+    cluster.add(2, internal, id(1), Source::SwarmrBuild);
+    cluster.add(1, DOWN, id(2), Source::SwarmrBuild);
+    cluster.add(2, &pinned, id(3), Source::SwarmrBuild);
+    for (name, image) in [(internal, id(1)), (DOWN, id(2)), (pinned.as_str(), id(3))] {
+        assert_eq!(cluster.resolve(name).await, (image, String::new()));
+    }
+
+    // A worker cannot take over a registry's name by claiming to have built it.
+    cluster.add(2, APP, id(4), Source::SwarmrBuild);
+    assert_eq!(cluster.resolve(APP).await.0, CURRENT_DIGEST);
 }

@@ -426,6 +426,7 @@ fn image_transfer_format_is_compatible_with_releases() {
             image: digest,
             with_layers: true,
             platform: None,
+            only_layers: None,
         },
         image::ImageRequest::Offer { layer: digest },
         image::ImageRequest::Piece {
@@ -436,6 +437,13 @@ fn image_transfer_format_is_compatible_with_releases() {
             image: digest,
             with_layers: false,
             platform: Some(platform.clone()),
+            only_layers: None,
+        },
+        image::ImageRequest::Describe {
+            image: digest,
+            with_layers: true,
+            platform: None,
+            only_layers: Some(vec![digest]),
         },
     ];
     let responses = [
@@ -474,12 +482,21 @@ fn image_transfer_format_is_compatible_with_releases() {
                     unverified_manifest: Some(digest),
                     is_untracked: true,
                 },
+                build_names: Vec::new(),
             }),
         })),
         image::ImageResponse::Described(Box::new(ImageContents {
             config: (&b"{}"[..]).into(),
             layers: Vec::new(),
             manifests: vec![(&b"{}"[..]).into()],
+        })),
+        image::ImageResponse::Found(Box::new(Found {
+            image: digest,
+            hostname: text("n1"),
+            details: Some(ImageDetails {
+                build_names: vec![text("a:swarmr-build-abababababab")],
+                ..ImageDetails::default()
+            }),
         })),
     ];
     check_all_variants(&mut group, ("protocol/image/mod.rs", "Ask"), &requests);

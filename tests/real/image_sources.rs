@@ -238,3 +238,59 @@ fn transfers_keep_the_registry_digest_and_respect_the_platform() {
         fixture.wait_for_build("again", "amd64-2")
     });
 }
+
+#[test]
+fn extended_a_rebuild_sends_one_layer_and_prune_clears_the_build_cache() {
+    scenario(|fixture| {
+        let hosts = &fixture.hosts;
+        let source = hosts[0].folder().join("source");
+        fs::create_dir(&source)?;
+        let log = |host: &Host| fs::read_to_string(host.folder().join("log/swarmr.log"));
+        let layers_received =
+            || hosts.each(|host| Ok(log(host)?.matches("received a layer of an image").count()));
+        let label = "io.swarmr.builder";
+        // With engine 28, these builders have different image stores.
+        for (index, name) in [(0, "first"), (2, "second")] {
+            let builder = &hosts[index];
+            let node = builder.name();
+            builder.load_images(&image_archive()?)?;
+            fixture.swarmr(&format!("node update --label-add {label}=true {node}"))?;
+            let build = |version: &str| -> Result<String> {
+                let dockerfile =
+                    format!("FROM {IMAGE_TOOLS}\nLABEL build={version}\nCOPY page /\n");
+                fs::write(source.join("Dockerfile"), dockerfile)?;
+                fs::write(source.join("page"), format!("{name} {version}"))?;
+                let line = format!("build -t swarmr.internal/test/{name} {}", source.display());
+                hosts[0].swarmr(&words(&line))?.ok()
+            };
+            fixture.swarmr(&format!("{CREATE} --name {name} {}", build("one")?))?;
+            fixture.wait_for_build(name, "one")?;
+            let mut expected = layers_received()?;
+            for (other, count) in expected.iter_mut().enumerate() {
+                *count += usize::from(other != index);
+            }
+            let update = format!("service update -q --image {} {name}", build("two")?);
+            fixture.swarmr(&update)?;
+            fixture.wait_for_build(name, "two")?;
+            let received = layers_received()?;
+            ensure!(received == expected, "{received:?}, expected {expected:?}");
+            ensure!(!log(builder)?.contains("exporting a whole image"));
+
+            let cache_entries = || -> Result<usize> {
+                let usage = builder.engine()?.get("/system/df")?;
+                let entries = usage.get("BuildCache").and_then(|it| it.as_array());
+                Ok(entries.map_or(0, Vec::len))
+            };
+            ensure!(cache_entries()? > 0, "{node} has no build cache");
+            eventually("the build cache is pruned", WAIT_LIMIT, || {
+                fixture.swarmr("image prune")?;
+                ensure!(cache_entries()? == 0, "{node} still has a build cache");
+                Ok(())
+            })?;
+            fixture.swarmr(&format!("service rollback -q {name}"))?;
+            fixture.wait_for_build(name, "one")?;
+            fixture.swarmr(&format!("node update --label-rm {label} {node}"))?;
+        }
+        Ok(())
+    });
+}

@@ -1,9 +1,10 @@
-//! Exports an image from the engine and splits the archive into the layer cache.
+//! Puts the layers of a local image into the layer cache, from the engine's store or its exported archive.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use swarmr_protocol::image::{ImageContents, ImagePlatform};
 use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::ImageStore;
 use swarmr_spec::Digest;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -19,7 +21,8 @@ use tokio::time::timeout;
 use super::Images;
 use super::archive::{self, ArchiveEntry, ArchiveError, Files, MANIFEST};
 use super::hashing_writer::{HashingWriter, read_at};
-use super::manifest::{self, Manifest};
+use super::manifest::{self, MANIFESTS_MAX, Manifest, TEXT_BYTES_MAX};
+use super::store;
 use super::tar::{ChannelReader, EntryKind, Part, TarError, read_parts};
 
 /// Idle timeout of an export. An engine may write the whole archive to disk before it sends the
@@ -27,11 +30,6 @@ use super::tar::{ChannelReader, EntryKind, Part, TarError, read_parts};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Capacity, in chunks, of the channels to and from the thread that parses an archive.
 const QUEUE_LENGTH: usize = 8;
-/// Maximum size of a config or a manifest.
-const TEXT_BYTES_MAX: u64 = 4 << 20;
-
-/// Maximum number of manifests and indexes examined for one image.
-const MANIFESTS_MAX: usize = 256;
 
 /// Why an image cannot be exported.
 #[derive(Debug, thiserror::Error)]
@@ -44,8 +42,27 @@ pub(super) enum ExportError {
     Archive(#[from] ArchiveError),
     #[error("cannot cache the image's layers for other nodes: {0}")]
     Disk(#[from] io::Error),
+    #[error("cannot read the engine's image store: {0}")]
+    Store(io::Error),
     #[error("the image export timed out: the engine sent no data for {IDLE_TIMEOUT:?}")]
     TimedOut,
+}
+
+/// What another node needs of a local image.
+#[derive(Debug)]
+pub(super) struct ExportRequest {
+    pub(super) image: Digest,
+    /// Selects one build of a multi-platform image.
+    pub(super) platform: ImagePlatform,
+    /// `None` stands for all layers.
+    pub(super) only_layers: Option<Vec<Digest>>,
+}
+
+impl ExportRequest {
+    pub(super) fn includes(&self, layer: Digest) -> bool {
+        let only = self.only_layers.as_ref();
+        only.is_none_or(|only| only.contains(&layer))
+    }
 }
 
 /// The files of an archive, stored on this node's disk.
@@ -56,9 +73,81 @@ struct Unpacked {
 }
 
 impl Images {
-    /// Exports an image and caches its layers. For a multi-platform image, only the build for
-    /// `platform` is kept.
+    /// Describes an image and caches at least the requested layers. `known` is an earlier description.
     pub(super) async fn export(
+        &self,
+        request: &ExportRequest,
+        known: Option<&ImageContents>,
+    ) -> Result<ImageContents, ExportError> {
+        let image = request.image;
+        // containerd's directory may also hold the images of other programs.
+        if self.engine.find(&image.to_string()).await?.is_none() {
+            return Err(RuntimeError::NoSuchImage(format!("No such image: {image}")).into());
+        }
+        let read = match self.engine.store().await {
+            Some(ImageStore::Overlay2 { root }) => self.read_overlay2(&root, request, known).await,
+            Some(ImageStore::Containerd { blobs }) => self.read_containerd(&blobs, request).await,
+            None => return self.export_archive(image, &request.platform).await,
+        };
+        match read {
+            Ok(contents) => Ok(contents),
+            Err(error) => {
+                tracing::info!(%image, %error, "exporting a whole image through the engine's API");
+                self.export_archive(image, &request.platform).await
+            }
+        }
+    }
+
+    async fn read_overlay2(
+        &self,
+        root: &Path,
+        request: &ExportRequest,
+        known: Option<&ImageContents>,
+    ) -> Result<ImageContents, ExportError> {
+        let image = request.image;
+        let contents = match known {
+            Some(known) => known.clone(),
+            None => read_store(root, move |root| store::describe(root, image)).await?,
+        };
+        for (index, layer) in contents.layers.iter().enumerate() {
+            if !request.includes(layer.digest) || self.cache.get_complete(layer.digest).is_some() {
+                continue;
+            }
+            let file = Arc::new(self.cache.create_temp_file(layer.bytes)?);
+            let target = file.clone();
+            let layers = contents.layers[..=index].to_vec();
+            read_store(root, move |root| store::assemble(root, &layers, &target)).await?;
+            self.cache.add(*layer, file);
+        }
+        Ok(contents)
+    }
+
+    /// Serves the store's own files, so nothing is copied. The receiver verifies them.
+    async fn read_containerd(
+        &self,
+        blobs: &Path,
+        request: &ExportRequest,
+    ) -> Result<ImageContents, ExportError> {
+        let image = request.image;
+        let stored = Unpacked {
+            files: Files::new(),
+            blobs: read_store(blobs, move |blobs| store::open_blobs(blobs, image)).await?,
+        };
+        let root = stored.blob(image).await?;
+        let contents = stored.build_for(root, &request.platform).await?;
+        for layer in &contents.layers {
+            if request.includes(layer.digest)
+                && self.cache.get_complete(layer.digest).is_none()
+                && let Some(file) = stored.blobs.get(&layer.digest)
+            {
+                self.cache.add(*layer, file.clone());
+            }
+        }
+        Ok(contents)
+    }
+
+    /// Exports an image through the engine's API, and caches all its layers for `platform`.
+    async fn export_archive(
         &self,
         image: Digest,
         platform: &ImagePlatform,
@@ -209,4 +298,15 @@ impl Unpacked {
         }
         Ok(read_at(file, 0, bytes).await?)
     }
+}
+
+/// Runs `read` on a thread that may block.
+async fn read_store<T: Send + 'static>(
+    directory: &Path,
+    read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, ExportError> {
+    let directory = directory.to_owned();
+    let result = spawn_blocking(move || read(&directory)).await;
+    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(ExportError::Store)
 }

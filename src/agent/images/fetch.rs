@@ -11,11 +11,13 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use swarmr_protocol::image::{
-    ImageContents, ImageHolder, ImageLayer, ImagePlatform, ImageRequest, ImageResponse, PIECE_BYTES,
+    ImageContents, ImageHolder, ImageLayer, ImagePlatform, ImageRequest, ImageResponse, LayerOffer,
+    PIECE_BYTES,
 };
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::{Archive, ImageView};
 use swarmr_spec::{Digest, NodeId};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::archive::{self, MANIFEST};
@@ -23,7 +25,7 @@ use super::choose::choose_source;
 use super::hashing_writer::{HashingWriter, digest_of, read_at};
 use super::layer_cache::Layer;
 use super::tar::{END, file_header, padding};
-use super::{Images, manifest};
+use super::{Images, manifest, store};
 
 /// Deadline for a node to export an image from its engine and split the archive.
 const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -58,6 +60,8 @@ pub(super) enum FetchError {
     Engine(#[from] RuntimeError),
     #[error("the engine loaded the image but does not list it")]
     MissingAfterLoad,
+    #[error("the engine loaded the image without some of its layers")]
+    Incomplete,
 }
 
 impl Images {
@@ -82,9 +86,9 @@ impl Images {
             .fetch_above(image, &contents, local_layers, holders)
             .await
         {
-            // The layers that the engine had may have been removed in the meantime, so retry with
-            // all layers.
-            Err(FetchError::Engine(_)) if local_layers > 0 => {
+            // The engine may have removed its layers in the meantime, or have them in another
+            // compression, so retry with all layers.
+            Err(FetchError::Engine(_) | FetchError::Incomplete) if local_layers > 0 => {
                 self.fetch_above(image, &contents, 0, holders).await?
             }
             result => result?,
@@ -128,7 +132,16 @@ impl Images {
             .await?;
         self.engine.load(archive_of(contents, layers)).await?;
         let view = self.find_native(&possible_ids(contents)).await?;
-        view.ok_or(FetchError::MissingAfterLoad)
+        let view = view.ok_or(FetchError::MissingAfterLoad)?;
+        // The containerd store reports success even if it lacks an omitted layer, and then lists no
+        // layers. Such an image cannot be passed on, and may not run.
+        if local_layers > 0 && view.layers.len() != contents.layers.len() {
+            if let Err(error) = self.engine.remove(&view.id.to_string()).await {
+                tracing::debug!(image = %view.id, %error, "cannot remove an incomplete image");
+            }
+            return Err(FetchError::Incomplete);
+        }
+        Ok(view)
     }
 
     /// Requests the image's config and layer list. All nodes try the same holder first, so that
@@ -144,6 +157,7 @@ impl Images {
             image,
             with_layers: false,
             platform: Some(platform.clone()),
+            only_layers: Some(Vec::new()),
         };
         let is_source = |holder: &&ImageHolder| holder.image == image && holder.runs_on(platform);
         for holder in holders.iter().filter(is_source) {
@@ -172,16 +186,20 @@ impl Images {
     /// Returns how many of the image's lowest layers the engine already has from images with the
     /// same base. These need not be downloaded.
     ///
-    /// Nothing is skipped with the containerd image store: it needs every layer in the form
-    /// (compressed or not) that the manifest lists, and does not report which forms it has.
+    /// The containerd image store needs a layer in the compression that the manifest lists, and its API
+    /// does not report that. The count is therefore only a guess if the store cannot be read.
     async fn local_layer_count(&self, contents: &ImageContents) -> usize {
+        if let Some(store) = self.engine.store().await {
+            let contents = contents.clone();
+            let counting = spawn_blocking(move || store::present_layer_count(&store, &contents));
+            return counting.await.unwrap_or_default();
+        }
         let unpacked = archive::layers_of(&contents.config).unwrap_or_default();
         let images = self.engine.images().await.unwrap_or_default();
         let common = stream::iter(images)
             .map(|image| async move { self.engine.find(&image.id).await })
             .buffer_unordered(CONCURRENT_INSPECTIONS)
             .filter_map(|found| std::future::ready(found.ok().flatten()))
-            .take_while(|found| std::future::ready(!found.is_manifest))
             .map(|found| {
                 let pairs = found.layers.iter().zip(&unpacked);
                 pairs.take_while(|(one, other)| one == other).count()
@@ -250,6 +268,8 @@ impl Download<'_> {
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
         let descriptor = self.layer.descriptor;
         let mut writer = HashingWriter::new(self.layer.file.clone());
+        // The export of a large layer takes long, and does not count as a stall.
+        self.offers_after_export(0).await;
         let mut progress_at = Instant::now();
         let mut tried = BTreeSet::new();
         while writer.bytes_received() < descriptor.bytes {
@@ -281,6 +301,23 @@ impl Download<'_> {
 
     /// Finds an idle node that has more of the layer than `local_bytes` bytes.
     async fn source(&self, local_bytes: u64, tried: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let offers = self.offers_after_export(local_bytes).await;
+        choose_source(&offers, local_bytes, tried)
+    }
+
+    /// Returns the offers for the layer, after having it exported if no node has more than
+    /// `local_bytes` of it. Nodes that are waiting for the same layer make offers too.
+    async fn offers_after_export(&self, local_bytes: u64) -> Vec<(NodeId, LayerOffer)> {
+        let offers = self.offers().await;
+        let has_more = |offer: &LayerOffer| offer.is_whole || offer.bytes > local_bytes;
+        if offers.iter().any(|(_, offer)| has_more(offer)) {
+            return offers;
+        }
+        self.request_export().await;
+        self.offers().await
+    }
+
+    async fn offers(&self) -> Vec<(NodeId, LayerOffer)> {
         let query = ImageRequest::Offer {
             layer: self.layer.descriptor.digest,
         };
@@ -293,25 +330,22 @@ impl Download<'_> {
         queried.extend(rest.sample(&mut rand::rng(), QUERIED_MAX));
         queried.retain(|node| !self.distrusted.contains(node));
         let responses = self.images.peers.query_all(queried, &query).await;
-        let offers: Vec<_> = responses
+        responses
             .into_iter()
             .filter_map(|(node, response)| match response {
                 ImageResponse::Offered(offer) => Some((node, offer)),
                 _ => None,
             })
-            .collect();
-        if offers.is_empty() {
-            self.request_export().await;
-        }
-        choose_source(&offers, local_bytes, tried)
+            .collect()
     }
 
-    /// Requests that a holder export the image again, because no node has the layer cached.
+    /// Requests that a holder export the layer, because no node has it cached.
     async fn request_export(&self) {
         let query = ImageRequest::Describe {
             image: self.image,
             with_layers: true,
             platform: self.images.platform.get().cloned(),
+            only_layers: Some(vec![self.layer.descriptor.digest]),
         };
         let trusted = |holder: &&ImageHolder| {
             holder.image == self.image && !self.distrusted.contains(&holder.node)

@@ -70,11 +70,13 @@ async fn pull_only(
 ) -> Result<ObtainedImage, RuntimeError> {
     let reference = &desired.reference;
     let login = desired.login.as_ref();
-    let may_skip = desired.policy.is_some_and(|it| it != PullPolicy::Always);
+    let may_skip = desired
+        .pull_policy()
+        .is_some_and(|it| it != PullPolicy::Always);
     if may_skip && runtime.inspect_image(reference).await?.is_some() {
         return Ok(ObtainedImage::default());
     }
-    let policy = match desired.policy {
+    let policy = match desired.pull_policy() {
         Some(PullPolicy::Always) => swarmr_runtime::PullPolicy::Always,
         None | Some(PullPolicy::IfNotPresent) => swarmr_runtime::PullPolicy::Missing,
         Some(PullPolicy::Never) => {

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use super::archive::{layers_of, listed, normalize_path};
 use super::manifest::{Manifest, archive_index, platform_of};
+use super::store::segments;
 use super::tar::{Part, read_parts};
 
 /// Reads a tar archive.
@@ -26,13 +27,15 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
     result.ok()
 }
 
-/// Parses the input as a `manifest.json`, an OCI manifest or index, and a config.
+/// Parses the input as a `manifest.json`, an OCI manifest or index, a config, and a layer's list
+/// of segments.
 pub fn image_description(bytes: &[u8]) -> Option<()> {
     let listed = listed(bytes);
     let layers = layers_of(bytes);
     let manifest = Manifest::parse(bytes);
     let platform = platform_of(bytes);
     assert!(Manifest::parse(&archive_index(bytes)).is_ok());
+    segments(bytes).for_each(drop);
     let parsed = listed.map(drop).or(layers.map(drop));
     parsed.or(manifest.map(drop)).or(platform.map(drop)).ok()
 }

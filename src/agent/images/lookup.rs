@@ -70,6 +70,9 @@ impl Images {
         let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
             return Ok(None);
         };
+        // Every later build of a name and every transfer begins with this lookup, so a builder notices
+        // that it has something to collect without polling its engine.
+        self.records.record_if_built_here(&view).await;
         Ok(Some(Found {
             image: view.id,
             hostname: self.hostname.clone(),
@@ -79,6 +82,7 @@ impl Images {
                 bytes: view.bytes,
                 created_at: view.created_at,
                 provenance: self.records.provenance(&view),
+                build_names: view.build_names().cloned().collect(),
             }),
         }))
     }

@@ -12,6 +12,11 @@ use swarmr_spec::Digest;
 use super::archive::{ArchiveError, layers_of, unreadable};
 use super::hashing_writer::digest_of;
 
+/// Maximum size of a config or a manifest.
+pub(super) const TEXT_BYTES_MAX: u64 = 4 << 20;
+/// Maximum number of manifests and indexes examined for one image.
+pub(super) const MANIFESTS_MAX: usize = 256;
+
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";

@@ -4,9 +4,9 @@
 //! `obtain` decides where a task's image comes from, using `lookup` to find it on this node and on
 //! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes
 //! that `choose` (pure) picks, and loads them into the engine. `serve` answers other nodes:
-//! `export` splits the engine's archive with `archive`, `manifest` and `tar` (pure), and `layer_cache`
-//! caches the layers, so that a node that has received one can pass it on. `collect` removes
-//! the images that are no longer needed.
+//! `export` reads layers with `store`, or splits the engine's archive with `archive`, `manifest` and
+//! `tar` (pure), and `layer_cache` caches the layers, so that a node that has received one can pass it
+//! on. `collect` removes the images and the build cache that are no longer needed.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
 //! assignments.
@@ -30,6 +30,7 @@ mod peers;
 mod records;
 pub(crate) mod registry;
 mod serve;
+mod store;
 mod tar;
 #[cfg(test)]
 mod tests;

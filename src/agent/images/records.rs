@@ -33,9 +33,13 @@ struct RecordFile {
     untracked_until: Option<Timestamp>,
     /// The records, keyed by the image's ID in this node's engine.
     images: BTreeMap<Digest, Provenance>,
-    /// The images that the cluster has brought to this node. No others are ever collected.
+    /// The images that the cluster has brought to this node. Only these and its own builds are
+    /// ever collected.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     brought: BTreeMap<Digest, TrackedImage>,
+    /// Whether swarmr has built an image on this node. Otherwise the build cache is the user's alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_built: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -89,6 +93,10 @@ impl Records {
             is_untracked: content.untracked_until.is_some_and(is_old),
             ..Provenance::default()
         });
+        if view.is_built_by_swarmr() {
+            // No registry has to be queried to find out where this image came from.
+            provenance.unverified_manifest = None;
+        }
         for reference in &view.registry_references {
             provenance.repositories.push(image::repository(reference));
             provenance.aliases.extend(image::digest(reference));
@@ -128,6 +136,22 @@ impl Records {
 
     pub(super) fn brought(&self) -> BTreeMap<Digest, TrackedImage> {
         self.content.lock().brought.clone()
+    }
+
+    pub(super) fn has_built(&self) -> bool {
+        self.content.lock().has_built
+    }
+
+    /// Returns whether swarmr has built this image on this node, and if so records that it builds here.
+    pub(super) async fn record_if_built_here(&self, view: &ImageView) -> bool {
+        let is_built_here =
+            view.is_built_by_swarmr() && self.provenance(view).copied_from.is_none();
+        if is_built_here && !self.has_built() {
+            let _writing = self.writing.lock().await;
+            self.content.lock().has_built = true;
+            self.save().await;
+        }
+        is_built_here
     }
 
     /// Records that a task uses an image, if the cluster has brought it here. `is_new` means that it

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, serve_calls};
-use swarmr_protocol::image::{ImagePlatform, ImageRequest, ImageResponse, PIECE_BYTES};
+use swarmr_protocol::image::{ImageContents, ImageRequest, ImageResponse, PIECE_BYTES};
 use swarmr_spec::{Digest, NodeId};
 use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 
 use super::Images;
+use super::export::ExportRequest;
 use super::hashing_writer::read_at;
 
 /// Maximum number of concurrent requests from one node.
@@ -63,9 +64,14 @@ impl Images {
                 image,
                 with_layers,
                 platform,
+                only_layers,
             } => {
-                self.describe(image, with_layers, platform.unwrap_or_default())
-                    .await
+                let request = ExportRequest {
+                    image,
+                    platform: platform.unwrap_or_default(),
+                    only_layers,
+                };
+                self.describe(request, with_layers).await
             }
             ImageRequest::Offer { layer } => match self.cache.get(layer) {
                 Some(layer) => ImageResponse::Offered(layer.offer(from)),
@@ -75,23 +81,20 @@ impl Images {
         }
     }
 
-    async fn describe(
-        &self,
-        image: Digest,
-        with_layers: bool,
-        platform: ImagePlatform,
-    ) -> ImageResponse {
+    async fn describe(&self, request: ExportRequest, with_layers: bool) -> ImageResponse {
+        let image = request.image;
         let _guard = self.digest_locks.acquire(image).await;
-        let known = self.known().get(&(image, platform.clone())).cloned();
-        if let Some(known) = known {
-            let mut layers = known.layers.iter();
-            if !with_layers || layers.all(|layer| self.cache.get_complete(layer.digest).is_some()) {
-                return ImageResponse::Described(Box::new((*known).clone()));
+        let key = (image, request.platform.clone());
+        let known = self.known().get(&key).cloned();
+        if let Some(known) = &known {
+            let mut needed = known.layers.iter().filter(|it| request.includes(it.digest));
+            if !with_layers || needed.all(|layer| self.cache.get_complete(layer.digest).is_some()) {
+                return ImageResponse::Described(Box::new(ImageContents::clone(known)));
             }
         }
-        match self.export(image, &platform).await {
+        match self.export(&request, known.as_deref()).await {
             Ok(contents) => {
-                self.cache_contents(image, platform, Arc::new(contents.clone()));
+                self.cache_contents(image, request.platform, Arc::new(contents.clone()));
                 ImageResponse::Described(Box::new(contents))
             }
             Err(error) => {

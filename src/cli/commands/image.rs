@@ -44,7 +44,7 @@ pub(crate) enum ImageCommand {
     /// List images and the nodes that have them
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Remove the images that the cluster has pulled and no longer needs, from all nodes
+    /// Remove unused images that the cluster has pulled or built, and the build caches, from all nodes
     Prune(PruneArgs),
     /// Remove one or more images from all nodes
     #[command(visible_alias = "remove")]

@@ -20,6 +20,9 @@ pub struct ImageDetails {
     pub bytes: u64,
     pub created_at: Timestamp,
     pub provenance: Provenance,
+    /// The permanent names of an image that swarmr has built, on the builder and on its copies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub build_names: Vec<String>,
 }
 
 /// The origin of a node's copy of an image.
@@ -94,6 +97,15 @@ impl ImageHolder {
 
     pub fn copied_from(&self) -> Option<NodeId> {
         self.provenance()?.copied_from
+    }
+
+    pub fn build_names(&self) -> &[String] {
+        self.details.as_ref().map_or(&[], |it| &it.build_names)
+    }
+
+    /// Returns whether swarmr has built the image, on this node or another.
+    pub fn is_built_by_swarmr(&self) -> bool {
+        !self.build_names().is_empty()
     }
 
     pub fn platforms(&self) -> &[ImagePlatform] {

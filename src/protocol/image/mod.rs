@@ -18,6 +18,7 @@ pub use self::holder::{
 pub use self::platform::ImagePlatform;
 use swarmr_spec::{Digest, ServiceSpec, Timestamp};
 use swarmr_state::State;
+use swarmr_state::objects::release::ReleaseStatus;
 
 /// Size of a layer's chunks. The last one may be shorter.
 pub const PIECE_BYTES: u64 = 1 << 20;
@@ -35,6 +36,10 @@ pub enum ImageRequest {
         /// The platform of the caller, which selects one build of a multi-platform image.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         platform: Option<ImagePlatform>,
+        /// The only layers that the caller needs, which can spare the node a full export. `None`
+        /// stands for all layers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        only_layers: Option<Vec<Digest>>,
     },
     /// Returns how much of this layer the node could send.
     Offer { layer: Digest },
@@ -104,7 +109,7 @@ pub struct LayerOffer {
 pub struct NeededImages {
     /// Those of current specs, of the specs that a rollback returns to, and of unfinished tasks.
     pub required: BTreeSet<String>,
-    /// Those of older revisions.
+    /// Those of older revisions and releases.
     pub history: BTreeSet<String>,
 }
 
@@ -126,6 +131,21 @@ impl NeededImages {
             }
             for revision in &service.revisions {
                 needed.history.extend(images_of(&revision.spec));
+            }
+        }
+        for history in state.stack_histories() {
+            // `stack rollback` returns to the newest release, or to the last earlier one that succeeded.
+            let mut releases = history.releases.iter().rev();
+            let newest = releases.next();
+            let target = releases.find(|release| {
+                let outcome = release.outcome.as_ref();
+                outcome.is_some_and(|it| it.status == ReleaseStatus::Succeeded)
+            });
+            for service in newest.into_iter().chain(target).flat_map(|it| &it.services) {
+                needed.required.extend(images_of(&service.spec));
+            }
+            for service in history.releases.iter().flat_map(|it| &it.services) {
+                needed.history.extend(images_of(&service.spec));
             }
         }
         needed.history = &needed.history - &needed.required;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use crate::host::Host;
+use crate::http::get;
 use crate::namespace::inside;
 
 /// The containers of some hosts, observed through their cgroups and sockets.
@@ -46,6 +47,21 @@ impl<'a> Apps<'a> {
         }
         self.seen = now;
         self.seen.values().filter(|accepted| **accepted).count()
+    }
+
+    /// Returns whether every host has a container whose application responds to `GET /` with `body`.
+    #[must_use]
+    pub fn all_serve(&self, body: &str) -> bool {
+        let to = SocketAddr::from((Ipv4Addr::LOCALHOST, self.port));
+        let is_serving = |host: &Host| {
+            let own_network = host.pid().ok().and_then(network_of);
+            containers(host).iter().any(|container| {
+                let pid = process_in_own_network(container, own_network.as_deref());
+                let request = |pid| inside(pid, || get(to, "/", Duration::from_secs(1))).ok();
+                pid.and_then(request).is_some_and(|it| it.text() == body)
+            })
+        };
+        self.hosts.iter().copied().all(is_serving)
     }
 
     /// Polls every 2 ms until exactly `count` containers exist and all accept connections, and
@@ -89,19 +105,22 @@ fn containers(host: &Host) -> Vec<PathBuf> {
 
 /// Returns whether the container accepts a connection on its loopback interface.
 fn accepts(container: &Path, host_network: Option<&Path>, port: u16) -> bool {
-    let processes = fs::read_to_string(container.join("cgroup.procs")).unwrap_or_default();
-    let Some(pid) = processes.lines().find_map(|line| line.parse().ok()) else {
+    let Some(pid) = process_in_own_network(container, host_network) else {
         return false;
     };
-    // The first steps of a container's start still run in the host's network namespace.
-    if network_of(pid).as_deref() == host_network {
-        return false;
-    }
     let to = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     inside(pid, || {
         Ok(TcpStream::connect_timeout(&to, Duration::from_millis(100))?)
     })
     .is_ok()
+}
+
+/// Returns a process of the container, once that has its own network namespace. The first steps of a
+/// container's start still run in the host's.
+fn process_in_own_network(container: &Path, host_network: Option<&Path>) -> Option<i32> {
+    let processes = fs::read_to_string(container.join("cgroup.procs")).unwrap_or_default();
+    let pid = processes.lines().find_map(|line| line.parse().ok())?;
+    (network_of(pid).as_deref() != host_network).then_some(pid)
 }
 
 fn network_of(pid: i32) -> Option<PathBuf> {

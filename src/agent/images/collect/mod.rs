@@ -1,8 +1,9 @@
-//! Garbage collection of the images that the cluster has brought to this node. `policy` (pure) decides
-//! which may go, and when.
+//! Garbage collection of the images that the cluster has brought to this node or built here, and of
+//! the build cache. `policy` (pure) decides what may go, and when.
 
 mod policy;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +12,14 @@ use swarmr_io::clock::Clock;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_runtime::images::ImageView;
 use swarmr_runtime::{ListedContainer, RuntimeError};
-use swarmr_spec::{Digest, Timestamp, image};
+use swarmr_spec::{Digest, Timestamp, build, image};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::policy::{Candidate, Goal, Need};
 use super::Images;
+use super::records::TrackedImage;
 use crate::logs::RetainedLogs;
 use crate::node::disk::Disk;
 use crate::task::status_table::TaskStatusTable;
@@ -35,6 +37,13 @@ pub(crate) struct ImageCollector {
     engine_directory: OnceCell<PathBuf>,
     /// Held during a collection.
     collecting: Mutex<()>,
+}
+
+/// What a collection has removed.
+#[derive(Debug, Default)]
+struct Collected {
+    images: Vec<HeldImage>,
+    build_cache_bytes: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +106,7 @@ impl ImageCollector {
         }
         let mut result = obtain().await;
         if result.as_ref().is_err_and(policy::is_out_of_space)
-            && !self.collect_and_log(Goal::Everything).await.is_empty()
+            && self.collect_and_log(Goal::Everything).await
         {
             result = obtain().await;
         }
@@ -114,9 +123,10 @@ impl ImageCollector {
         result
     }
 
-    /// Removes all images that no service refers to, or with `dry_run` only lists them.
+    /// Removes all images that no service refers to and the build cache, or with `dry_run` only lists
+    /// the images.
     pub(crate) async fn prune(&self, dry_run: bool) -> Result<Vec<HeldImage>, CollectError> {
-        self.collect(Goal::Unreferenced, dry_run).await
+        Ok(self.collect(Goal::Unreferenced, dry_run).await?.images)
     }
 
     /// Collects if `incoming` more bytes would take the disk above its high-water mark. Returns whether
@@ -127,7 +137,8 @@ impl ImageCollector {
                 .await
                 .is_some_and(|it| policy::is_above_mark(it, incoming))
         };
-        if self.images.records.brought().is_empty() || !is_needed().await {
+        let records = &self.images.records;
+        if (records.brought().is_empty() && !records.has_built()) || !is_needed().await {
             return true;
         }
         self.collect_and_log(Goal::Space { incoming }).await;
@@ -139,25 +150,76 @@ impl ImageCollector {
         Disk::measure(self.engine_directory.get_or_try_init(find).await.ok()?).await
     }
 
-    async fn collect_and_log(&self, goal: Goal) -> Vec<HeldImage> {
-        self.collect(goal, false).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot remove unused images");
-            Vec::new()
-        })
+    /// Returns whether anything was removed.
+    async fn collect_and_log(&self, goal: Goal) -> bool {
+        match self.collect(goal, false).await {
+            Ok(collected) => !collected.images.is_empty() || collected.build_cache_bytes > 0,
+            Err(error) => {
+                tracing::warn!(%error, "cannot remove unused images");
+                false
+            }
+        }
     }
 
-    async fn collect(&self, goal: Goal, dry_run: bool) -> Result<Vec<HeldImage>, CollectError> {
+    async fn collect(&self, goal: Goal, dry_run: bool) -> Result<Collected, CollectError> {
         let _collecting = self.collecting.lock().await;
         let started_at = self.clock.now();
+        let mut candidates = self.candidates().await?;
+        let mut collected = Collected::default();
+        // The build cache holds on to the layers of removed builds, so it is pruned before the images
+        // of older revisions are considered.
+        for need in [Need::Nothing, Need::History] {
+            let batch = candidates.extract_if(.., |it| it.need == need).collect();
+            let removed = self.remove_images(batch, goal, started_at, dry_run).await?;
+            collected.images.extend(removed);
+            if need == Need::Nothing && !dry_run {
+                collected.build_cache_bytes = self.prune_build_cache(goal).await?;
+            }
+        }
+        Ok(collected)
+    }
+
+    /// Returns the number of bytes that were freed.
+    async fn prune_build_cache(&self, goal: Goal) -> Result<u64, RuntimeError> {
+        if !self.images.records.has_built() {
+            return Ok(0);
+        }
+        let Some(unused_for) = goal.build_cache_age(self.disk().await) else {
+            return Ok(0);
+        };
+        match self.images.engine.prune_build_cache(unused_for).await {
+            Ok(bytes) => {
+                if bytes > 0 {
+                    tracing::info!(bytes, "pruned the build cache");
+                }
+                Ok(bytes)
+            }
+            Err(error) if goal == Goal::Unreferenced => Err(error),
+            // A filling disk must still lose its unused images.
+            Err(error) => {
+                tracing::warn!(%error, "cannot prune the build cache");
+                Ok(0)
+            }
+        }
+    }
+
+    async fn remove_images(
+        &self,
+        candidates: Vec<Candidate>,
+        goal: Goal,
+        started_at: Timestamp,
+        dry_run: bool,
+    ) -> Result<Vec<HeldImage>, CollectError> {
         let mut removed = Vec::new();
-        for candidate in self.candidates().await? {
+        for candidate in candidates {
             if !goal.requires(candidate.need, self.disk().await) {
                 break;
             }
             let containers = self.images.engine.containers_of(candidate.view.id).await?;
             if !containers.iter().all(|it| self.has_ended(it))
-                || !self.can_be_obtained_again(&candidate).await
+                || !(candidate.is_obsolete_build() || self.can_be_obtained_again(&candidate).await)
                 || self.is_used_since(candidate.view.id, started_at)
+                || self.was_tagged_again(&candidate.view).await?
             {
                 continue;
             }
@@ -190,13 +252,14 @@ impl ImageCollector {
             peers,
             ..
         } = &*self.images;
-        let brought = records.brought();
-        if brought.is_empty() {
+        let mut tracked = self.own_builds().await?;
+        tracked.extend(records.brought());
+        if tracked.is_empty() {
             return Ok(Vec::new());
         }
         let needed = peers.needed_images().await.ok_or(CollectError::NoManager)?;
         let mut candidates = Vec::new();
-        for (id, record) in brought {
+        for (id, record) in tracked {
             match engine.find(&id.to_string()).await? {
                 Some(view) => {
                     let provenance = records.provenance(&view);
@@ -205,8 +268,34 @@ impl ImageCollector {
                 None => records.forget(id).await,
             }
         }
-        candidates.sort_by_key(|it| (it.need == Need::History, it.record.used_at));
+        candidates.sort_by_key(|it| it.record.used_at);
         Ok(candidates)
+    }
+
+    /// Returns the images that swarmr has built on this node, except those that may be about to be
+    /// deployed. The engine's tags are the only record of them.
+    async fn own_builds(&self) -> Result<BTreeMap<Digest, TrackedImage>, RuntimeError> {
+        let Images {
+            engine, records, ..
+        } = &*self.images;
+        let mut builds = BTreeMap::new();
+        for listed in engine.images().await? {
+            if listed.names.iter().any(|it| build::is_permanent_name(it))
+                && let Some(view) = engine.find(&listed.id).await?
+                && records.record_if_built_here(&view).await
+            {
+                let record = policy::track_build(&view, self.clock.now());
+                builds.extend(record.map(|record| (view.id, record)));
+            }
+        }
+        Ok(builds)
+    }
+
+    /// Returns whether the image has got a name since `view`, as when a build reproduces it from the
+    /// cache.
+    async fn was_tagged_again(&self, view: &ImageView) -> Result<bool, RuntimeError> {
+        let current = self.images.engine.find(&view.id.to_string()).await?;
+        Ok(current.is_some_and(|it| it.tags.iter().any(|tag| !view.tags.contains(tag))))
     }
 
     fn has_ended(&self, container: &ListedContainer) -> bool {

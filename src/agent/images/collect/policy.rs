@@ -1,9 +1,11 @@
 //! The rules of image collection. Performs no I/O.
 
+use std::time::Duration;
+
 use swarmr_protocol::image::{ImageHolder, NeededImages, Provenance};
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
-use swarmr_spec::{NodeId, image};
+use swarmr_spec::{NodeId, Timestamp, build, image};
 
 use crate::images::records::TrackedImage;
 use crate::node::disk::{Amount, Disk};
@@ -15,6 +17,10 @@ const LOW_WATER_MARK: u64 = 80;
 /// The marks would leave less than this free on a small disk. A manager needs 256 MiB, and usually
 /// shares the disk with its engine.
 const FREE_BYTES_MIN: u64 = 320 << 20;
+/// A build that has lost its name is kept until it is this old, because it may be about to be deployed.
+const BUILD_GRACE: Duration = Duration::from_secs(10 * 60);
+/// Entries of the build cache that were used more recently go only when the disk is nearly full.
+const BUILD_CACHE_RECENT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How much is to be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +60,29 @@ impl Goal {
             }),
         }
     }
+
+    /// Returns for how long an entry of the build cache must have been unused to go, or `None` if all
+    /// entries stay.
+    pub(super) fn build_cache_age(self, disk: Option<Disk>) -> Option<Duration> {
+        if self == Self::Unreferenced || self.requires(Need::History, disk) {
+            Some(Duration::ZERO)
+        } else {
+            let is_required = self.requires(Need::Nothing, disk);
+            is_required.then_some(BUILD_CACHE_RECENT)
+        }
+    }
+}
+
+/// Returns the record of an image that swarmr has built on this node, or `None` if it is too new to be
+/// collected. The record has only the permanent names, so the latest build of a name stays.
+pub(super) fn track_build(view: &ImageView, now: Timestamp) -> Option<TrackedImage> {
+    let built_at = view.tagged_at.unwrap_or(view.created_at);
+    let age = u64::try_from(now.0.saturating_sub(built_at.0)).unwrap_or_default();
+    (Duration::from_nanos(age) >= BUILD_GRACE).then(|| TrackedImage {
+        references: view.build_names().cloned().collect(),
+        used_at: built_at,
+        bytes: view.bytes,
+    })
 }
 
 pub(super) fn is_above_mark(disk: Disk, incoming: u64) -> bool {
@@ -109,7 +138,9 @@ pub(super) fn has_no_other_name(view: &ImageView, reference: &str) -> bool {
 }
 
 fn is_named_only_by(view: &ImageView, references: &[String]) -> bool {
-    let is_own_tag = |tag: &String| references.iter().any(|it| image::familiar(it) == *tag);
+    let is_own_tag = |tag: &String| {
+        build::is_permanent_name(tag) || references.iter().any(|it| image::familiar(it) == *tag)
+    };
     let is_own_repository = |pulled: &String| {
         let repository = image::repository(pulled);
         references
@@ -162,6 +193,15 @@ impl Candidate {
         })
     }
 
+    /// Returns whether this is a build that has lost its name and that nothing refers to. Even its last
+    /// copy may go, or a builder would keep every build for ever.
+    pub(super) fn is_obsolete_build(&self) -> bool {
+        let mut tags = self.view.tags.iter();
+        self.need == Need::Nothing
+            && self.view.is_built_by_swarmr()
+            && tags.all(|tag| build::is_permanent_name(tag))
+    }
+
     pub(super) fn name(&self) -> &str {
         self.record.references.last().map_or("", String::as_str)
     }
@@ -193,7 +233,7 @@ impl Candidate {
 #[cfg(test)]
 mod tests {
     use swarmr_protocol::image::{ImageDetails, ImagePlatform};
-    use swarmr_spec::{Digest, Timestamp};
+    use swarmr_spec::Digest;
 
     use super::*;
 
@@ -235,6 +275,54 @@ mod tests {
         assert_eq!(need(&["app:1", "mine:1"], &[], &[]), None);
         // The tag has moved to a newer image.
         assert_eq!(need(&[], &["app:1"], &[]), Some(Need::Nothing));
+    }
+
+    #[test]
+    fn a_build_is_obsolete_once_it_has_no_name_no_service_and_no_revision() {
+        const PERMANENT: &str = "app:swarmr-build-010101010101";
+        let is_obsolete = |tags, required, history| {
+            candidate(tags, required, history).is_some_and(|it| it.is_obsolete_build())
+        };
+        let pinned = format!("app:1@{ID}");
+        let by_id = [pinned.as_str()];
+        assert!(is_obsolete(&[PERMANENT], &[], &[]));
+        assert!(!is_obsolete(&[PERMANENT], &by_id, &[]));
+        assert!(!is_obsolete(&[PERMANENT], &[PERMANENT], &[]));
+        assert!(!is_obsolete(&[PERMANENT], &[], &by_id));
+        assert!(!is_obsolete(&[PERMANENT, "app:1"], &[], &[]));
+        assert!(!is_obsolete(&[], &[], &[]), "swarmr has not built it");
+
+        let minutes = |count: i64| Timestamp(count * 60_000_000_000);
+        let mut view = candidate(&[PERMANENT, "app:1"], &[], &[]).unwrap().view;
+        view.tagged_at = Some(minutes(100));
+        assert_eq!(track_build(&view, minutes(90)), None, "the clock went back");
+        assert_eq!(track_build(&view, minutes(109)), None);
+        let record = track_build(&view, minutes(110)).unwrap();
+        let latest = Candidate::new(
+            view,
+            record,
+            Provenance::default(),
+            &NeededImages::default(),
+        );
+        assert!(
+            latest.is_none(),
+            "the builder keeps the image with the name"
+        );
+    }
+
+    #[test]
+    fn the_recent_build_cache_goes_only_on_request_or_when_the_disk_is_nearly_full() {
+        let age = |goal: Goal, free_gib: u64| {
+            goal.build_cache_age(Some(Disk {
+                bytes: Amount::of_bytes(100 << 30, free_gib << 30),
+                inodes: Amount::of_inodes(0, 0),
+            }))
+        };
+        let space = Goal::Space { incoming: 0 };
+        assert_eq!(age(space, 21), None);
+        assert_eq!(age(space, 19), Some(BUILD_CACHE_RECENT));
+        assert_eq!(age(space, 7), Some(Duration::ZERO));
+        assert_eq!(age(Goal::Unreferenced, 90), Some(Duration::ZERO));
     }
 
     #[test]

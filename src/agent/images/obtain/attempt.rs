@@ -7,7 +7,7 @@ use swarmr_protocol::image::{
 };
 use swarmr_runtime::{PullPolicy, Runtime, RuntimeError};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{NodeId, image};
+use swarmr_spec::{NodeId, build, image};
 use tokio::sync::watch;
 
 use super::ObtainedImage;
@@ -294,11 +294,17 @@ impl Attempt<'_> {
             return Ok(obtained);
         }
         if has_no_holders {
-            let load = "load it on any node with \"swarmr image load FILE\"";
+            let advice = if build::is_internal(self.reference) {
+                "build it with \"swarmr build\" or \"swarmr stack deploy --build\""
+            } else {
+                "load it on any node with \"swarmr image load FILE\""
+            };
             self.problems.push(match self.images.peers.unresponsive() {
-                0 => format!("no other node has the image: {load}"),
+                0 => format!("no other node has the image: {advice}"),
                 unresponsive => {
-                    format!("no reachable node has the image ({unresponsive} unreachable): {load}")
+                    format!(
+                        "no reachable node has the image ({unresponsive} unreachable): {advice}"
+                    )
                 }
             });
         }

@@ -6,7 +6,7 @@ use swarmr_protocol::image::{ImageHolder, ImageOrigin};
 use swarmr_runtime::images::ImageView;
 use swarmr_runtime::{Runtime, RuntimeError};
 use swarmr_spec::extension::PullPolicy;
-use swarmr_spec::{Digest, ServiceId, image};
+use swarmr_spec::{Digest, ServiceId, build, image};
 use tokio::sync::watch;
 
 use self::attempt::Attempt;
@@ -24,6 +24,17 @@ pub(crate) struct DesiredImage {
     pub(crate) login: Option<Login>,
     /// Limits the use of the registry. Other nodes are a source under every policy.
     pub(crate) policy: Option<PullPolicy>,
+}
+
+impl DesiredImage {
+    /// Returns the policy that applies. No registry has the images with internal names.
+    pub(super) fn pull_policy(&self) -> Option<PullPolicy> {
+        if build::is_internal(&self.reference) {
+            Some(PullPolicy::Never)
+        } else {
+            self.policy
+        }
+    }
 }
 
 /// An image in this node's engine that a container can be created from.
@@ -77,7 +88,7 @@ impl Images {
             Some(obtained) => Ok(obtained),
             None => {
                 let local = self.find_local(reference).await?;
-                let uses_registry = match desired.policy {
+                let uses_registry = match desired.pull_policy() {
                     None | Some(PullPolicy::Always) => true,
                     Some(PullPolicy::IfNotPresent) => {
                         !local.as_ref().is_some_and(|it| it.is_native)
@@ -176,15 +187,46 @@ impl Images {
             }
         });
         recorded.await;
-        // The tag protects the image from a prune. The tag may be moved from an earlier copy, but
-        // never from an image that a user put on this node.
+        self.name_copy(view, reference, source).await
+    }
+
+    /// Tags a transferred image, which protects it from the engine's own prune.
+    async fn name_copy(
+        &self,
+        view: &ImageView,
+        reference: &str,
+        source: &ImageHolder,
+    ) -> Result<(), RuntimeError> {
+        let repository = image::repository(reference);
+        let permanent = source.build_names().iter().find(|name| {
+            image::check_reference(name).is_ok() && image::repository(name) == repository
+        });
+        if let Some(permanent) = permanent {
+            if self.engine.find(permanent).await?.is_none() {
+                self.tag_copy(view.id, permanent).await;
+            }
+        } else if reference.contains('@')
+            && (source.is_built_by_swarmr() || build::is_internal(reference))
+        {
+            // A service can pin any name to any ID. That must neither give a build the name of
+            // another image, nor give another image the name of a build.
+            return Ok(());
+        }
+        // The tag may be moved from an earlier copy, but never from an image that a user put on this
+        // node.
         let name = image::familiar(reference);
         let is_free = self.engine.find(&name).await?.is_none_or(|named| {
             named.id != view.id && self.records.provenance(&named).copied_from.is_some()
         });
-        if is_free && let Err(error) = self.engine.tag(view.id, &name).await {
-            tracing::warn!(image = %view.id, name, %error, "cannot tag a transferred image");
+        if is_free {
+            self.tag_copy(view.id, &name).await;
         }
         Ok(())
+    }
+
+    async fn tag_copy(&self, image: Digest, name: &str) {
+        if let Err(error) = self.engine.tag(image, name).await {
+            tracing::warn!(%image, name, %error, "cannot tag a transferred image");
+        }
     }
 }

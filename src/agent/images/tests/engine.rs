@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
-use swarmr_runtime::images::{Archive, ImageView};
+use swarmr_runtime::images::{Archive, ImageStore, ImageView};
 
 use super::*;
 use crate::images::manifest::{Manifest, platform_of};
@@ -22,7 +22,7 @@ type Files = BTreeMap<String, Bytes>;
 /// An image and the content of its layers.
 #[derive(Debug, Clone)]
 pub(super) struct TestImage {
-    config: Bytes,
+    pub(super) config: Bytes,
     pub(super) layers: Vec<Bytes>,
 }
 
@@ -98,6 +98,9 @@ pub(super) struct Engine {
     pub(super) uses_containerd: AtomicBool,
     /// The references that its registries have.
     pub(super) published: Mutex<Vec<String>>,
+    pub(super) store: Mutex<Option<ImageStore>>,
+    /// The number of layers in each archive that it has loaded.
+    loads: Mutex<Vec<usize>>,
 }
 
 impl Engine {
@@ -118,7 +121,7 @@ impl Engine {
             id = digest_of(&index);
             add_blob(&mut files, index);
         }
-        self.store(id, built, files);
+        self.insert(id, built, files);
         self.move_tag(id, name);
         id
     }
@@ -134,7 +137,23 @@ impl Engine {
         self.images.lock().clear();
     }
 
-    fn store(&self, id: Digest, built: TestImage, files: Files) {
+    pub(super) fn loaded_layers(&self) -> Vec<usize> {
+        self.loads.lock().clone()
+    }
+
+    /// Writes the blobs of the current images to a directory, and reports that as the containerd store.
+    pub(super) fn write_blobs(&self, directory: &Path) {
+        std::fs::create_dir(directory).unwrap();
+        for stored in self.images.lock().values() {
+            for blob in stored.files.values() {
+                std::fs::write(directory.join(digest_of(blob).hex()), blob).unwrap();
+            }
+        }
+        let blobs = directory.to_owned();
+        *self.store.lock() = Some(ImageStore::Containerd { blobs });
+    }
+
+    fn insert(&self, id: Digest, built: TestImage, files: Files) {
         let stored = StoredImage {
             built,
             files,
@@ -149,6 +168,12 @@ impl Engine {
             stored.tags.retain(|tag| tag != name);
             stored.tags.extend((*id == image).then(|| name.to_owned()));
         }
+    }
+
+    /// Returns a file of any stored image's archive.
+    fn file(&self, path: &str) -> Option<Bytes> {
+        let images = self.images.lock();
+        images.values().find_map(|it| it.files.get(path).cloned())
     }
 
     /// Returns the content of a layer of any stored image.
@@ -219,13 +244,27 @@ impl ImageEngine for Engine {
             ControlFlow::Continue(())
         })
         .unwrap();
-        let files: Files = files
+        let mut files: Files = files
             .into_iter()
             .map(|(path, it)| (path, it.into()))
             .collect();
         let uses_containerd = self.uses_containerd.load(Ordering::SeqCst);
         let listed = archive::listed(&files[archive::MANIFEST]).unwrap();
         let config = files[&listed.config].clone();
+        let included = listed.layers.iter().filter(|it| files.contains_key(*it));
+        self.loads.lock().push(included.count());
+        if uses_containerd {
+            let id = Manifest::parse(&files["index.json"]).unwrap().manifests[0].digest;
+            for path in &listed.layers {
+                let Some(blob) = files.get(path).cloned().or_else(|| self.file(path)) else {
+                    // The real store accepts this too, and then lists no layers.
+                    let layers = Vec::new();
+                    self.insert(id, TestImage { config, layers }, files);
+                    return Ok(());
+                };
+                files.insert(path.clone(), blob);
+            }
+        }
         let mut layers = Vec::new();
         for (path, digest) in listed
             .layers
@@ -235,7 +274,7 @@ impl ImageEngine for Engine {
             let layer = files.get(path).map(|layer| {
                 Bytes::copy_from_slice(layer.strip_prefix(COMPRESSED).unwrap_or(layer))
             });
-            let layer = layer.or_else(|| self.layer(digest).filter(|_| !uses_containerd));
+            let layer = layer.or_else(|| self.layer(digest));
             let layer =
                 layer.ok_or_else(|| RuntimeError::Refused(format!("{path} does not exist")))?;
             assert_eq!(digest_of(&layer), digest);
@@ -250,7 +289,7 @@ impl ImageEngine for Engine {
         } else {
             (built.id(), built.classic_files())
         };
-        self.store(id, built, files);
+        self.insert(id, built, files);
         Ok(())
     }
 
@@ -259,8 +298,16 @@ impl ImageEngine for Engine {
         Ok(())
     }
 
-    async fn remove(&self, _reference: &str) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Refused("not used in this test".to_owned()))
+    async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
+        let id: Digest = reference
+            .parse()
+            .map_err(|_| RuntimeError::Refused("only IDs are removed here".to_owned()))?;
+        self.images.lock().remove(&id);
+        Ok(())
+    }
+
+    async fn store(&self) -> Option<ImageStore> {
+        self.store.lock().clone()
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {

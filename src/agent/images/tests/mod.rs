@@ -2,6 +2,7 @@
 
 mod engine;
 mod sources;
+mod stores;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;

@@ -7,12 +7,12 @@ use crate::images::records::Records;
 const PUBLIC: &str = "public:1";
 
 impl Node {
-    fn use_containerd(&self, uses: bool) {
+    pub(super) fn use_containerd(&self, uses: bool) {
         self.engine.uses_containerd.store(uses, Ordering::SeqCst);
     }
 
     /// The layers of the image that a task would run, if that needs neither a pull nor a warning.
-    async fn layers_for(&self, reference: &str) -> Vec<Digest> {
+    pub(super) async fn layers_for(&self, reference: &str) -> Vec<Digest> {
         let obtained = self.obtain_image(reference).await.unwrap();
         assert_eq!(obtained.warning, None);
         let name = obtained.name.as_deref().unwrap_or(reference);
@@ -173,5 +173,49 @@ async fn a_build_on_another_node_is_found_under_every_pull_policy() {
         assert_eq!(obtained.warning, None);
         let copy = nodes[1].engine.find(NAME).await.unwrap().unwrap();
         assert_eq!(copy.layers, build(2).digests());
+    }
+}
+
+/// Adds an image to a node as `swarmr build` does, and returns its ID and its permanent name.
+async fn build_with_swarmr(node: &Node, seed: u8, name: &str) -> (Digest, String) {
+    let id = node.engine.add(build(seed), name);
+    let permanent = swarmr_spec::build::permanent_name(name, id);
+    node.engine.tag(id, &permanent).await.unwrap();
+    (id, permanent)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workers_build_with_an_internal_name_runs_everywhere_without_a_registry() {
+    // The test's registry would have this name.
+    const INTERNAL: &str = "swarmr.internal/shop/app:1";
+    for stores in 0..4 {
+        let nodes = nodes(3);
+        nodes[1].use_containerd(stores & 1 == 1);
+        nodes[2].use_containerd(stores & 2 == 2);
+        let error = nodes[0].obtain_image(INTERNAL).await.unwrap_err();
+        assert!(error.to_string().contains("swarmr build"), "{error}");
+        for seed in [2, 3] {
+            let (id, permanent) = build_with_swarmr(&nodes[1], seed, INTERNAL).await;
+            let expected = build(seed).digests();
+            assert_eq!(nodes[0].layers_for(INTERNAL).await, expected);
+            let pinned = format!("{INTERNAL}@{id}");
+            assert_eq!(nodes[2].layers_for(&pinned).await, expected);
+            let copy = nodes[2].engine.find(&permanent).await.unwrap().unwrap();
+            assert_eq!(copy.layers, expected);
+        }
+        let has_built = nodes.iter().map(|node| node.images.records.has_built());
+        assert_eq!(has_built.collect::<Vec<_>>(), [false, true, false]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pinning_another_name_to_an_image_does_not_give_it_that_name() {
+    let nodes = nodes(2);
+    let (built, _) = build_with_swarmr(&nodes[0], 2, "swarmr.internal/blog/app:1").await;
+    let loaded = nodes[0].engine.add(build(3), "loaded:1");
+    for (name, id) in [(PUBLIC, built), ("swarmr.internal/shop/app:1", loaded)] {
+        let obtained = nodes[1].obtain_image(&format!("{name}@{id}")).await;
+        assert_eq!(obtained.unwrap().name, Some(id.to_string()));
+        assert_eq!(nodes[1].engine.find(name).await, Ok(None));
     }
 }

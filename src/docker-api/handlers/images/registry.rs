@@ -13,7 +13,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_io::credential;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{Digest, image};
+use swarmr_spec::{Digest, build, image};
 use swarmr_state::objects::registry::Credential;
 use tokio::time::timeout;
 
@@ -94,6 +94,14 @@ impl<'a> Repository<'a> {
         reference: &str,
         limit: Duration,
     ) -> Result<Value, ApiError> {
+        if build::is_internal(reference) {
+            return Err(ApiError::new(
+                StatusCode::NOT_FOUND,
+                format!(
+                    "no registry has image {reference}: build it with \"swarmr build\" if no node has it"
+                ),
+            ));
+        }
         let response = timeout(limit, self.try_logins(reference)).await;
         response.unwrap_or_else(|_| {
             Err(ApiError::new(

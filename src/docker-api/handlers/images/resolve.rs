@@ -39,6 +39,12 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
     image::check_reference(name)
         .map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))?;
     let repository = Repository::new(api, &req.headers, name);
+    if let Some(digest) = image::digest(name)
+        && let Some(holder) = api.control.image_holders(name).await.first()
+        && holder.is_built_by_swarmr()
+    {
+        return reply::ok(&describe(digest, holder, json!(holder.platforms())));
+    }
     if name.contains('@') || !api.control.standing().is_manager() {
         return reply::ok(&repository.inspect(name, registry::DEADLINE).await?);
     }
@@ -82,6 +88,11 @@ pub(crate) async fn resolve(
         holders,
     };
     let builds = resolver.builds();
+    if let Ok(Some(build)) = select_holder(&builds, resolver.here)
+        && build.is_built_by_swarmr()
+    {
+        return Ok(resolver.resolve_to_holder(build));
+    }
     let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
     let limit = if builds.iter().any(is_certain) {
         ADVISORY_DEADLINE

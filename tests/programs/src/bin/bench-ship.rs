@@ -1,0 +1,299 @@
+//! Measures the time from a one-line change to the new version serving on three nodes, with swarmr and
+//! with Docker Swarm and a registry. `scripts/benchmarks/ship` describes the method.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use serde_json::json;
+use testhosts::{
+    Apps, ArgParser, Host, Hosts, IMAGE_POSTGRES, Report, Setup, bench, eventually,
+    require_program, unpack_package,
+};
+
+const HOSTS: u8 = 3;
+const PORT: u16 = 80;
+const REGISTRY_PORT: u16 = 5000;
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+struct Options {
+    json: bool,
+    rounds: usize,
+    changes: usize,
+    swarmr: PathBuf,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum System {
+    Swarmr,
+    Swarm,
+}
+
+/// The update settings of the service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Row {
+    EqualSettings,
+    Defaults,
+}
+
+impl Row {
+    const ALL: [Self; 2] = [Self::Defaults, Self::EqualSettings];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::EqualSettings => "ship",
+            Self::Defaults => "ship_defaults",
+        }
+    }
+}
+
+/// A cluster of one system, with the application's source on its first host.
+struct Testbed {
+    system: System,
+    hosts: Hosts,
+    source: PathBuf,
+    image: String,
+}
+
+fn main() -> ExitCode {
+    bench("bench-ship", options(), run)
+}
+
+fn run(options: &Options) -> Result<()> {
+    let mut samples: BTreeMap<(Row, System), Vec<f64>> = BTreeMap::new();
+    for round in 1..=options.rounds {
+        for system in [System::Swarmr, System::Swarm] {
+            eprintln!("round {round} of {}, {system:?}", options.rounds);
+            let testbed = Testbed::start(system, options)?;
+            let times = testbed.hosts.explain(testbed.measure(options.changes));
+            for (row, time) in times.with_context(|| format!("round {round}, {system:?}"))? {
+                let seconds = time.as_secs_f64();
+                samples.entry((row, system)).or_default().push(seconds);
+            }
+        }
+    }
+    let mut report = Report::default();
+    for row in Row::ALL.into_iter().rev() {
+        let swarmr = samples.remove(&(row, System::Swarmr)).unwrap_or_default();
+        let swarm = samples.remove(&(row, System::Swarm)).unwrap_or_default();
+        report.compare_with(row.name(), "s", swarmr, ("docker swarm", swarm));
+    }
+    print!("{}", report.text(options.json));
+    Ok(())
+}
+
+impl Testbed {
+    fn start(system: System, options: &Options) -> Result<Self> {
+        let hosts = Hosts::new(&match system {
+            System::Swarmr => Setup::swarmr(HOSTS, &options.swarmr),
+            // Docker's swarm mode refuses live-restore.
+            System::Swarm => Setup {
+                live_restore: false,
+                ..Setup::engines(HOSTS)
+            },
+        })?;
+        let registry = format!("{}:{REGISTRY_PORT}", hosts[0].address());
+        let testbed = Self {
+            system,
+            source: hosts[0].folder().join("app"),
+            image: match system {
+                System::Swarmr => "app:latest".to_owned(),
+                System::Swarm => format!("{registry}/app:latest"),
+            },
+            hosts,
+        };
+        testbed.hosts.explain(testbed.form_cluster(&registry))?;
+        Ok(testbed)
+    }
+
+    fn form_cluster(&self, registry: &str) -> Result<()> {
+        self.hosts.each(|host| {
+            host.start_engine_with(&json!({"insecure-registries": [registry]}))?;
+            match self.system {
+                System::Swarmr => host.start_daemon(&[]),
+                System::Swarm => Ok(()),
+            }
+        })?;
+        let first = &self.hosts[0];
+        first.import_postgres()?;
+        let leader = first.address();
+        self.command(first, &format!("swarm init --advertise-addr {leader}"))?;
+        let token = self.command(first, "swarm join-token -q manager")?;
+        for host in self.hosts.iter().skip(1) {
+            let address = host.address();
+            let join =
+                format!("swarm join --token {token} --advertise-addr {address} {leader}:2377");
+            self.command(host, &join)?;
+        }
+        let api = match self.system {
+            System::Swarmr => first.swarmr_api()?,
+            System::Swarm => first.engine()?,
+        };
+        eventually("the cluster is stable", WAIT_LIMIT, || {
+            api.ensure_stable(HOSTS.into(), HOSTS.into())
+        })?;
+        match self.system {
+            System::Swarmr => {
+                // Only this host has the base image.
+                let label = "node update --label-add io.swarmr.builder=true";
+                self.command(first, &format!("{label} {}", first.name()))
+                    .map(drop)
+            }
+            System::Swarm => start_registry(first, registry),
+        }
+    }
+
+    fn measure(&self, changes: usize) -> Result<Vec<(Row, Duration)>> {
+        fs::create_dir_all(&self.source)?;
+        let server = format!("trap exit TERM; busybox httpd -f -p {PORT} -h /www & wait");
+        let command = json!(["/bin/sh", "-c", server]);
+        let dockerfile = format!("FROM {IMAGE_POSTGRES}\nCMD {command}\nCOPY index.html /www/\n");
+        fs::write(self.source.join("Dockerfile"), dockerfile)?;
+        let first = self.ship(Row::Defaults, "version 0")?;
+        eprintln!("  first deployment: {first:.2?}");
+        let mut times = Vec::new();
+        for row in Row::ALL {
+            for _ in 0..changes {
+                let time = self.ship(row, &format!("version {}", times.len() + 1))?;
+                eprintln!("  {}: {time:.2?}", row.name());
+                times.push((row, time));
+            }
+        }
+        Ok(times)
+    }
+
+    /// Returns the time until every host serves `page`, after waiting for the update to complete.
+    fn ship(&self, row: Row, page: &str) -> Result<Duration> {
+        self.write_stack(row)?;
+        let mut apps = Apps::new(self.hosts.iter(), PORT);
+        let begin = Instant::now();
+        fs::write(self.source.join("index.html"), page)?;
+        let time = thread::scope(|scope| -> Result<Duration> {
+            // swarmr's command runs until the update is complete, which is later.
+            let mut deploying = Some(scope.spawn(|| self.deploy()));
+            let mut served_after = None;
+            loop {
+                if served_after.is_none() && apps.all_serve(page) {
+                    served_after = Some(begin.elapsed());
+                }
+                if let Some(finished) = deploying.take_if(|it| it.is_finished()) {
+                    finished.join().map_err(|_| anyhow!("panicked"))??;
+                }
+                match served_after {
+                    Some(time) if deploying.is_none() => return Ok(time),
+                    _ if begin.elapsed() > WAIT_LIMIT => bail!("{page:?} was not deployed in time"),
+                    _ => thread::sleep(POLL_INTERVAL),
+                }
+            }
+        })?;
+        eventually("the update is complete", WAIT_LIMIT, || {
+            let state = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}";
+            let inspect = format!("service inspect --format '{state}' shop_web");
+            let state = self.command(&self.hosts[0], &inspect)?;
+            ensure!(matches!(state.as_str(), "" | "completed"), "it is {state}");
+            Ok(())
+        })?;
+        apps.wait(HOSTS.into(), WAIT_LIMIT)?;
+        Ok(time)
+    }
+
+    fn write_stack(&self, row: Row) -> Result<()> {
+        let deploy = match row {
+            Row::Defaults => json!({"mode": "global"}),
+            Row::EqualSettings => json!({"mode": "global", "update_config":
+                {"parallelism": 0, "order": "start-first", "delay": "0s", "monitor": "1s"}}),
+        };
+        let web = json!({"build": ".", "image": self.image, "deploy": deploy});
+        let stack = json!({"version": "3.8", "services": {"web": web}});
+        Ok(fs::write(self.source.join("stack.yml"), stack.to_string())?)
+    }
+
+    fn deploy(&self) -> Result<()> {
+        let image = &self.image;
+        let commands = match self.system {
+            System::Swarmr => vec!["stack deploy --build -c stack.yml shop".to_owned()],
+            System::Swarm => vec![
+                format!("build -t {image} ."),
+                format!("push {image}"),
+                "stack deploy -c stack.yml shop".to_owned(),
+            ],
+        };
+        for command in commands {
+            let begin = Instant::now();
+            self.command(&self.hosts[0], &command)?;
+            eprintln!("    {command}: {:.2?}", begin.elapsed());
+        }
+        Ok(())
+    }
+
+    /// Runs the system's client, in the source directory if that exists, and returns its output.
+    fn command(&self, host: &Host, arguments: &str) -> Result<String> {
+        let program = match self.system {
+            System::Swarmr => "swarmr",
+            System::Swarm => "docker --host unix:///run/docker.sock",
+        };
+        let directory = if self.source.is_dir() {
+            self.source.as_path()
+        } else {
+            host.folder()
+        };
+        let script = format!("cd {} && exec {program} {arguments}", directory.display());
+        host.sh(&script)?.ok()
+    }
+}
+
+fn start_registry(host: &Host, address: &str) -> Result<()> {
+    let program = unpack_package("docker-registry")?.join("usr/bin/docker-registry");
+    let config = host.folder().join("registry.yml");
+    let storage = host.folder().join("registry");
+    let settings = format!(
+        "version: 0.1\nlog: {{level: warn}}\nhttp: {{addr: \"{address}\"}}\n\
+         storage: {{filesystem: {{rootdirectory: \"{}\"}}}}\n",
+        storage.display()
+    );
+    fs::write(&config, settings)?;
+    let arguments = [
+        program.display().to_string(),
+        "serve".to_owned(),
+        config.display().to_string(),
+    ];
+    host.launch("registry", &arguments)?;
+    eventually("the registry responds", WAIT_LIMIT, || {
+        host.get((host.address(), REGISTRY_PORT), "/v2/").map(drop)
+    })
+}
+
+/// Parses the options. Returns `None` if only the usage was requested.
+fn options() -> Result<Option<Options>> {
+    let mut options = Options {
+        json: false,
+        rounds: 3,
+        changes: 2,
+        swarmr: PathBuf::new(),
+    };
+    let mut args = ArgParser::from_env();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
+            "--help" => {
+                println!("bench-ship --swarmr FILE [--json] [--rounds N] [--changes N]");
+                return Ok(None);
+            }
+            "--json" => options.json = true,
+            "--rounds" => options.rounds = args.number(&arg)?,
+            "--changes" => options.changes = args.number(&arg)?,
+            "--swarmr" => options.swarmr = args.file(&arg)?,
+            other => bail!("unknown option {other}; --help lists the options"),
+        }
+    }
+    ensure!(
+        options.rounds > 0 && options.changes > 0,
+        "--rounds and --changes must be at least 1"
+    );
+    require_program(&options.swarmr)?;
+    Ok(Some(options))
+}
