@@ -5,6 +5,7 @@ use std::sync::Arc;
 use swarmr_spec::ServiceSpec;
 use swarmr_state::Service;
 
+use crate::allow_list::Verdict;
 use crate::{Denied, Policy};
 
 impl Policy<'_> {
@@ -17,7 +18,26 @@ impl Policy<'_> {
             };
             return Err(Denied::admin_required(why));
         }
+        if self.dns_secret() == Some(name) {
+            let why = "it holds the credentials of the cluster's DNS provider";
+            return Err(Denied::admin_required(why.to_owned()));
+        }
         self.file_users(&self.state.secret_users(name), self.state.uses_secret(name))
+    }
+
+    /// The secret's variables can change the DNS zone, and reach a program that runs as root.
+    fn dns_secret(&self) -> Option<&str> {
+        self.state.cluster()?.spec.routing().dns_secret()
+    }
+
+    /// Refuses a spec whose tasks could read the credentials of the cluster's DNS provider.
+    pub(crate) fn dns_secret_unused(&self, spec: &ServiceSpec) -> Verdict {
+        match self.dns_secret() {
+            Some(name) if self.state.uses_secret(name)(spec) => Err(format!(
+                "secret {name} holds the credentials of the cluster's DNS provider"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Authorizes changing a config.

@@ -21,7 +21,7 @@ pub(crate) const SERVICE: &str = "services.*";
 /// Lists whose later version replaces the earlier one.
 const REPLACED: [&str; 4] = ["command", "entrypoint", "snapshot_command", "test"];
 /// Maps in which a name without a value replaces an earlier value.
-const PAIRS: [&str; 4] = ["annotations", "environment", "labels", "sysctls"];
+const PAIRS: [&str; 5] = ["annotations", "args", "environment", "labels", "sysctls"];
 
 /// Merges layers whose short syntax is already expanded. Later layers take precedence. Returns
 /// `None` if there are no layers.
@@ -186,7 +186,7 @@ fn grouped<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Vec<Vec<T>> {
 fn route_address(route: &Node) -> Option<String> {
     let part = |name: &str| route.get(name).and_then(Node::as_text);
     let address = match route.as_text() {
-        Some(text) => text.split('=').next()?.to_owned(),
+        Some(text) => text.split(['=', ',']).next()?.to_owned(),
         None => format!("{}{}", part("host")?, part("path").unwrap_or_default()),
     };
     parse_address(&address).ok()

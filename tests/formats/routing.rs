@@ -8,7 +8,7 @@ use swarmr_protocol::load::{
     NodeLoad, ProxyStatus, RouteLoad, TaskRequests, Traffic, TrafficTotals,
 };
 use swarmr_spec::remote::ClientRole;
-use swarmr_spec::routing::CertificateSource;
+use swarmr_spec::routing::{CertificateSource, HttpRoute, Routing};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Role, SecretId, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::assignment::{AssignmentCache, AssignmentDelta, Stamp};
@@ -187,7 +187,7 @@ fn setup() -> Vec<Op> {
     });
     first.description.condition.proxy_faults = vec!["port 8080 is in use".to_owned()];
     let mut init = begun_by(first);
-    init.spec.swarmr.get_or_insert_default().routing = Some(swarmr_spec::routing::Routing {
+    init.spec.swarmr.get_or_insert_default().routing = Some(Routing {
         domain: Some("example.com".to_owned()),
         http_port: Some(8080),
         https_port: Some(8443),
@@ -290,6 +290,21 @@ fn routing_state_format_is_compatible_with_releases() {
     check_sample(&mut group, "delta", &AssignmentDelta::between(None, &parts));
     let problem = "a conflict".to_owned();
     check_sample(&mut group, "rejected", &Rejected::RouteConflict { problem });
+    let routes = [
+        "a.com=443,challenge=dns,request-header=A:b,remove-request-header=C,response-header=D:e,\
+         hsts=1h,hsts-subdomains,hsts-preload,compress,rate-limit=5/m,rate-burst=9,\
+         forward-auth=login:80/a,forward-auth-header=F,backend-tls=ca:key,backend-name=b.lan",
+        "b.com=443,backend-tls=insecure",
+        "c.com,redirect-to=a.com,redirect-status=301,redirect-drop-path",
+    ];
+    let routes: Vec<HttpRoute> = routes.map(|it| it.parse().unwrap()).into();
+    check_sample(&mut group, "route-options", &routes);
+    let settings = json!({
+        "ProxyProtocolFrom": ["192.0.2.0/24"],
+        "AcmeDns": {"Provider": "pdns", "Secret": "key", "Resolvers": ["192.0.2.53"]},
+    });
+    let settings: Routing = serde_json::from_value(settings).unwrap();
+    check_sample(&mut group, "dns-and-proxy-protocol", &settings);
     group.finish();
 }
 

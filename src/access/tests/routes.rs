@@ -130,6 +130,22 @@ fn a_secret_of_a_reserved_service_or_a_webhook_is_closed_to_operators() {
 }
 
 #[test]
+fn the_secret_of_the_dns_provider_is_closed_to_operators() {
+    let mut cluster = with_secret();
+    cluster.configure(&json!({"Routing": {"AcmeDns": {"Provider": "pdns", "Secret": "key"}}}));
+    let file =
+        json!({"SecretID": SECRET.to_string(), "SecretName": "key", "File": {"Name": "key"}});
+    for op in [
+        create(WEB, web(json!({"Secrets": [file]}), false)),
+        create_other(plain(), "b.test=80,backend-tls=ca:key"),
+        renew_secret(&cluster),
+    ] {
+        assert_denied(cluster.authorize(&op), "the cluster's DNS provider");
+    }
+    assert_eq!(cluster.authorize(&create(WEB, plain())), Ok(()));
+}
+
+#[test]
 fn an_operation_fails_if_its_host_or_secret_has_a_new_user() {
     let route = || create_other(plain(), "b.test/api=80,basic-auth=key");
     let reserved = |route| create(WEB, routed(privileged(), route));

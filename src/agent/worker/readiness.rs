@@ -111,7 +111,9 @@ impl ReadinessCheck {
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
         let published: Vec<u16> = config.published_ports().filter_map(is_tcp).collect();
-        let routed: Vec<u16> = config.spec.routes().iter().map(|it| it.port).collect();
+        let routes = config.spec.routes().into_iter();
+        let forwarding = routes.filter(|it| it.redirect_to.is_none());
+        let routed: Vec<u16> = forwarding.map(|it| it.port).collect();
         let all = config.published_ports().map(|(_, port)| port);
         let all: Vec<u16> = all.chain(routed.iter().copied()).collect();
         let listened = if published.is_empty() && routed.is_empty() {

@@ -1,5 +1,6 @@
 //! Converts the merged tree to API objects, with the stack's name prefix and Docker's labels.
 
+mod build;
 mod container;
 mod deploy;
 mod extension;
@@ -33,6 +34,7 @@ use crate::finding::Findings;
 use crate::load::{MAX_BYTES, Project};
 use crate::node::Node;
 use crate::variables::Variables;
+pub use build::{BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
 use mounts::VolumeDefinition;
 
 /// The label that ties objects to a stack.
@@ -54,6 +56,7 @@ pub struct Stack {
     /// They refer to their networks by name.
     pub selector_services: Vec<SelectorServiceSpec>,
     pub network_policies: Vec<NetworkPolicySpec>,
+    pub builds: Vec<StackBuild>,
 }
 
 impl Stack {
@@ -67,12 +70,16 @@ impl Stack {
         for file in self.secrets.iter_mut().chain(&mut self.configs) {
             file.name = qualify(namespace, &file.name);
         }
+        for name in self.builds.iter_mut().flat_map(|it| &mut it.secret_names) {
+            *name = qualify(namespace, name);
+        }
         for route in self
             .selector_services
             .iter_mut()
             .flat_map(|it| &mut it.routes)
         {
             route.rename_secrets(|name| Some(qualify(namespace, name)));
+            route.rename_auth_service(|name| Some(qualify(namespace, name)));
         }
         for spec in &mut self.services {
             spec.qualify_references(namespace, keep_networks);
@@ -228,10 +235,12 @@ pub(crate) fn convert(
     scope.owners = grouping::owners(&scope, &mut services);
     let mut used = BTreeSet::new();
     let place = top.place().clone();
-    let services: Vec<_> = services
+    let mut services: Vec<_> = services
         .into_iter()
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
+    let builds = services.iter_mut().filter_map(|it| it.build.take());
+    let builds = builds.collect();
     let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));
     let mut services = task::merge(&scope, services);
     services
@@ -265,5 +274,6 @@ pub(crate) fn convert(
         services,
         selector_services,
         network_policies,
+        builds,
     }
 }

@@ -47,6 +47,7 @@ pub(super) fn selector_service(
     }
     for route in &mut spec.routes {
         route.rename_secrets(|name| scope.secrets.get(name).map(|it| it.name.clone()));
+        route.rename_auth_service(|name| super::routes::auth_service(scope, name));
     }
     if !spec.aliases.iter().any(|alias| alias == name) {
         spec.aliases.push(name.to_owned());

@@ -11,7 +11,7 @@ use swarmr_spec::{ClusterSpec, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::State;
 
 use super::{AdmissionError, require_none};
-use crate::certificates::Validity;
+use crate::certificates::{DnsCredentials, Validity};
 
 /// Maximum size of a route's secret, which every node keeps in memory.
 const SECRET_BYTES_MAX: usize = 64 << 10;
@@ -20,6 +20,7 @@ const SECRET_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     Passwords,
+    BackendCa,
     Certificate { host: String },
 }
 
@@ -35,6 +36,17 @@ impl Purpose {
                 "BasicAuth",
                 text.and_then(swarmr_proxy::check_passwords),
                 "the secret must hold the output of htpasswd -nB USER".to_owned(),
+            ),
+            Self::BackendCa => (
+                "BackendTls.Ca",
+                text.and_then(|pem| {
+                    if pem.contains("PRIVATE KEY") {
+                        Err("it holds a private key".to_owned())
+                    } else {
+                        swarmr_proxy::check_roots(pem).map_err(|error| error.to_string())
+                    }
+                }),
+                "the secret must hold only root certificates, as PEM".to_owned(),
             ),
             Self::Certificate { host } => (
                 "Tls",
@@ -70,6 +82,7 @@ fn secrets(routes: Vec<HttpRoute>) -> BTreeSet<(String, Purpose)> {
         };
         [
             certificate,
+            (route.backend_ca()).map(|name| (name.to_owned(), Purpose::BackendCa)),
             route.basic_auth.map(|name| (name, Purpose::Passwords)),
         ]
     };
@@ -85,7 +98,7 @@ pub fn check_service(
     state: &State,
 ) -> Result<(), AdmissionError> {
     let stored = stored.map(ServiceSpec::routes).unwrap_or_default();
-    check_routes("service", spec.routes(), stored, state)
+    check_routes("service", &spec.name, spec.routes(), stored, state)
 }
 
 /// Like [`check_service`], for a selector service.
@@ -95,11 +108,18 @@ pub(super) fn check_selector_service(
 ) -> Result<(), AdmissionError> {
     let stored = state.selector_service(&spec.name);
     let stored = stored.map(|it| it.spec.routes.clone()).unwrap_or_default();
-    check_routes("selector service", spec.routes.clone(), stored, state)
+    check_routes(
+        "selector service",
+        &spec.name,
+        spec.routes.clone(),
+        stored,
+        state,
+    )
 }
 
 fn check_routes(
     kind: &'static str,
+    owner: &str,
     routes: Vec<HttpRoute>,
     stored: Vec<HttpRoute>,
     state: &State,
@@ -107,6 +127,11 @@ fn check_routes(
     if let Some(cluster) = state.cluster().filter(|_| !routes.is_empty()) {
         check_ports(&cluster.spec)?;
     }
+    let added = routes.iter().filter(|it| !stored.contains(it));
+    let problems = added.filter_map(|it| {
+        dns_provider_problem(it, &stored, state).or_else(|| auth_service_problem(owner, it, state))
+    });
+    require_none(kind, problems.collect())?;
     let new = secrets(routes);
     let old = secrets(stored);
     let problems = new.difference(&old);
@@ -116,8 +141,47 @@ fn check_routes(
     require_none(kind, problems.collect())
 }
 
+fn dns_provider_problem(route: &HttpRoute, stored: &[HttpRoute], state: &State) -> Option<Problem> {
+    let has_provider = state.cluster()?.spec.routing().acme_dns.is_some();
+    let is_known = (stored.iter()).any(|it| it.host() == route.host() && it.uses_dns_challenge());
+    (route.uses_dns_challenge() && !has_provider && !is_known).then(|| Problem {
+        field: "Swarmr.Routes.Tls".to_owned(),
+        got: format!("an ACME certificate for {}", route.host),
+        allowed: "it needs the DNS-01 challenge, and the cluster has no DNS provider".to_owned(),
+        fix: "have an admin run swarmr update --acme-dns PROVIDER --acme-dns-secret SECRET, or set tls to \
+              secret:NAME, cluster or off"
+            .to_owned(),
+    })
+}
+
+/// The service need not exist yet, because a stack's services are created one after another.
+fn auth_service_problem(owner: &str, route: &HttpRoute, state: &State) -> Option<Problem> {
+    let service = &route.forward_auth.as_ref()?.service;
+    let namespace = state.namespace_of(owner);
+    (state.namespace_of(service) != namespace).then(|| Problem {
+        field: "Swarmr.Routes.ForwardAuth".to_owned(),
+        got: format!("service {service}"),
+        allowed: format!("expected a service in namespace {namespace}"),
+        fix: "run the authentication service in the route's namespace".to_owned(),
+    })
+}
+
+fn check_dns_secret(name: &str, value: &SecretPayload) -> Result<(), AdmissionError> {
+    DnsCredentials::parse(value).map(drop).map_err(|error| {
+        AdmissionError::Refused(format!(
+            "the DNS provider cannot use secret {name}: {error}"
+        ))
+    })
+}
+
 /// Checks a new version of a secret against the routes that use it, which switch to it at once.
 pub(super) fn check_renewal(secret: &SecretSpec, state: &State) -> Result<(), AdmissionError> {
+    let dns_secret = state
+        .cluster()
+        .and_then(|it| it.spec.routing().dns_secret());
+    if dns_secret == Some(secret.name.as_str()) {
+        check_dns_secret(&secret.name, &secret.data)?;
+    }
     let mut checked = BTreeSet::new();
     let services = state.routed_services();
     let services = services.map(|it| ("service", it.name(), it.spec.routes()));
@@ -168,6 +232,11 @@ pub fn check_settings(spec: &ClusterSpec) -> Result<(), AdmissionError> {
 /// Checks new cluster settings.
 pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), AdmissionError> {
     check_settings(spec)?;
+    if let Some(name) = spec.routing().dns_secret()
+        && let Some(value) = state.route_secret(name)
+    {
+        check_dns_secret(name, value)?;
+    }
     if state.has_routes() {
         check_ports(spec)
     } else {

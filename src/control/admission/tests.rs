@@ -47,6 +47,44 @@ fn with_secrets() -> State {
 }
 
 #[test]
+fn wildcards_need_a_dns_provider_with_usable_credentials() {
+    let mut state = with_secrets();
+    create_secret(&mut state, "dns", "TOKEN=hunter2");
+    let wildcard = create_service(&state, "web", &["*.example.com=80"]);
+    let error = check(&wildcard, &state).unwrap_err();
+    assert!(error.contains("swarmr update --acme-dns"), "{error}");
+    let provider = |secret: &str| {
+        let dns = json!({"Provider": "pdns", "Secret": secret});
+        update_routing(&state, |it| {
+            it.acme_dns = serde_json::from_value(dns).unwrap()
+        })
+    };
+    let error = check(&provider("plain"), &state).unwrap_err();
+    assert!(error.contains("line 1 is not NAME=VALUE"), "{error}");
+    assert!(!error.contains("hunter2"), "{error}");
+    let usable = provider("dns");
+    assert_eq!(check(&usable, &state), Ok(()));
+    apply(&mut state, usable);
+    assert_eq!(check(&wildcard, &state), Ok(()));
+    assert!(check(&renew(&state, "dns", "hunter3"), &state).is_err());
+}
+
+#[test]
+fn a_backend_ca_holds_only_certificates() {
+    let mut state = with_secrets();
+    let pem = pem_for("a.test");
+    let (certificate, _) = pem.split_once("-----BEGIN PRIVATE KEY").unwrap();
+    create_secret(&mut state, "root", certificate);
+    let with_ca = |name: &str| {
+        let route = format!("a.test=443,backend-tls=ca:{name}");
+        check(&create_service(&state, "web", &[&route]), &state)
+    };
+    assert_eq!(with_ca("root"), Ok(()));
+    assert!(with_ca("tls").unwrap_err().contains("a private key"));
+    assert!(with_ca("plain").unwrap_err().contains("BackendTls.Ca"));
+}
+
+#[test]
 fn naming_the_volumes_of_all_tasks_must_fit_the_budget() {
     let state = cluster();
     let mounts = Vec::from_iter((0..400).map(|number| {

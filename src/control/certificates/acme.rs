@@ -1,12 +1,14 @@
-//! Obtains a certificate from an ACME server (RFC 8555) with the HTTP-01 challenge.
+//! Obtains a certificate from an ACME server (RFC 8555), with the HTTP-01 challenge or
+//! through lego.
 
 use std::time::Duration;
 
 use instant_acme::{
-    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
-    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy, RevocationReason,
-    RevocationRequest,
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeStatus,
+    ChallengeType, Error, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+    RetryPolicy, RevocationReason, RevocationRequest,
 };
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmr_spec::routing::Routing;
@@ -15,7 +17,9 @@ use swarmr_state::objects::routing::{AcmeAccount, CertificateChange, IssuedCerti
 use tokio::time::{sleep, timeout};
 
 use super::acme_http::AcmeHttp;
+use super::dns_credentials::DnsCredentials;
 use super::job::{IssueError, Job};
+use super::lego::DnsOrder;
 use super::proxies;
 use super::validity::Validity;
 
@@ -47,8 +51,12 @@ macro_rules! with_new_nonces {
 pub(super) async fn obtain(job: &Job, routing: &Routing) -> Result<IssuedCertificate, IssueError> {
     let http = AcmeHttp::new(routing)?;
     let client = Client { job, routing, http };
-    let result = timeout(DEADLINE, client.obtain()).await;
-    let result = result.unwrap_or_else(|_| Err(Error::Timeout(None).into()));
+    let result = if job.provider.uses_dns {
+        client.obtain_by_dns().await
+    } else {
+        let result = timeout(DEADLINE, client.obtain()).await;
+        result.unwrap_or_else(|_| Err(Error::Timeout(None).into()))
+    };
     result.map_err(|stop| match stop {
         IssueError::Failed { message, .. } => IssueError::Failed {
             message,
@@ -111,6 +119,63 @@ impl Client<'_> {
         self.job.confirm().await?;
         let key = with_new_nonces!(order.finalize().await)?;
         let chain = with_new_nonces!(download(&mut order).await)?;
+        self.check_issued(chain, key)
+    }
+
+    async fn obtain_by_dns(&self) -> Result<IssuedCertificate, IssueError> {
+        let dns = self.routing.acme_dns.as_ref().ok_or_else(|| {
+            "DNS-01 needs a DNS provider; set one with swarmr update --acme-dns".to_owned()
+        })?;
+        let credentials = self.dns_credentials()?;
+        let account = timeout(DEADLINE, self.verified_account()).await;
+        let account = account.map_err(|_| Error::Timeout(None))??;
+        let (request, key) = signing_request(&self.job.host)
+            .map_err(|error| format!("cannot create a signing request: {error}"))?;
+        let order = DnsOrder {
+            routing: self.routing,
+            dns,
+            credentials: &credentials,
+            account_key: account.private_key().secret_pkcs8_der(),
+            request: &request,
+        };
+        let chain = order.run().await.map_err(|error| error.to_string())?;
+        self.check_issued(chain, key)
+    }
+
+    fn dns_credentials(&self) -> Result<DnsCredentials, IssueError> {
+        let Some(name) = self.routing.dns_secret() else {
+            return Ok(DnsCredentials::default());
+        };
+        let state = self.job.control.local_state();
+        let secret = state.route_secret(name);
+        let secret = secret.ok_or_else(|| format!("secret {name} does not exist"))?;
+        let credentials = DnsCredentials::parse(secret);
+        Ok(credentials.map_err(|error| format!("cannot use secret {name}: {error}"))?)
+    }
+
+    /// Returns the credentials of an account that the server knows, because lego would not replace
+    /// one that the server has lost.
+    async fn verified_account(&self) -> Result<AccountCredentials, IssueError> {
+        let account = self.account(None).await?;
+        let contact = self.contact();
+        let contact: Vec<&str> = contact.as_deref().into_iter().collect();
+        match with_new_nonces!(account.update_contacts(&contact).await) {
+            Err(error) if is_problem(&error, "accountDoesNotExist") => {
+                self.account(Some(account.id())).await?;
+            }
+            verified => verified?,
+        }
+        let state = self.job.confirm().await?;
+        let stored = state.acme_account().ok_or(IssueError::Superseded)?;
+        Ok(serde_json::from_slice(stored.credentials.expose()).map_err(Error::from)?)
+    }
+
+    fn contact(&self) -> Option<String> {
+        let email = self.routing.acme_email.as_ref();
+        email.map(|email| format!("mailto:{email}"))
+    }
+
+    fn check_issued(&self, chain: String, key: String) -> Result<IssuedCertificate, IssueError> {
         let unusable =
             |reason: &str| format!("the ACME server issued an unusable certificate: {reason}");
         let checked = swarmr_proxy::check_certificate(&format!("{chain}\n{key}"), &self.job.host);
@@ -190,7 +255,7 @@ impl Client<'_> {
         let _guard = self.job.account_lock.lock().await;
         let directory = self.routing.acme_directory();
         let email = &self.routing.acme_email;
-        let contact = email.as_ref().map(|email| format!("mailto:{email}"));
+        let contact = self.contact();
         let contact: Vec<&str> = contact.as_deref().into_iter().collect();
         let builder = || Account::builder_with_http(Box::new(self.http.clone()));
 
@@ -273,6 +338,14 @@ impl Client<'_> {
                 .into(),
         })
     }
+}
+
+/// Returns a certificate signing request for a host, and its new key, both as PEM.
+fn signing_request(host: &str) -> Result<(String, String), rcgen::Error> {
+    let mut params = CertificateParams::new([host.to_owned()])?;
+    params.distinguished_name = DistinguishedName::new();
+    let key = KeyPair::generate()?;
+    Ok((params.serialize_request(&key)?.pem()?, key.serialize_pem()))
 }
 
 /// Returns the token and the answer to serve, or `None` if the server remembers an earlier

@@ -28,7 +28,7 @@ pub fn describe(
             (not_after.is_none().then_some(error), None, None)
         }
         CertificateSource::Acme | CertificateSource::Cluster => {
-            let provider = Provider::new(state, source);
+            let provider = Provider::of_host(state, source, host);
             (
                 provider.failure(state, host).map(|it| it.message.clone()),
                 provider.renew_at(state, host),

@@ -1,6 +1,6 @@
 //! The loop that starts the work that is due, while this manager is the leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +23,33 @@ const PASS_INTERVAL: Duration = Duration::from_millis(200);
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new leader leaves an order that is under way to its predecessor.
 const HANDOVER_DELAY: Duration = Duration::from_secs(10);
-/// Maximum number of concurrent ACME orders. The cluster's CA has its own limit, so that a slow
-/// server does not delay private names.
-const ACME_JOBS_MAX: usize = 4;
-const CLUSTER_JOBS_MAX: usize = 16;
 const REMOVALS_PER_PASS: usize = 16;
+
+/// The kinds of jobs. Each has its own limit, so that a slow ACME server or DNS provider does not
+/// delay the other certificates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum JobKind {
+    Cluster,
+    Http,
+    Dns,
+}
+
+impl JobKind {
+    fn of(provider: &Provider) -> Self {
+        match provider.source {
+            CertificateSource::Acme if provider.uses_dns => Self::Dns,
+            CertificateSource::Acme => Self::Http,
+            _ => Self::Cluster,
+        }
+    }
+
+    const fn limit(self) -> usize {
+        match self {
+            Self::Cluster => 16,
+            Self::Http | Self::Dns => 4,
+        }
+    }
+}
 
 /// Issues, renews and removes certificates. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
@@ -106,22 +128,24 @@ impl Issuer {
             let is_new = since.elapsed() < HANDOVER_DELAY;
             let is_taken = |host: &str| is_new && state.route_challenge(host).is_some();
             let issue: Vec<String> = issue.into_iter().filter(|host| !is_taken(host)).collect();
-            self.start(&issue, &CertificateSource::Cluster, CLUSTER_JOBS_MAX)
-                .await;
+            self.start(&issue, JobKind::Cluster).await;
             self.remove(remove).await;
-            self.start(&issue, &CertificateSource::Acme, ACME_JOBS_MAX)
-                .await;
+            self.start(&issue, JobKind::Http).await;
+            self.start(&issue, JobKind::Dns).await;
         }
         BUSY_INTERVAL
     }
 
-    /// Starts jobs for those of `hosts` that use `source`, until `limit` of them are running.
-    async fn start(&mut self, hosts: &[String], source: &CertificateSource, limit: usize) {
-        let running = self.jobs.values().filter(|(it, _)| it.source == *source);
-        let free_slots = limit.saturating_sub(running.count());
+    /// Starts jobs for those of `hosts` that are of `kind`, up to its limit.
+    async fn start(&mut self, hosts: &[String], kind: JobKind) {
+        let running = self.jobs.iter();
+        let running = running.filter(|(_, (provider, _))| JobKind::of(provider) == kind);
+        let mut busy: BTreeSet<&str> = running.map(|(host, _)| proven_name(host, kind)).collect();
+        let free_slots = kind.limit().saturating_sub(busy.len());
         let jobs = hosts.iter().filter_map(|host| {
-            let provider = self.desired.get(host).filter(|it| it.source == *source)?;
-            (!self.jobs.contains_key(host)).then(|| Job {
+            let provider = self.desired.get(host);
+            let provider = provider.filter(|it| JobKind::of(it) == kind)?;
+            busy.insert(proven_name(host, kind)).then(|| Job {
                 control: self.control.clone(),
                 account_lock: self.account_lock.clone(),
                 host: host.clone(),
@@ -129,7 +153,7 @@ impl Issuer {
             })
         });
         let jobs: Vec<Job> = jobs.take(free_slots).collect();
-        let needs_proxy = !jobs.is_empty() && *source == CertificateSource::Acme;
+        let needs_proxy = !jobs.is_empty() && kind == JobKind::Http;
         if needs_proxy && !proxies::any_running(&*self.control).await {
             return;
         }
@@ -156,6 +180,13 @@ impl Issuer {
     }
 }
 
+/// A domain and its wildcard have the same TXT record, which many providers overwrite. Their orders
+/// must therefore not overlap.
+fn proven_name(host: &str, kind: JobKind) -> &str {
+    let domain = host.strip_prefix("*.").filter(|_| kind == JobKind::Dns);
+    domain.unwrap_or(host)
+}
+
 fn has_work(state: &State) -> bool {
     state.has_routes()
         || state.route_certificates().next().is_some()
@@ -171,5 +202,6 @@ fn routes_may_differ(previous: &State, state: &State) -> bool {
     };
     version(previous) != version(state)
         || state.changed_services(previous).next().is_some()
+        || state.changed_secrets(previous).next().is_some()
         || state.changed_selector_services(previous).next().is_some()
 }

@@ -159,7 +159,7 @@ impl Job {
     }
 
     fn is_due(&self, state: &State) -> bool {
-        Provider::new(state, &self.provider.source) == self.provider
+        Provider::of_host(state, &self.provider.source, &self.host) == self.provider
             && self
                 .provider
                 .next_attempt_at(state, &self.host, self.now())

@@ -3,13 +3,16 @@
 //!
 //! `schedule` decides what is due, `issuer` starts a `job` for each such host, and `acme` and
 //! `authority` produce the certificates. `renewal_info` asks the ACME server when to renew them.
+//! For the DNS-01 challenge, `acme` leaves the order to `lego`.
 
 mod acme;
 mod acme_http;
 mod authority;
+mod dns_credentials;
 mod info;
 mod issuer;
 mod job;
+mod lego;
 mod proxies;
 mod renewal_info;
 mod schedule;
@@ -17,6 +20,7 @@ mod schedule;
 pub(crate) mod testing;
 mod validity;
 
+pub(crate) use self::dns_credentials::DnsCredentials;
 pub use self::info::describe;
 pub(crate) use self::info::served_validity;
 pub(crate) use self::issuer::follow;

@@ -34,6 +34,8 @@ pub(super) struct Provider {
     /// A digest of the settings that can make issuing fail. A failure with other settings is
     /// retried at once.
     pub(super) settings: String,
+    /// Whether the challenge is DNS-01.
+    pub(super) uses_dns: bool,
 }
 
 impl Provider {
@@ -43,6 +45,35 @@ impl Provider {
             state.cluster().map_or(&default, |it| it.spec.routing()),
             source,
         )
+    }
+
+    /// Like [`Self::new`], with the challenge that the host's routes need.
+    pub(super) fn of_host(state: &State, source: &CertificateSource, host: &str) -> Self {
+        Self::new(state, source).for_host(state, host)
+    }
+
+    fn for_host(self, state: &State, host: &str) -> Self {
+        if self.source != CertificateSource::Acme || !state.uses_dns_challenge(host) {
+            return self;
+        }
+        let mut digest = Sha256::new();
+        digest.update(&self.settings);
+        let cluster = state.cluster();
+        if let Some(dns) = cluster.and_then(|it| it.spec.routing().acme_dns.as_ref()) {
+            for part in dns.resolvers.iter().chain([&dns.provider]) {
+                digest.update(part);
+                digest.update([0]);
+            }
+            let secret = dns.secret.as_deref().and_then(|it| state.route_secret(it));
+            if let Some(secret) = secret {
+                digest.update(secret.expose());
+            }
+        }
+        Self {
+            settings: STANDARD_NO_PAD.encode(&digest.finalize()[..12]),
+            uses_dns: true,
+            ..self
+        }
     }
 
     fn with_settings(routing: &Routing, source: &CertificateSource) -> Self {
@@ -66,6 +97,7 @@ impl Provider {
             source: source.clone(),
             issuer,
             settings,
+            uses_dns: false,
         }
     }
 
@@ -149,7 +181,8 @@ pub(super) fn desired(state: &State) -> DesiredCertificates {
     let hosts = state.certificate_hosts().into_iter();
     let hosts = hosts.filter_map(|(host, source)| {
         let provider = providers.iter().find(|it| it.source == source)?;
-        Some((host, provider.clone()))
+        let provider = provider.clone().for_host(state, &host);
+        Some((host, provider))
     });
     hosts.collect()
 }

@@ -134,8 +134,13 @@ pub(crate) fn issue(state: &mut State, host: &str, source: CertificateSource, va
 pub(crate) fn fail(state: &mut State, host: &str, message: &str, seconds: i64) {
     let host = host.to_owned();
     let source = CertificateSource::Acme;
-    let failure =
-        Provider::new(state, &source).next_failure(state, &host, message, None, at(seconds));
+    let failure = Provider::of_host(state, &source, &host).next_failure(
+        state,
+        &host,
+        message,
+        None,
+        at(seconds),
+    );
     change(
         state,
         CertificateChange::Failed {

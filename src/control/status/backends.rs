@@ -20,7 +20,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         }
     }
     let mut routes = state.assigned_routes();
-    routes.retain(|it| it.route.weight != Some(0));
+    routes.retain(|it| it.route.weight != Some(0) && it.route.redirect_to.is_none());
     let limit = report.problems.len() + MAX_PROBLEMS;
     for routes in routes.chunk_by(|one, other| one.service == other.service) {
         let [first, ..] = routes else { continue };
@@ -29,10 +29,20 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         }
         if !state.has_destination(first) {
             describe_missing_backends(state, first, report);
+        } else if let Some(what) = routes.iter().find_map(|it| auth_problem(state, it)) {
+            let name = &first.service_name;
+            let next = "see swarmr route ls".to_owned();
+            report.problem(ROUTE_WITHOUT_BACKENDS, (name, None), what, next);
         } else if let Some(failing) = failing.get(&first.service) {
             describe_errors(routes, failing, report);
         }
     }
+}
+
+fn auth_problem(state: &State, route: &AssignedRoute) -> Option<String> {
+    let why = state.auth_service_problem(route)?;
+    let address = route.route.address();
+    Some(format!("route {address} refuses all requests: {why}"))
 }
 
 fn describe_missing_backends(state: &State, route: &AssignedRoute, report: &mut StatusReport) {

@@ -15,7 +15,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let mut expired = Vec::new();
     for (host, source) in state.certificate_hosts() {
         let info = certificates::describe(state, &host, &source, now);
-        let next = suggested_fix(&host, &source);
+        let next = suggested_fix(state, &host, &source);
         if let Some(error) = &info.error {
             let verb = if info.not_after.is_some() {
                 "renew"
@@ -57,8 +57,12 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
 }
 
-fn suggested_fix(host: &str, source: &CertificateSource) -> String {
+fn suggested_fix(state: &State, host: &str, source: &CertificateSource) -> String {
     match source {
+        CertificateSource::Acme if state.uses_dns_challenge(host) => format!(
+            "check that every manager has lego, and that the cluster's --acme-dns and --acme-dns-secret may \
+             change the DNS records of {host}"
+        ),
         CertificateSource::Acme => format!(
             "check that {host} resolves to this cluster's nodes and that the ACME server can reach them on \
              port 80; for a private name, give the route tls=cluster"

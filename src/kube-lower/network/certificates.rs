@@ -64,14 +64,19 @@ pub(super) fn has_own_acme_server(state: &State) -> bool {
         .is_some_and(|it| it.spec.routing().acme_directory() != Routing::ACME_DIRECTORY)
 }
 
-/// Returns how the cluster obtains a certificate for a host. It cannot for a public wildcard.
+pub(super) fn has_dns_provider(state: &State) -> bool {
+    let cluster = state.cluster();
+    cluster.is_some_and(|it| it.spec.routing().acme_dns.is_some())
+}
+
+/// Returns how the cluster obtains a certificate for a host. A public wildcard needs a DNS provider.
 fn issuer(state: &State, host: &str) -> Option<RouteTls> {
     let route = HttpRoute {
         host: host.to_owned(),
         ..HttpRoute::default()
     };
     let is_private = route.certificate_source()? == CertificateSource::Cluster;
-    if host.starts_with("*.") {
+    if host.starts_with("*.") && !has_dns_provider(state) {
         is_private.then_some(RouteTls::Cluster)
     } else if is_private && !has_own_acme_server(state) {
         Some(RouteTls::Cluster)
@@ -92,7 +97,7 @@ pub(super) fn notices(state: &State, ingress: k8s::Ingress<'_>) -> Vec<String> {
         let outcome = match issuer(state, host) {
             Some(RouteTls::Acme) => "swarmr's ACME client obtains its certificate, and writes no Secret",
             Some(_) => "the cluster's CA issues the certificate for this private name, and writes no Secret",
-            None => "it has no certificate until its Secret exists; swarmr's ACME client cannot obtain wildcards",
+            None => "it has no certificate until its Secret exists; swarmr obtains wildcards only with the cluster's --acme-dns",
         };
         is_left_to_cluster(state, ingress.metadata().namespace(), secret)
             .then(|| format!("host {host}: cert-manager is not installed, so {outcome}"))

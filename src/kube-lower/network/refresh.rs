@@ -1,5 +1,5 @@
 //! Updates of routes and manual endpoints after changes that no write of their own documents
-//! accompanies: a Secret or cert-manager comes or goes, or the cluster's level or ACME server changes.
+//! accompanies: a Secret or cert-manager comes or goes, or the cluster's level or ACME settings change.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,7 @@ pub struct ServiceInputs {
     last_write: u64,
     level: ClusterVersion,
     has_own_acme_server: bool,
+    has_dns_provider: bool,
 }
 
 impl ServiceInputs {
@@ -39,6 +40,7 @@ impl ServiceInputs {
             last_write: writes.into_iter().max().unwrap_or(0),
             level: state.level(),
             has_own_acme_server: certificates::has_own_acme_server(state),
+            has_dns_provider: certificates::has_dns_provider(state),
         }
     }
 }

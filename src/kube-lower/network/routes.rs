@@ -6,17 +6,29 @@ use serde_json::Value;
 use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{FieldError, Kind};
 use swarmr_spec::extension::PortRef;
-use swarmr_spec::routing::{ANY_HOST, BackendProtocol, HttpRoute, RouteTls};
+use swarmr_spec::routing::{
+    ANY_HOST, BackendProtocol, HeaderChanges, HttpRoute, RouteRedirect, RouteTls,
+};
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec, service_of_dns_name};
 use swarmr_spec::validate::validate_selector_service;
+use swarmr_state::ClusterVersion;
 
-use super::{annotations, certificates, ingress};
+use super::annotations::Settings;
+use super::{certificates, ingress};
 use crate::json::{name_of, namespace_of, port};
 use crate::lowering::Lowering;
 use crate::problems;
 
 /// The paths at which solvers, such as cert-manager's, answer ACME's HTTP-01 challenges.
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
+/// The fields of a route that come from annotations, and that validation may refuse.
+const ANNOTATED_FIELDS: [&str; 5] = [
+    ".Allow",
+    ".RedirectTo",
+    ".RequestHeaders",
+    ".RateLimit",
+    ".ForwardAuth",
+];
 
 /// One path of an Ingress, or its default backend for one host.
 struct Entry {
@@ -30,6 +42,34 @@ struct Entry {
     route: HttpRoute,
     /// The Ingress that had the same host and path first. Such an entry is not served.
     hidden_by: Option<String>,
+    /// Whether it names an authentication service in another namespace.
+    has_foreign_auth: bool,
+}
+
+impl Entry {
+    /// Returns the route to a port. A redirect has none, and no options that concern forwarding.
+    fn route_to(&self, port: u16) -> HttpRoute {
+        let route = self.route.clone();
+        let Some(mut redirect) = route.redirect_to.clone() else {
+            return HttpRoute { port, ..route };
+        };
+        // nginx's `$request_uri` is the whole path, but a target's path replaces the route's prefix.
+        if !redirect.drop_path && !redirect.parts().path.is_empty() {
+            let base = redirect.target.trim_end_matches('/');
+            redirect.target = format!("{base}{}", route.path());
+        }
+        HttpRoute {
+            host: route.host,
+            path: route.path,
+            exact: route.exact,
+            allow: route.allow,
+            tls: route.tls,
+            redirect: route.redirect,
+            rate_limit: route.rate_limit,
+            redirect_to: Some(redirect),
+            ..HttpRoute::default()
+        }
+    }
 }
 
 pub(super) struct Routes(Vec<Entry>);
@@ -54,12 +94,26 @@ impl Routes {
         }
         // What is not a conflict must come out the same for every write.
         ingresses.sort_by(|a, b| name_of(a).cmp(name_of(b)));
-        for entry in ingresses.iter().map(k8s::Ingress::new).flat_map(fallbacks) {
+        let sorted = || ingresses.iter().map(k8s::Ingress::new);
+        for entry in sorted().flat_map(fallbacks) {
             if owners
                 .insert(entry.route.address(), entry.ingress.clone())
                 .is_none()
             {
                 entries.push(entry);
+            }
+        }
+        if lowering.state.level() >= ClusterVersion::FOURTH {
+            for entry in sorted().flat_map(www_redirects) {
+                if entries.iter().all(|it| it.route.host != entry.route.host) {
+                    entries.push(entry);
+                }
+            }
+        } else {
+            // Older releases stored Ingresses with these annotations, and ignored them.
+            for Entry { route, .. } in &mut entries {
+                route.redirect_to = None;
+                route.request_headers = HeaderChanges::default();
             }
         }
         // A host has one certificate, whichever Ingress names it.
@@ -99,6 +153,10 @@ impl Routes {
                 );
                 errors.push(FieldError::forbidden(entry.field.as_str(), why));
             }
+            if entry.has_foreign_auth {
+                let why = "auth-url must name a Service in the Ingress's own namespace".to_owned();
+                errors.push(FieldError::forbidden("metadata.annotations", why));
+            }
             let port = 1;
             let alone = SelectorServiceSpec {
                 kubernetes: true,
@@ -106,16 +164,16 @@ impl Routes {
                     port,
                     ..SelectorPort::default()
                 }],
-                routes: vec![HttpRoute {
-                    port,
-                    ..entry.route.clone()
-                }],
+                routes: vec![entry.route_to(port)],
                 ..SelectorServiceSpec::default()
             };
             let problems = validate_selector_service(&alone);
             let own = problems.iter().filter(|it| it.field.starts_with("Routes"));
             errors.extend(own.map(|it| {
-                if it.field.contains(".Allow") {
+                if ANNOTATED_FIELDS
+                    .iter()
+                    .any(|field| it.field.contains(field))
+                {
                     problems::at("metadata.annotations", it)
                 } else {
                     problems::at(entry.field.as_str(), it)
@@ -154,12 +212,13 @@ impl Routes {
                 ));
                 continue;
             };
-            let mut route = entry.route.clone();
-            route.port = number;
-            if matches!(
-                found.and_then(|it| it.app_protocol()).unwrap_or_default(),
-                "kubernetes.io/h2c" | "grpc"
-            ) {
+            let mut route = entry.route_to(number);
+            if route.redirect_to.is_none()
+                && matches!(
+                    found.and_then(|it| it.app_protocol()).unwrap_or_default(),
+                    "kubernetes.io/h2c" | "grpc"
+                )
+            {
                 route.protocol = BackendProtocol::H2c;
             }
             routes.push(route);
@@ -201,6 +260,8 @@ fn entry(
     route: HttpRoute,
 ) -> Entry {
     let wanted = backend.service().port();
+    let auth_namespace =
+        (route.forward_auth.as_ref()).and_then(|_| Settings::of(ingress).auth_namespace);
     Entry {
         ingress: ingress.metadata().name().to_owned(),
         field,
@@ -209,11 +270,12 @@ fn entry(
             .map_or_else(|| PortRef::Name(wanted.name().to_owned()), PortRef::Number),
         route,
         hidden_by: None,
+        has_foreign_auth: auth_namespace.is_some_and(|it| it != ingress.metadata().namespace()),
     }
 }
 
 fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
-    let options = annotations::options(ingress);
+    let options = Settings::of(ingress).route;
     let mut entries = Vec::new();
     for (rule_index, rule) in ingress.spec().rules().enumerate() {
         for (index, path) in rule.http().paths().enumerate() {
@@ -237,6 +299,32 @@ fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     entries
 }
 
+/// Returns a redirect to each host from its counterpart with or without `www.`.
+fn www_redirects(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
+    if !Settings::of(ingress).redirects_www {
+        return Vec::new();
+    }
+    let named = paths(ingress).into_iter();
+    let named = named.filter(|it| !it.route.host.starts_with('*'));
+    let redirect = |entry: Entry| {
+        let host = &entry.route.host;
+        let route = HttpRoute {
+            host: (host.strip_prefix("www.")).map_or_else(|| format!("www.{host}"), str::to_owned),
+            redirect_to: Some(RouteRedirect {
+                target: host.clone(),
+                ..RouteRedirect::default()
+            }),
+            ..HttpRoute::default()
+        };
+        Entry {
+            route,
+            has_foreign_auth: false,
+            ..entry
+        }
+    };
+    named.map(redirect).collect()
+}
+
 fn fallbacks(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     let Some(backend) = ingress.spec().default_backend().if_set() else {
         return Vec::new();
@@ -248,7 +336,7 @@ fn fallbacks(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     let fallback = |host: &str| {
         let route = HttpRoute {
             host: host.to_owned(),
-            ..annotations::options(ingress)
+            ..Settings::of(ingress).route
         };
         entry(ingress, "spec.defaultBackend".to_owned(), backend, route)
     };

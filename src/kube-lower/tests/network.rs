@@ -346,7 +346,11 @@ fn annotations_are_applied_reported_or_refused() {
         nginx("auth-url", "https://login.test"),
         nginx("denylist-source-range", "10.0.0.0/8"),
         nginx("configuration-snippet", "deny all;"),
-        nginx("backend-protocol", "HTTPS"),
+        nginx("auth-url", "http://login.other.svc.cluster.local"),
+        nginx("auth-url", "http://login.shop.svc.cluster.local/$host"),
+        nginx("proxy-ssl-verify", "on"),
+        nginx("limit-rps", "many"),
+        nginx("permanent-redirect", "ftp://a.test"),
         nginx("force-ssl-redirect", "true"),
         nginx("whitelist-source-range", ""),
         nginx("whitelist-source-range", "10.0.0.0/99"),
@@ -360,6 +364,60 @@ fn annotations_are_applied_reported_or_refused() {
             &cluster.refusal(Kind::Ingress, refused),
             &["422", "metadata.annotations"],
         );
+    }
+}
+
+#[test]
+fn annotations_become_route_options() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    for (annotations, expected) in [
+        (
+            "backend-protocol=GRPCS",
+            "shop.test/a=80,tls=off,protocol=h2c,backend-tls=insecure",
+        ),
+        (
+            "upstream-vhost=web.lan",
+            "shop.test/a=80,tls=off,request-header=Host:web.lan",
+        ),
+        (
+            "limit-rps=2",
+            "shop.test/a=80,tls=off,rate-limit=2/s,rate-burst=10",
+        ),
+        (
+            "limit-rps=2 limit-rpm=30 limit-burst-multiplier=1",
+            "shop.test/a=80,tls=off,rate-limit=30/m,rate-burst=30",
+        ),
+        (
+            "auth-url=http://login.shop.svc.cluster.local:9091/check auth-response-headers=User,Group",
+            "shop.test/a=80,tls=off,forward-auth=shop_login:9091/check,forward-auth-header=User,\
+             forward-auth-header=Group",
+        ),
+        (
+            "permanent-redirect=https://b.test/?c affinity=cookie",
+            "shop.test/a,tls=off,redirect-to=https://b.test/?c,redirect-status=301,redirect-drop-path",
+        ),
+        (
+            "temporal-redirect=https://b.test/old$request_uri temporal-redirect-code=307",
+            "shop.test/a,tls=off,redirect-to=https://b.test/old/a,redirect-status=307",
+        ),
+        (
+            "from-to-www-redirect=true",
+            "shop.test/a=80,tls=off www.shop.test,tls=off,redirect-to=shop.test",
+        ),
+    ] {
+        let pairs = annotations.split(' ').map(|it| it.split_once('=').unwrap());
+        let pairs =
+            pairs.map(|(name, it)| (format!("nginx.ingress.kubernetes.io/{name}"), json!(it)));
+        let metadata = json!({"metadata": {"annotations": serde_json::Map::from_iter(pairs)}});
+        let written = cluster.create(Kind::Ingress, ingress("site", "/a", "web", metadata));
+        assert_eq!(written.warnings, [""; 0]);
+        let routes: Vec<String> = cluster
+            .routes("web")
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(routes.join(" "), expected);
     }
 }
 

@@ -81,6 +81,7 @@ impl ServiceSpec {
             dependency.service = qualified(&dependency.service);
         }
         self.rename_route_secrets(|name| Some(qualified(name)));
+        self.rename_auth_services(|name| Some(qualified(name)));
         for network in self
             .task_template
             .networks

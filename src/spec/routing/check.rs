@@ -74,6 +74,7 @@ impl HttpRoute {
         found.extend(self.number_problems());
         found.extend(range_problems("Allow", &self.allow));
         found.extend(self.secret_problems());
+        found.extend(self.option_problems());
         if self.certificate_source().is_none() && self.redirect == Some(true) {
             found.push(problem(
                 "Redirect",
@@ -129,16 +130,16 @@ impl HttpRoute {
         }
     }
 
-    /// HTTP-01 proves control of one DNS name, and a public CA rejects names with underscores.
+    /// ACME proves control of DNS names, and a public CA rejects names with underscores.
     fn acme_problem(&self) -> Option<Problem> {
-        let is_provable = is_dns_name(&self.host) && !self.host.contains('_');
+        let name = self.host.strip_prefix("*.").unwrap_or(&self.host);
+        let is_provable = is_dns_name(name) && !name.contains('_');
         let uses_acme = self.certificate_source() == Some(CertificateSource::Acme);
         (uses_acme && !is_provable).then(|| {
             problem(
                 "Tls",
                 format!("an ACME certificate for {}", quoted(&self.host)),
-                "another certificate source, because ACME's HTTP-01 challenge covers no wildcards, IP addresses or \
-                 names with _",
+                "another certificate source, because ACME covers no IP addresses or names with _",
                 "set tls to secret:NAME, cluster or off",
             )
         })
@@ -146,7 +147,7 @@ impl HttpRoute {
 
     fn number_problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
-        if self.port == 0 {
+        if self.port == 0 && self.redirect_to.is_none() {
             let fix = "set the port that the container listens on";
             let expected = "a port from 1 to 65535";
             problems.push(problem("Port", "0".to_owned(), expected, fix));
@@ -182,9 +183,15 @@ impl HttpRoute {
         };
         let invalid = self.secrets().filter(move |name| !is_name(name));
         invalid.map(move |name| {
-            let is_for_auth = self.basic_auth.as_deref() == Some(name);
+            let field = if self.basic_auth.as_deref() == Some(name) {
+                "BasicAuth"
+            } else if self.backend_ca() == Some(name) {
+                "BackendTls.Ca"
+            } else {
+                "Tls"
+            };
             problem(
-                if is_for_auth { "BasicAuth" } else { "Tls" },
+                field,
                 quoted(name),
                 "the name of a secret",
                 "create one with swarmr secret create",

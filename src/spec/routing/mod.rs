@@ -2,17 +2,24 @@
 //! settings for serving them.
 
 mod check;
+mod check_options;
+mod options;
 mod route;
 mod service;
 mod settings;
 mod syntax;
+mod syntax_options;
 #[cfg(test)]
 mod tests;
 mod tls;
 
+pub use options::{
+    AcmeChallenge, BackendTls, ForwardAuth, HeaderChanges, Hsts, RateLimit, RedirectTarget,
+    RouteRedirect,
+};
 pub use route::{BackendProtocol, HttpRoute};
 pub use service::LABEL;
-pub use settings::Routing;
+pub use settings::{AcmeDns, Routing};
 pub use syntax::parse_address;
 pub use tls::{CertificateSource, RouteTls};
 

@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::check::is_dns_name;
 use super::tls::is_private;
-use super::{ANY_HOST, CertificateSource, RouteTls};
+use super::{
+    ANY_HOST, AcmeChallenge, BackendTls, CertificateSource, ForwardAuth, HeaderChanges, Hsts,
+    RateLimit, RouteRedirect, RouteTls,
+};
 use crate::Nanos;
 use crate::nullable::{is_default, nullable};
 
@@ -25,7 +29,7 @@ pub struct HttpRoute {
     /// The whole path must match, including a trailing slash. It wins over an equal prefix.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub exact: bool,
-    /// The port on which the tasks listen.
+    /// The port on which the tasks listen. A route with `RedirectTo` has none.
     #[serde(deserialize_with = "nullable")]
     pub port: u16,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -62,6 +66,25 @@ pub struct HttpRoute {
     /// certificate from ACME or from a secret do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub challenge: AcmeChallenge,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect_to: Option<RouteRedirect>,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub request_headers: HeaderChanges,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub response_headers: HeaderChanges,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hsts: Option<Hsts>,
+    /// Compresses responses for the clients that accept it.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub compress: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<RateLimit>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward_auth: Option<ForwardAuth>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backend_tls: Option<BackendTls>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
@@ -74,7 +97,7 @@ pub enum BackendProtocol {
     /// HTTP/1.1.
     #[default]
     Http,
-    /// HTTP/2 without TLS.
+    /// HTTP/2, without TLS unless the route has `BackendTls`.
     H2c,
 }
 
@@ -163,13 +186,54 @@ impl HttpRoute {
         Some(self.idle_timeout.unwrap_or(Self::IDLE_TIMEOUT)).filter(|limit| limit.0 > 0)
     }
 
+    /// Returns whether the host's certificate needs the DNS-01 challenge.
+    pub fn uses_dns_challenge(&self) -> bool {
+        (self.challenge == AcmeChallenge::Dns || self.host.starts_with("*."))
+            && self.certificate_source() == Some(CertificateSource::Acme)
+    }
+
+    /// Returns whether the route has an option that the proxies of nodes below format level 4
+    /// would ignore.
+    pub fn has_fourth_level_options(&self) -> bool {
+        self.redirect_to.is_some()
+            || !is_default(&self.request_headers)
+            || !is_default(&self.response_headers)
+            || self.hsts.is_some()
+            || self.compress
+            || self.rate_limit.is_some()
+            || self.forward_auth.is_some()
+            || self.backend_tls.is_some()
+    }
+
+    pub fn needs_fourth_level(&self) -> bool {
+        self.has_fourth_level_options() || self.uses_dns_challenge()
+    }
+
+    /// Returns the name for the TLS handshake with a task. It is `None` only for a route without
+    /// backend TLS, or one that does not verify and whose host is not a DNS name.
+    pub fn backend_name(&self) -> Option<String> {
+        let name = self.backend_tls.as_ref()?.server_name.clone();
+        name.or_else(|| is_dns_name(&self.host).then(|| self.host()))
+    }
+
+    /// Returns the name of the secret with the roots that the tasks' certificates are verified with.
+    pub fn backend_ca(&self) -> Option<&str> {
+        self.backend_tls.as_ref()?.ca.as_deref()
+    }
+
+    /// Returns the names of the secrets whose values the proxy needs, apart from its certificate.
+    pub fn option_secrets(&self) -> impl Iterator<Item = &str> {
+        let passwords = self.basic_auth.as_deref();
+        passwords.into_iter().chain(self.backend_ca())
+    }
+
     /// Returns the names of the secrets that the route uses, other than Kubernetes Secrets.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         let certificate = match &self.tls {
             RouteTls::Secret(name) => Some(name.as_str()),
             _ => None,
         };
-        self.basic_auth.as_deref().into_iter().chain(certificate)
+        self.option_secrets().chain(certificate)
     }
 
     /// Replaces each secret name for which `rename` returns a new one.
@@ -178,10 +242,20 @@ impl HttpRoute {
             RouteTls::Secret(name) => Some(name),
             _ => None,
         };
-        for name in self.basic_auth.iter_mut().chain(certificate) {
+        let ca = self.backend_tls.as_mut().and_then(|it| it.ca.as_mut());
+        for name in self.basic_auth.iter_mut().chain(certificate).chain(ca) {
             if let Some(new) = rename(name) {
                 *name = new;
             }
+        }
+    }
+
+    /// Replaces the name of the authentication service if `rename` returns a new one.
+    pub fn rename_auth_service(&mut self, rename: impl Fn(&str) -> Option<String>) {
+        if let Some(auth) = &mut self.forward_auth
+            && let Some(new) = rename(&auth.service)
+        {
+            auth.service = new;
         }
     }
 }

@@ -40,11 +40,20 @@ impl ServiceSpec {
         });
     }
 
-    /// Replaces each secret name in the routes for which `rename` returns a new one. A label is
-    /// rewritten only if one of its names changes.
+    /// Replaces each secret name in the routes for which `rename` returns a new one.
     pub fn rename_route_secrets(&mut self, rename: impl Fn(&str) -> Option<String>) {
+        self.change_routes(&|route| route.rename_secrets(&rename));
+    }
+
+    /// Like [`Self::rename_route_secrets`], for the names of authentication services.
+    pub fn rename_auth_services(&mut self, rename: impl Fn(&str) -> Option<String>) {
+        self.change_routes(&|route| route.rename_auth_service(&rename));
+    }
+
+    /// A label is rewritten only if its route changes.
+    fn change_routes(&mut self, change: &dyn Fn(&mut HttpRoute)) {
         for route in self.swarmr.iter_mut().flat_map(|it| &mut it.routes) {
-            route.rename_secrets(&rename);
+            change(route);
         }
         let labels = self.labels.iter_mut();
         for (_, text) in labels.filter(|(key, _)| is_route_label(key)) {
@@ -52,7 +61,7 @@ impl ServiceSpec {
                 continue;
             };
             let mut route = written.clone();
-            route.rename_secrets(&rename);
+            change(&mut route);
             if route != written {
                 *text = route.to_string();
             }

@@ -1,19 +1,23 @@
 //! The cluster's settings for serving routes.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::HttpRoute;
 use super::check::{is_dns_name, problem, range_problems};
+use super::check_options::{is_authority, unknown_fields};
 use crate::nullable::{is_default, nullable};
-use crate::validate::{Problem, quoted};
+use crate::validate::{Problem, is_name_char, quoted};
 
 const MAX_URL_LENGTH: usize = 2_048;
 /// The maximum length of an address in SMTP (RFC 5321, section 4.5.3.1.3).
 const MAX_EMAIL_LENGTH: usize = 254;
 const MAX_ROOT_BYTES: usize = 32 << 10;
+const MAX_NAME_LENGTH: usize = 64;
+const MAX_RESOLVERS: usize = 8;
 
 /// `Swarmr.Routing` in the cluster spec.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -32,6 +36,10 @@ pub struct Routing {
     /// trusted.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub trusted_proxies: Vec<String>,
+    /// The addresses or CIDR ranges of load balancers whose connections may start with a header of
+    /// the PROXY protocol.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub proxy_protocol_from: Vec<String>,
     /// Logs every routed request.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub access_log: bool,
@@ -44,9 +52,64 @@ pub struct Routing {
     /// The root certificates, in PEM format, by which the ACME server's own TLS is trusted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme_root: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme_dns: Option<AcmeDns>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
+}
+
+/// The DNS provider through which `lego` answers DNS-01 challenges.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AcmeDns {
+    /// lego's code for the provider, such as `cloudflare`.
+    #[serde(deserialize_with = "nullable")]
+    pub provider: String,
+    /// The name of a secret with the provider's environment variables, as lines of `NAME=VALUE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+    /// The DNS servers, as `HOST[:PORT]`, that lego queries. Defaults to those of the leader's host.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub resolvers: Vec<String>,
+    /// Fields that are unknown to this version.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, serde_json::Value>,
+}
+
+impl AcmeDns {
+    fn problems(&self) -> Vec<Problem> {
+        let mut found = unknown_fields("AcmeDns", &self.other);
+        let is_name = |name: &str| {
+            name.len() <= MAX_NAME_LENGTH
+                && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+                && name.chars().all(is_name_char)
+        };
+        // That provider waits for a person at a terminal.
+        if !is_name(&self.provider) || self.provider == "manual" {
+            let got = quoted(&self.provider);
+            let expected = "one of lego's DNS providers, other than manual";
+            let fix = "set --acme-dns to a code that \"lego dnshelp\" lists";
+            found.push(problem("AcmeDns.Provider", got, expected, fix));
+        }
+        // The text is not quoted, because it could be the credentials themselves.
+        if self.secret.as_deref().is_some_and(|it| !is_name(it)) {
+            let got = "another text".to_owned();
+            let expected = "the name of a secret";
+            let fix = "create one with swarmr secret create";
+            found.push(problem("AcmeDns.Secret", got, expected, fix));
+        }
+        let is_server = |it: &String| {
+            is_authority(it) || it.parse::<SocketAddr>().is_ok() || it.parse::<IpAddr>().is_ok()
+        };
+        if self.resolvers.len() > MAX_RESOLVERS || !self.resolvers.iter().all(is_server) {
+            let got = quoted(&self.resolvers.join(" "));
+            let expected = format!("at most {MAX_RESOLVERS} DNS servers, each as HOST[:PORT]");
+            let fix = "use a server such as 192.0.2.53";
+            found.push(problem("AcmeDns.Resolvers", got, &expected, fix));
+        }
+        found
+    }
 }
 
 impl Routing {
@@ -65,6 +128,15 @@ impl Routing {
     pub fn acme_directory(&self) -> &str {
         let directory = self.acme_directory.as_deref();
         directory.unwrap_or(Self::ACME_DIRECTORY)
+    }
+
+    /// Returns the name of the secret with the DNS provider's credentials.
+    pub fn dns_secret(&self) -> Option<&str> {
+        self.acme_dns.as_ref()?.secret.as_deref()
+    }
+
+    pub fn needs_fourth_level(&self) -> bool {
+        !self.proxy_protocol_from.is_empty() || self.acme_dns.is_some()
     }
 
     /// Returns the URL at which clients reach a route, without a trailing slash.
@@ -97,7 +169,10 @@ impl Routing {
         }
         found.extend(self.port_problems(api_port));
         found.extend(range_problems("TrustedProxies", &self.trusted_proxies));
+        let balancers = &self.proxy_protocol_from;
+        found.extend(range_problems("ProxyProtocolFrom", balancers));
         found.extend(self.acme_problems());
+        found.extend(self.acme_dns.iter().flat_map(AcmeDns::problems));
         for problem in &mut found {
             problem.field.insert_str(0, "Swarmr.Routing.");
         }

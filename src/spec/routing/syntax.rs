@@ -1,4 +1,5 @@
 //! The text form of a route, for flags, labels and Compose files: `HOST[/PATH]=PORT[,OPTION]…`.
+//! A route that redirects has no `=PORT`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,8 +10,14 @@ use crate::parse::{self, ParseError};
 use crate::validate::Problem;
 
 const SYNTAX: &str = "HOST[/PATH]=PORT[,OPTION]..., such as shop.example.com=8080";
-const OPTIONS: &str = "weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
-                       idle-timeout=DURATION, max-body=SIZE, tls=SOURCE, redirect=BOOL or protocol=h2c";
+const REPEATABLE_OPTIONS: [&str; 6] = [
+    "allow",
+    "request-header",
+    "response-header",
+    "remove-request-header",
+    "remove-response-header",
+    "forward-auth-header",
+];
 
 /// Parses `HOST[/PATH]`, or `HOST/PATH$` for an exact path, and returns it in the form of
 /// [`HttpRoute::address`].
@@ -47,29 +54,92 @@ fn require_none(problems: Vec<Problem>, text: &str) -> Result<(), ParseError> {
     Err(ParseError::new("route", text, allowed))
 }
 
+fn split_at_comma(text: &str) -> (&str, Option<&str>) {
+    match text.split_once(',') {
+        Some((first, rest)) => (first, Some(rest)),
+        None => (text, None),
+    }
+}
+
+/// `NAME`, `NAME=VALUE`, or `NAME="VALUE"`, in which commas are literal and quotes are doubled.
+struct WrittenOption<'a> {
+    name: &'a str,
+    value: Option<String>,
+    /// The options that follow it.
+    rest: Option<&'a str>,
+}
+
+impl<'a> WrittenOption<'a> {
+    /// Returns `None` if a quoted value is not closed, or if text follows its closing quote.
+    fn first_of(options: &'a str) -> Option<Self> {
+        let options = options.trim_start();
+        let (first, rest) = split_at_comma(options);
+        let Some((name, value)) = first.split_once('=') else {
+            let name = first.trim_end();
+            return Some(Self {
+                name,
+                value: None,
+                rest,
+            });
+        };
+        let Some(mut quoted) = options[name.len()..].strip_prefix("=\"") else {
+            let value = Some(value.trim_end().to_owned());
+            return Some(Self { name, value, rest });
+        };
+        let mut value = String::new();
+        loop {
+            let (part, after) = quoted.split_once('"')?;
+            value.push_str(part);
+            let Some(more) = after.strip_prefix('"') else {
+                let (trailing, rest) = split_at_comma(after);
+                let value = Some(value);
+                return (trailing.trim().is_empty()).then_some(Self { name, value, rest });
+            };
+            value.push('"');
+            quoted = more;
+        }
+    }
+}
+
+/// An option's value, which is written in quotes if it has a comma.
+pub(super) struct Quoted<'a>(pub(super) &'a str);
+
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.contains(',') {
+            write!(f, "\"{}\"", self.0.replace('"', "\"\""))
+        } else {
+            f.write_str(self.0)
+        }
+    }
+}
+
 impl FromStr for HttpRoute {
     type Err = ParseError;
 
     /// Parses and validates a route.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let invalid = |allowed: &str| ParseError::new("route", text, allowed);
-        let mut parts = text.split(',').map(str::trim);
-        let target = parts.next().and_then(|first| first.split_once('='));
-        let (address, port) = target.ok_or_else(|| invalid(SYNTAX))?;
+        let (first, mut rest) = split_at_comma(text);
+        let (address, port) = match first.trim().split_once('=') {
+            Some((address, port)) => (address, Some(port)),
+            None if text.contains("redirect-to=") => (first.trim(), None),
+            None => return Err(invalid(SYNTAX)),
+        };
         let mut route = route_at(address, text)?;
         route.port = port
-            .parse()
+            .map_or(Ok(0), str::parse)
             .map_err(|_| invalid("a port from 1 to 65535 after the first ="))?;
         let mut seen = BTreeSet::new();
-        for option in parts {
-            let (name, value) = match option.split_once('=') {
-                Some((name, value)) => (name, Some(value)),
-                None => (option, None),
-            };
-            route.set_option(name, value)?;
-            if !seen.insert(name) && name != "allow" {
+        while let Some(options) = rest {
+            let option = WrittenOption::first_of(options)
+                .ok_or_else(|| invalid("a closing quote at the end of a quoted value"))?;
+            let name = option.name;
+            route.set_option(name, option.value.as_deref())?;
+            if !seen.insert(name) && !REPEATABLE_OPTIONS.contains(&name) {
                 return Err(invalid(&format!("the option {name} at most once")));
             }
+            rest = option.rest;
         }
         route.path = route.prefix().to_owned();
         require_none(route.problems(), text)?;
@@ -98,7 +168,7 @@ impl HttpRoute {
             }
             ("tls", Some(value)) => self.tls = value.parse()?,
             ("protocol", Some(value)) => self.protocol = value.parse()?,
-            _ => return Err(ParseError::new("route option", name, OPTIONS)),
+            _ => self.set_further_option(name, value)?,
         }
         Ok(())
     }
@@ -106,7 +176,10 @@ impl HttpRoute {
 
 impl fmt::Display for HttpRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}={}", self.host(), self.prefix(), self.port)?;
+        write!(f, "{}{}", self.host(), self.prefix())?;
+        if self.redirect_to.is_none() {
+            write!(f, "={}", self.port)?;
+        }
         if self.exact {
             f.write_str(",exact")?;
         }
@@ -142,6 +215,9 @@ impl fmt::Display for HttpRoute {
         }
         if self.protocol != BackendProtocol::Http {
             write!(f, ",protocol={}", self.protocol)?;
+        }
+        for option in self.further_options() {
+            write!(f, ",{option}")?;
         }
         Ok(())
     }

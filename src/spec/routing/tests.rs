@@ -59,6 +59,51 @@ fn every_option_has_a_text_and_a_json_form() {
 }
 
 #[test]
+fn options_of_level_4_have_a_text_and_a_json_form() {
+    let forwarding = "a.com=80,challenge=dns,request-header=Host:b.lan,remove-request-header=Cookie,\
+        response-header=\"Cache-Control:no-cache=\"\"a\"\", private\",remove-response-header=Server,\
+        hsts=1h,hsts-subdomains,hsts-preload,compress,rate-limit=5/m,rate-burst=9,\
+        forward-auth=auth:9091/check?a=b,forward-auth-header=User,backend-tls=ca:root,backend-name=b.lan";
+    let forwarding_json = json!({
+        "Host": "a.com", "Port": 80, "Challenge": "dns", "Compress": true,
+        "RequestHeaders": {"Set": {"Host": "b.lan"}, "Remove": ["Cookie"]},
+        "ResponseHeaders": {"Set": {"Cache-Control": "no-cache=\"a\", private"}, "Remove": ["Server"]},
+        "Hsts": {"MaxAge": 3_600_000_000_000_i64, "Subdomains": true, "Preload": true},
+        "RateLimit": {"Requests": 5, "Period": 60_000_000_000_i64, "Burst": 9},
+        "ForwardAuth": {"Service": "auth", "Port": 9091, "Path": "/check?a=b", "Headers": ["User"]},
+        "BackendTls": {"Ca": "root", "ServerName": "b.lan"},
+    });
+    let redirect =
+        "a.com/x,redirect-to=https://b.com:8443/y?z,redirect-status=302,redirect-drop-path";
+    let redirect_json = json!({
+        "Host": "a.com", "Path": "/x", "Port": 0,
+        "RedirectTo": {"Target": "https://b.com:8443/y?z", "Status": 302, "DropPath": true},
+    });
+    for (text, json) in [(forwarding, forwarding_json), (redirect, redirect_json)] {
+        let route = route(text);
+        assert_eq!(json!(route), json);
+        assert_eq!(route.to_string(), text);
+        let packed = rmp_serde::to_vec_named(&route).unwrap();
+        assert_eq!(rmp_serde::from_slice::<HttpRoute>(&packed).unwrap(), route);
+        assert!(route.needs_fourth_level());
+    }
+    let header = route(forwarding).hsts.unwrap().header_value();
+    assert_eq!(header, "max-age=3600; includeSubDomains; preload");
+    assert_eq!(Hsts::default().header_value(), "max-age=31536000");
+    assert_eq!(route(forwarding).secrets().collect::<Vec<_>>(), ["root"]);
+    assert!(!route(FULL).needs_fourth_level());
+    assert!(route("*.a.com=80").uses_dns_challenge());
+    assert!(!route("*.a.test=80").needs_fourth_level());
+}
+
+#[test]
+fn unknown_fields_of_an_option_are_refused() {
+    let json = json!({"Host": "a.test", "Port": 80, "RateLimit": {"Requests": 1, "Brust": 2}});
+    let route: HttpRoute = serde_json::from_value(json).unwrap();
+    assert_eq!(route.problems()[0].field, "RateLimit.Brust");
+}
+
+#[test]
 fn hosts_and_paths_are_normalized_and_defaults_are_omitted() {
     let plain = route("Web.Test/=80");
     assert_eq!(json!(plain), json!({"Host": "web.test", "Port": 80}));
@@ -102,9 +147,74 @@ fn invalid_routes_are_refused_with_the_reason() {
         ("a.test=80,tls=on", "auto, acme, cluster, off"),
         ("a.test=80,max-body=0", "at least 1 byte"),
         ("a.test=80,tls=off,redirect", "remove redirect or tls=off"),
-        ("*.example.com=80", "secret:NAME, cluster or off"),
-        ("a_b.example.com=80", "HTTP-01"),
-        ("10.0.0.1=80,tls=acme", "HTTP-01"),
+        ("*.a_b.example.com=80", "secret:NAME, cluster or off"),
+        ("a_b.example.com=80", "names with _"),
+        ("10.0.0.1=80,tls=acme", "no IP addresses"),
+        ("a.test=80,challenge=dns", "set tls=acme"),
+        (
+            "a.test=80,redirect-to=b.test",
+            "no port on a route that redirects",
+        ),
+        (
+            "a.test,redirect-to=b.test,compress",
+            "no compress on a route",
+        ),
+        (
+            "a.test,redirect-to=https://A.test",
+            "the route itself does not match",
+        ),
+        (
+            "a.test/x,redirect-to=/x/",
+            "the route itself does not match",
+        ),
+        ("a.test,redirect-to=//b.test", "[SCHEME://]HOST"),
+        ("a.test,redirect-to=/\\b.test", "[SCHEME://]HOST"),
+        ("a.test,redirect-to=ftp://b.test", "[SCHEME://]HOST"),
+        ("a.test,redirect-to=u@b.test", "[SCHEME://]HOST"),
+        ("a.test,redirect-to=b.test/x?y", "a query only if"),
+        ("a.test,redirect-to=b.test/x\r\nA:b", "[SCHEME://]HOST"),
+        ("a.test,redirect-to=b.test,redirect-status=200", "301, 302"),
+        ("a.test=80,redirect-status=301", "redirect-to=example.com"),
+        ("a.test=80,request-header=A", "NAME:VALUE"),
+        ("a.test=80,request-header=A B:c", "the name of a header"),
+        ("a.test=80,response-header=A:b\r\nC:d", "printable ASCII"),
+        ("a.test=80,response-header=\"A:b,c", "a closing quote"),
+        ("a.test=80,response-header=\"A:b\"c", "a closing quote"),
+        (
+            "a.test=80,request-header=A:b,remove-request-header=a",
+            "at most once",
+        ),
+        (
+            "a.test=80,request-header=Content-Length:1",
+            "leave this header",
+        ),
+        (
+            "a.test=80,remove-response-header=transfer-encoding",
+            "leave this header",
+        ),
+        (
+            "a.test=80,remove-request-header=host",
+            "every request needs",
+        ),
+        ("a.test=80,request-header=Host:a/b", "every request needs"),
+        ("a.test=80,tls=off,hsts", "remove hsts or tls=off"),
+        ("a.test=80,rate-limit=10", "N/PERIOD"),
+        ("a.test=80,rate-limit=0/s", "1 to 1000000 requests"),
+        ("a.test=80,rate-limit=1/0", "a period from 1s to 24h"),
+        ("a.test=80,rate-burst=5", "rate-limit=10/s"),
+        ("a.test=80,forward-auth=http://auth:80", "without a scheme"),
+        ("a.test=80,forward-auth=auth:80/a b", "an optional path"),
+        (
+            "a.test=80,forward-auth-header=User",
+            "the name of a service",
+        ),
+        (
+            "a.test=80,forward-auth=a:1,forward-auth-header=Host",
+            "other than Host",
+        ),
+        ("a.test=80,backend-tls=true", "ca:SECRET, or insecure"),
+        ("a.test=80,backend-name=b.test", "ca:SECRET or insecure"),
+        ("*.a.test=80,backend-tls=ca:root", "set backend-name"),
     ] {
         let error = text.parse::<HttpRoute>().unwrap_err().to_string();
         assert!(error.contains(reason), "{text}: {error}");
@@ -220,6 +330,23 @@ fn each_cluster_setting_is_checked() {
         (json!({"AcmeEmail": "a@b.test,c@d.test"}), "AcmeEmail"),
         (json!({"AcmeRoot": "root.pem"}), "AcmeRoot: got 8 bytes"),
         (json!({"AcmeRoot": with_key}), "AcmeRoot"),
+        (json!({"ProxyProtocolFrom": ["x"]}), "ProxyProtocolFrom[0]"),
+        (
+            json!({"AcmeDns": {"Provider": "--help"}}),
+            "AcmeDns.Provider",
+        ),
+        (
+            json!({"AcmeDns": {"Provider": "manual"}}),
+            "AcmeDns.Provider",
+        ),
+        (
+            json!({"AcmeDns": {"Provider": "pdns", "Secret": "KEY=hidden"}}),
+            "AcmeDns.Secret",
+        ),
+        (
+            json!({"AcmeDns": {"Provider": "pdns", "Resolvers": ["a b"]}}),
+            "AcmeDns.Resolvers",
+        ),
         (json!({"Port": 80}), "Port: got \"Port\""),
     ] {
         let problems = cluster_problems(&routing);
@@ -278,6 +405,13 @@ fn any_route() -> impl Strategy<Value = HttpRoute> {
 }
 
 proptest! {
+    #[test]
+    fn header_values_round_trip_through_text(value in "([a\",=:;][a\",=:; ]{0,8}[a\",=:;])?") {
+        let mut route = route("a.test=80,compress");
+        route.response_headers.set.insert("A".to_owned(), value);
+        prop_assert_eq!(route.to_string().parse::<HttpRoute>(), Ok(route));
+    }
+
     #[test]
     fn route_round_trips_through_text(route in any_route()) {
         prop_assert_eq!(route.to_string().parse::<HttpRoute>(), Ok(route));

@@ -51,7 +51,7 @@ pub(super) fn check_selector_routes(spec: &SelectorServiceSpec, findings: &mut F
     }
     let maps_ports = (spec.kubernetes && spec.external_name.is_empty()) || !spec.ports.is_empty();
     for (at, route) in &routes {
-        if maps_ports && spec.routed_port(route).is_none() {
+        if maps_ports && route.redirect_to.is_none() && spec.routed_port(route).is_none() {
             findings.add(
                 format!("{at}.Port"),
                 route.port.to_string(),

@@ -156,6 +156,10 @@ impl State {
         for name in route.secrets() {
             self.check_secret_exists(name)?;
         }
+        if route.has_fourth_level_options() {
+            let feature = format!("the options of route {}", route.address());
+            self.check_nodes_reach(ClusterVersion::FOURTH, &feature)?;
+        }
         let others = self.routes_for_host(&route.host).into_iter();
         let mut others = others.filter(|(owner, _)| owner.id != id);
         let found = others.find_map(|(owner, other)| {
@@ -207,12 +211,22 @@ impl State {
         reject_on_conflict(found)
     }
 
-    /// Rejects cluster settings that move the proxy to a port that a service publishes.
+    /// Rejects cluster settings that move the proxy to a port that a service publishes, that a node
+    /// is too old for, or that name a missing secret.
     pub(crate) fn check_routing_settings(&self, spec: &ClusterSpec) -> Result<(), Rejected> {
         let Some(cluster) = self.cluster().filter(|_| self.supports_routes()) else {
             return Ok(());
         };
-        let current = ports_of(cluster.spec.routing());
+        let stored = cluster.spec.routing();
+        if stored.proxy_protocol_from.is_empty() && !spec.routing().proxy_protocol_from.is_empty() {
+            self.check_nodes_reach(ClusterVersion::FOURTH, "the PROXY protocol")?;
+        }
+        if let Some(name) = spec.routing().dns_secret()
+            && stored.dns_secret() != Some(name)
+        {
+            self.check_secret_exists(name)?;
+        }
+        let current = ports_of(stored);
         let desired = ports_of(spec.routing()).into_iter();
         let found = desired.filter(|it| !current.contains(it)).find_map(|port| {
             let user = match self.selector_publishing(Protocol::Tcp, port) {
@@ -317,6 +331,12 @@ fn differing_option(a: &HttpRoute, b: &HttpRoute) -> Option<&'static str> {
         ("idle-timeout", a.idle_timeout() == b.idle_timeout()),
         ("max-body", a.max_body_bytes == b.max_body_bytes),
         ("redirect", a.redirects() == b.redirects()),
+        ("request-header", a.request_headers == b.request_headers),
+        ("response-header", a.response_headers == b.response_headers),
+        ("hsts", a.hsts == b.hsts),
+        ("compress", a.compress == b.compress),
+        ("rate-limit", a.rate_limit == b.rate_limit),
+        ("forward-auth", a.forward_auth == b.forward_auth),
     ];
     let found = options.into_iter().find(|(_, is_same)| !is_same);
     found.map(|(name, _)| name)

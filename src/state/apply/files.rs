@@ -225,7 +225,7 @@ impl State {
         }
     }
 
-    /// Like [`Self::remove_file`], but also fails if a route or a webhook uses the secret.
+    /// Like [`Self::remove_file`], but also fails if a route, a webhook or the DNS provider uses the secret.
     pub(super) fn remove_secret(&mut self, id: SecretId) -> Applied {
         let kind = Kind::Secret;
         let secret = self.secret(id).ok_or_else(|| not_found(kind, &id))?;
@@ -243,6 +243,10 @@ impl State {
         }
         if let Some(webhook) = self.webhooks_using(&name).first() {
             let by = format!("webhook {}", webhook.name);
+            return Err(Rejected::InUse { kind, name, by });
+        }
+        if self.cluster().and_then(|it| it.spec.routing().dns_secret()) == Some(name.as_str()) {
+            let by = "the cluster's --acme-dns-secret".to_owned();
             return Err(Rejected::InUse { kind, name, by });
         }
         self.remove_file(|state| &mut state.secrets, id)

@@ -8,6 +8,7 @@ mod cache;
 pub(crate) mod changes;
 mod delta;
 mod files;
+mod forward_auth;
 mod label_groups;
 mod logins;
 mod map_delta;

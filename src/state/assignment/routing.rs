@@ -28,8 +28,8 @@ pub struct AssignedRouting {
     pub certificates: Vec<AssignedCertificate>,
     /// The token and the answer of each pending HTTP-01 challenge.
     pub challenges: Vec<(String, String)>,
-    /// The secrets for basic authentication, by name. A missing secret is empty, so that it admits
-    /// nobody.
+    /// The secrets for basic authentication and the roots of backend TLS, by name. A missing secret
+    /// is empty, so that it admits no user and no certificate.
     pub passwords: Vec<(String, SecretPayload)>,
 }
 
@@ -62,10 +62,13 @@ pub struct RouteBackend {
 }
 
 impl RouteBackend {
-    /// Returns the port at which it takes a route's requests. `None` if it lacks a named port.
+    /// Returns the port at which it takes a route's requests. `None` if it lacks a named port, or
+    /// if the route only redirects.
     pub fn port(&self, route: &HttpRoute) -> Option<u16> {
         let target = self.targets.iter().find(|it| it.0 == route.port);
-        if self.targets.is_empty() {
+        if route.redirect_to.is_some() {
+            None
+        } else if self.targets.is_empty() {
             Some(route.port)
         } else {
             target.map(|it| it.1)
@@ -104,7 +107,7 @@ impl RoutedService {
                     .filter(|it| it.port(route).is_some())
                     .cloned(),
             ),
-            wakes: self.wakes,
+            wakes: self.wakes && route.redirect_to.is_none(),
         })
     }
 }
@@ -129,8 +132,8 @@ impl State {
         all.iter().flat_map(RoutedService::assigned).collect()
     }
 
-    /// Returns whether a route has a task, a manual endpoint or an external name to lead to, or
-    /// starts a task on demand.
+    /// Returns whether a route has a task, a manual endpoint or an external name to lead to, starts
+    /// a task on demand, or redirects.
     pub fn has_destination(&self, assigned: &AssignedRoute) -> bool {
         let leads_outside = self
             .routed_selector(assigned.service)
@@ -141,12 +144,22 @@ impl State {
                 !spec.external_name.is_empty()
                     || position.is_some_and(|at| endpoints.any(|it| it.target(at).is_some()))
             });
-        !assigned.backends.is_empty() || assigned.wakes || leads_outside
+        let redirects = assigned.route.redirect_to.is_some();
+        !assigned.backends.is_empty() || assigned.wakes || leads_outside || redirects
+    }
+
+    /// Returns whether a node's release can serve the routes. One that would ignore an
+    /// authentication service serves none, because it would admit every client.
+    pub fn can_serve_routes(&self, node: &Node) -> bool {
+        let level = node.description.level();
+        let mut routes = self.route_index.routes.values().flat_map(|it| it.iter());
+        level >= ClusterVersion::FOURTH
+            || (level >= ClusterVersion::THIRD && routes.all(|it| it.forward_auth.is_none()))
     }
 
     /// Returns the routing settings if the node has to run a proxy.
     pub(super) fn routing_settings(&self, node: &Node) -> Option<Routing> {
-        let serves = self.has_routes() && node.description.level() >= ClusterVersion::THIRD;
+        let serves = self.has_routes() && self.can_serve_routes(node);
         let cluster = self.cluster().filter(|_| serves)?;
         Some(cluster.spec.routing().clone())
     }
@@ -158,9 +171,9 @@ impl State {
         };
         let routes = self.assigned_routes();
         let hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
-        let passwords = routes.iter().filter_map(|it| it.route.basic_auth.as_ref());
-        let passwords: BTreeSet<&String> = passwords.collect();
-        let password = |name: &String| Some((name.clone(), self.assigned_passwords(name)?));
+        let passwords = routes.iter().flat_map(|it| it.route.option_secrets());
+        let passwords: BTreeSet<&str> = passwords.collect();
+        let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name)?));
         AssignedRouting {
             settings: Some(settings),
             certificates: Vec::from_iter(
@@ -277,11 +290,11 @@ impl State {
         is_routed.then(|| (challenge.token.clone(), challenge.answer.clone()))
     }
 
-    /// Returns the value of a secret if a route uses it for basic authentication.
+    /// Returns the value of a secret if a route uses it for basic authentication or backend TLS.
     pub(super) fn assigned_passwords(&self, name: &str) -> Option<SecretPayload> {
         let users = self.route_index.secret_users(name);
         let mut routes = users.flat_map(|id| self.route_index.routes_of(id));
-        let is_used = routes.any(|route| route.basic_auth.as_deref() == Some(name));
+        let is_used = routes.any(|route| route.option_secrets().any(|it| it == name));
         is_used.then(|| self.route_secret(name).cloned().unwrap_or_default())
     }
 }

@@ -146,6 +146,12 @@ impl State {
         routes.filter(|(_, route)| route.host == host).collect()
     }
 
+    /// Returns whether a route of a normalised host needs the DNS-01 challenge.
+    pub fn uses_dns_challenge(&self, host: &str) -> bool {
+        let mut routes = self.routes_for_host(host).into_iter();
+        routes.any(|(_, route)| route.uses_dns_challenge())
+    }
+
     /// Returns the services with routes that can match the same requests as a route for `host`,
     /// either exactly or through a wildcard.
     pub fn services_sharing_host(&self, host: &str) -> Vec<&Arc<Service>> {

@@ -31,13 +31,13 @@ pub(crate) enum SwarmCommand {
     /// Initialize a cluster on this node
     Init(Box<init::InitArgs>),
     /// Join a cluster as a worker or a manager, depending on the token
-    Join(join::JoinArgs),
+    Join(Box<join::JoinArgs>),
     /// Show or rotate a join token
     JoinToken(token::TokenArgs),
     /// Leave the cluster
     Leave(LeaveArgs),
     /// Update the cluster's settings
-    Update(update::UpdateArgs),
+    Update(Box<update::UpdateArgs>),
     /// Unlock a locked manager; reads the unlock key from the terminal or standard input
     Unlock,
     /// Show or rotate the unlock key
@@ -60,10 +60,10 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     match command {
         SwarmCommand::Init(args) => init::run(context, global, *args).await,
-        SwarmCommand::Join(args) => join::run(context, global, args).await,
+        SwarmCommand::Join(args) => join::run(context, global, *args).await,
         SwarmCommand::JoinToken(args) => token::run(context, args).await,
         SwarmCommand::Leave(args) => leave(context, args).await,
-        SwarmCommand::Update(args) => update::run(context, args).await,
+        SwarmCommand::Update(args) => update::run(context, *args).await,
         SwarmCommand::Unlock => lock::unlock(context).await,
         SwarmCommand::UnlockKey(args) => lock::key(context, args).await,
         SwarmCommand::Ca(args) => ca::run(context, args).await,

@@ -2,7 +2,7 @@
 
 use clap::{Args, value_parser};
 use swarmr_spec::ClusterSpec;
-use swarmr_spec::routing::Routing;
+use swarmr_spec::routing::{AcmeDns, Routing};
 
 use crate::connect::input;
 use crate::output::failure::Failure;
@@ -25,6 +25,10 @@ pub(super) struct RoutingFlags {
     /// replaces the existing list; "" empties it [default: none]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = HEADING)]
     trusted_proxy: Vec<String>,
+    /// Address or subnet of a load balancer that may use the PROXY protocol; may be repeated, and
+    /// replaces the existing list; "" empties it [default: none]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = HEADING)]
+    proxy_protocol_from: Vec<String>,
     /// Log each routed request
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = HEADING)]
     access_log: Option<bool>,
@@ -38,6 +42,17 @@ pub(super) struct RoutingFlags {
     /// PEM file with the root certificate of a private ACME server; "" removes it
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     acme_root: Option<String>,
+    /// lego's DNS provider for wildcards and routes with challenge=dns, such as route53; "" removes
+    /// it with its settings
+    #[arg(long, value_name = "PROVIDER", help_heading = HEADING)]
+    acme_dns: Option<String>,
+    /// Secret with the DNS provider's variables, as lines of NAME=VALUE; "" removes it
+    #[arg(long, value_name = "SECRET", help_heading = HEADING)]
+    acme_dns_secret: Option<String>,
+    /// DNS server that lego queries; may be repeated, and replaces the existing list; "" empties it
+    /// [default: those of the leader's host]
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',', help_heading = HEADING)]
+    acme_dns_resolver: Vec<String>,
 }
 
 impl RoutingFlags {
@@ -63,10 +78,9 @@ impl RoutingFlags {
         routing.http_port = self.http_port.or(routing.http_port);
         routing.https_port = self.https_port.or(routing.https_port);
         routing.access_log = self.access_log.unwrap_or(routing.access_log);
-        if !self.trusted_proxy.is_empty() {
-            routing.trusted_proxies.clone_from(&self.trusted_proxy);
-            routing.trusted_proxies.retain(|it| !it.is_empty());
-        }
+        replace_list(&mut routing.trusted_proxies, &self.trusted_proxy);
+        replace_list(&mut routing.proxy_protocol_from, &self.proxy_protocol_from);
+        routing.acme_dns = self.dns_provider(routing.acme_dns.take())?;
         match self.acme_root.as_deref() {
             None => {}
             Some("") => routing.acme_root = None,
@@ -79,6 +93,37 @@ impl RoutingFlags {
         let routing = Some(routing).filter(|it| *it != Routing::default());
         spec.swarmr.get_or_insert_default().routing = routing;
         Ok(())
+    }
+
+    fn dns_provider(&self, stored: Option<AcmeDns>) -> Result<Option<AcmeDns>, Failure> {
+        let mut dns = match self.acme_dns.as_deref() {
+            None => stored.unwrap_or_default(),
+            Some("") => AcmeDns::default(),
+            Some(provider) => AcmeDns {
+                provider: provider.to_owned(),
+                ..stored.unwrap_or_default()
+            },
+        };
+        if let Some(secret) = &self.acme_dns_secret {
+            dns.secret = Some(secret.clone()).filter(|it| !it.is_empty());
+        }
+        replace_list(&mut dns.resolvers, &self.acme_dns_resolver);
+        if dns == AcmeDns::default() {
+            Ok(None)
+        } else if dns.provider.is_empty() {
+            Err(Failure::usage(
+                "--acme-dns-secret and --acme-dns-resolver need a provider: add --acme-dns",
+            ))
+        } else {
+            Ok(Some(dns))
+        }
+    }
+}
+
+/// Replaces a list if its option was given. An empty value stands for no entries.
+fn replace_list(list: &mut Vec<String>, given: &[String]) {
+    if !given.is_empty() {
+        *list = given.iter().filter(|it| !it.is_empty()).cloned().collect();
     }
 }
 
@@ -134,5 +179,25 @@ mod tests {
         apply(&mut spec, "--acme-directory= --acme-email= --acme-root=");
         assert_eq!(*spec.routing(), ports);
         assert!(TestCli::try_parse_from(["update", "--http-port", "0"]).is_err());
+    }
+
+    #[test]
+    fn dns_settings_go_with_their_provider() {
+        let mut spec = ClusterSpec::default();
+        let alone = TestCli::try_parse_from(["update", "--acme-dns-secret=dns"]).unwrap();
+        assert!(alone.flags.apply(&mut spec).is_err());
+        apply(&mut spec, "--acme-dns pdns --acme-dns-secret dns");
+        apply(&mut spec, "--acme-dns-resolver a.test,b.test:5353");
+        apply(&mut spec, "--proxy-protocol-from 10.0.0.0/8");
+        let expected = AcmeDns {
+            provider: "pdns".to_owned(),
+            secret: Some("dns".to_owned()),
+            resolvers: vec!["a.test".to_owned(), "b.test:5353".to_owned()],
+            ..AcmeDns::default()
+        };
+        assert_eq!(spec.routing().acme_dns, Some(expected));
+        assert_eq!(spec.routing().proxy_protocol_from, ["10.0.0.0/8"]);
+        apply(&mut spec, "--acme-dns= --proxy-protocol-from=");
+        assert_eq!(*spec.routing(), Routing::default());
     }
 }

@@ -68,6 +68,9 @@ fn name(route: &RouteInfo) -> String {
 
 fn service(target: &RouteTarget) -> String {
     let name = &target.service_name;
+    if let Some(redirect) = &target.route.redirect_to {
+        return format!("{name} (redirects to {})", redirect.target);
+    }
     let port = target.route.port;
     match target.route.weight {
         Some(weight) => format!("{name}:{port} (weight {weight})"),

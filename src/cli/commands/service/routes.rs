@@ -9,7 +9,12 @@ use crate::output::failure::{Exit, Failure};
 pub(crate) const SYNTAX: &str = "HOST[/PATH]=PORT[,OPTION…]";
 pub(crate) const HELP: &str = "Route HTTP requests to a port, such as shop.example.com/api=8080,strip-prefix. \
     The options are weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
-    idle-timeout=DURATION, max-body=SIZE, tls=auto|acme|cluster|off|secret:NAME, redirect=BOOL and protocol=h2c";
+    idle-timeout=DURATION, max-body=SIZE, tls=auto|acme|cluster|off|secret:NAME, redirect=BOOL, protocol=h2c, \
+    challenge=dns, request-header=NAME:VALUE, response-header=NAME:VALUE, remove-request-header=NAME, \
+    remove-response-header=NAME, hsts[=DURATION], hsts-subdomains, hsts-preload, compress, rate-limit=N/PERIOD, \
+    rate-burst=N, forward-auth=SERVICE:PORT[/PATH], forward-auth-header=NAME, backend-tls=ca:SECRET|insecure and \
+    backend-name=NAME. A redirect has no port: www.example.com,redirect-to=example.com[,redirect-status=N]\
+    [,redirect-drop-path]";
 
 /// Removes routes, then adds routes. An added route replaces the one with its host and path.
 pub(super) fn merge(

@@ -7,6 +7,7 @@ mod evaluate;
 mod facts;
 mod firewall;
 mod gather;
+mod lego;
 mod restic;
 
 use clap::Args;
@@ -63,6 +64,7 @@ pub(crate) async fn run(
     let mut findings = evaluate::evaluate(&facts, &expected, args.machine.alongside_swarm);
     // Only backups need restic, so starting a daemon does not warn about it.
     findings.push(restic::check());
+    findings.push(lego::check(running && lego::is_needed(context).await));
     if args.json {
         let text = serde_json::to_string_pretty(&findings)
             .map_err(|error| Failure::error(error.to_string()))?;

@@ -86,6 +86,54 @@ fn routes_in_every_form_use_the_stacks_secrets() {
 }
 
 #[test]
+fn options_in_every_form_use_the_stacks_services() {
+    let file = "
+services:
+  login: {image: login}
+  web:
+    image: nginx
+    x-swarmr:
+      routes:
+        - www.a.test,redirect-to=old.test
+        - a.test=80,forward-auth=login:9091
+        - {host: b.test, redirect_to: {target: a.test/, status: 302, drop_path: true}}
+        - {host: c.test, redirect_to: a.test, hsts: true, rate_limit: 5/m}
+        - {host: d.test, port: 80, forward_auth: 'other:80/a', backend_tls: insecure, hsts: false}
+        - host: e.com
+          port: 443
+          challenge: dns
+          request_headers: {remove: [Cookie]}
+          response_headers: {set: {Vary: 'A, B'}}
+          hsts: {max_age: 1h, subdomains: true, preload: true}
+          compress: true
+          rate_limit: {requests: 3, period: 10s, burst: 7}
+          forward_auth: {service: login, port: 80, path: /a, headers: [User]}
+          backend_tls: {ca: root, server_name: web.lan}
+    deploy:
+      labels:
+        swarmr.route: f.test=80,forward-auth=login:1
+secrets:
+  root: {content: r}
+";
+    let replacement = "services: {web: {x-swarmr: {routes: ['www.a.test,redirect-to=a.test']}}}";
+    let stack = convert(&[file, replacement]);
+    assert_eq!(
+        routes(&stack.services[1]),
+        [
+            "www.a.test,redirect-to=a.test",
+            "a.test=80,forward-auth=s_login:9091",
+            "b.test,redirect-to=a.test/,redirect-status=302,redirect-drop-path",
+            "c.test,redirect-to=a.test,hsts,rate-limit=5/m",
+            "d.test=80,forward-auth=other:80/a,backend-tls=insecure",
+            "e.com=443,challenge=dns,remove-request-header=Cookie,response-header=\"Vary:A, B\",hsts=1h,\
+             hsts-subdomains,hsts-preload,compress,rate-limit=3/10s,rate-burst=7,forward-auth=s_login:80/a,\
+             forward-auth-header=User,backend-tls=ca:s_root,backend-name=web.lan",
+            "f.test=80,forward-auth=s_login:1",
+        ]
+    );
+}
+
+#[test]
 fn the_printed_file_and_the_stored_spec_keep_the_routes() {
     let read = |path: &str| match path {
         "c.yml" => Content::Bytes(SITE.into()),

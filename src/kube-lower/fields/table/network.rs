@@ -55,18 +55,19 @@ pub(super) const TYPES: &[Type] = &[
     fields("Ingress", "metadata spec", &[
         note("metadata.annotations", "these work with the prefix `nginx.ingress.kubernetes.io/` or `ingress.kubernetes.io/`: \
             `allowlist-source-range`, `whitelist-source-range`, `ssl-redirect`, `force-ssl-redirect`, `proxy-body-size`, \
-            `proxy-read-timeout`, `affinity: cookie`, and `backend-protocol` with `HTTP` or `GRPC`"),
+            `proxy-read-timeout`, `affinity: cookie`, `backend-protocol` with `HTTP`, `GRPC`, `HTTPS` or `GRPCS`, and \
+            [those for redirects, rate limits and authentication](routes.md#annotations-of-ingresses)"),
         note("metadata.annotations", "with `cert-manager.io/cluster-issuer`, `cert-manager.io/issuer` or `kubernetes.io/tls-acme`, swarmr \
             [obtains the certificates](routes.md#certificates-of-ingresses) until cert-manager is installed or the Secret exists"),
         warn("metadata.annotations", Entry("other settings of ingress controllers", |key, it| has_treatment(key, it, Treatment::Ignored)),
             "the built-in proxy does not have this setting"),
-        refuse("metadata.annotations", Entry("authentication, other address limits, firewalls, snippets, middlewares and TLS settings",
+        refuse("metadata.annotations", Entry("other authentication, other address limits, firewalls, snippets, middlewares and TLS settings",
             |key, it| has_treatment(key, it, Treatment::Protective)),
             "the built-in proxy would serve the Ingress without this protection; remove the annotation, or install that controller and name its class"),
         refuse("metadata.annotations", Entry("`force-ssl-redirect` without `spec.tls`", forces_missing_tls),
             "only hosts with a certificate are redirected to HTTPS; add spec.tls, or remove the annotation"),
         refuse("metadata.annotations", Entry("malformed values of those that work", |key, it| has_treatment(key, it, Treatment::Malformed)),
-            "the value is not valid; expected true or false, a size such as 8m, a number of seconds, or a list of address ranges, as the annotation requires"),
+            "the value is not valid; expected true or false, a size such as 8m, a whole number, or a list of address ranges, as the annotation requires"),
     ]),
     fields("IngressSpec", "rules", &[
         note("defaultBackend", "it serves the remaining paths of the Ingress's hosts, or all other hosts if there are no rules"),

@@ -4,6 +4,7 @@ mod assignments;
 mod certificates;
 mod conflicts;
 mod networks;
+mod options;
 
 use std::collections::BTreeSet;
 

@@ -1,0 +1,113 @@
+//! The secret with the environment variables of the cluster's DNS provider.
+
+use std::cmp::Reverse;
+
+use swarmr_spec::secret::SecretPayload;
+
+const BYTES_MAX: usize = 64 << 10;
+/// Shorter values are settings such as timeouts, and hiding them would garble an error.
+const HIDDEN_LENGTH_MIN: usize = 6;
+
+/// The text quotes nothing from the secret.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CredentialsError {
+    #[error("it is not a text of at most 64 KiB")]
+    NotText,
+    #[error("its line {0} is not NAME=VALUE, such as DO_AUTH_TOKEN=TOKEN")]
+    Line(usize),
+}
+
+#[derive(Default)]
+pub(crate) struct DnsCredentials(Vec<(String, String)>);
+
+impl DnsCredentials {
+    /// Parses lines of `NAME=VALUE`, with comments and optional quotes around a value.
+    pub(crate) fn parse(secret: &SecretPayload) -> Result<Self, CredentialsError> {
+        let text = std::str::from_utf8(secret.expose()).ok();
+        let text = text.filter(|it| it.len() <= BYTES_MAX && !it.contains('\0'));
+        let lines = text.ok_or(CredentialsError::NotText)?.lines();
+        let mut variables = Vec::new();
+        for (index, line) in lines.map(str::trim).enumerate() {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let variable = line.split_once('=').filter(|(name, _)| is_name(name));
+            let (name, value) = variable.ok_or(CredentialsError::Line(index + 1))?;
+            variables.push((name.to_owned(), unquote(value).to_owned()));
+        }
+        Ok(Self(variables))
+    }
+
+    pub(super) fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        let variables = self.0.iter();
+        variables.map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Replaces the values in a message by their names, because every viewer can read it. Some
+    /// providers quote a URL with an encoded token, so the queries of URLs are removed too.
+    pub(super) fn redact(&self, message: &str) -> String {
+        let mut hidden: Vec<_> = self.variables().collect();
+        hidden.retain(|(_, value)| value.len() >= HIDDEN_LENGTH_MIN);
+        // One value may contain another.
+        hidden.sort_by_key(|(_, value)| Reverse(value.len()));
+        let mut message = message.to_owned();
+        for (name, value) in hidden {
+            message = message.replace(value, &format!("${name}"));
+        }
+        let words = message.split_whitespace().map(|word| {
+            let url = word.split_once('?').filter(|(url, _)| url.contains("://"));
+            url.map_or(word, |(url, _)| url)
+        });
+        words.collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn is_name(name: &str) -> bool {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    !name.is_empty() && name.chars().all(is_allowed)
+}
+
+fn unquote(value: &str) -> &str {
+    let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+    inside('"').or_else(|| inside('\'')).unwrap_or(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<DnsCredentials, CredentialsError> {
+        DnsCredentials::parse(&SecretPayload::new(text.to_owned()))
+    }
+
+    #[test]
+    fn variables_are_parsed_and_errors_name_only_the_line() {
+        let parsed = parse("# token\r\nA=b=c\r\n\nB='x y'\nC=\"\n").unwrap();
+        let variables: Vec<_> = parsed.variables().collect();
+        assert_eq!(variables, [("A", "b=c"), ("B", "x y"), ("C", "\"")]);
+        assert_eq!(parse("A=b\ntoken").err(), Some(CredentialsError::Line(2)));
+        assert_eq!(parse("A B=c").err(), Some(CredentialsError::Line(1)));
+        assert_eq!(parse("A=\0").err(), Some(CredentialsError::NotText));
+    }
+
+    #[test]
+    fn values_and_queries_are_hidden() {
+        let parsed = parse("USER=hunter\nTOKEN=hunter+2\nTTL=60").unwrap();
+        assert_eq!(
+            parsed.redact("hunter+2 of hunter:\n\tGET https://dns.test/a?t=hunte%72 after 60 s"),
+            "$TOKEN of $USER: GET https://dns.test/a after 60 s"
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_gives_an_error_or_a_valid_environment(text in "([A-C=#'\" é\0]{0,6}\n){0,4}") {
+            for (name, value) in parse(&text).unwrap_or_default().variables() {
+                prop_assert!(!name.is_empty() && !name.contains(['=', '\0']));
+                prop_assert!(!value.contains('\0'));
+            }
+        }
+    }
+}
