@@ -1,12 +1,13 @@
-//! The client's transports: a Unix socket, TLS to a remote manager, or an in-process pipe.
+//! The client's transports: a Unix socket, TLS to a remote manager, SSH to another host, or an in-process pipe.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use swarmr_io::pipe::Pipe;
 use swarmr_net::tls::TlsClient;
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream};
 
+use crate::ssh::{Ssh, SshAddress};
 use crate::{Client, ClientError};
 
 /// Credentials for mutual TLS with remote managers. All fields are PEM.
@@ -32,6 +33,7 @@ pub trait Connector: std::fmt::Debug + Send + Sync {
 pub(crate) enum Transport {
     Socket,
     Manager(Manager),
+    Ssh(Arc<Ssh>),
     InProcess(Arc<dyn Connector>),
 }
 
@@ -65,6 +67,27 @@ impl Client {
         })
     }
 
+    /// Creates a client that runs `ssh` when it sends its first request. `show` receives ssh's messages.
+    pub fn over_ssh(address: SshAddress, show: fn(&str), request_id: &str) -> Self {
+        let name = address.to_string();
+        Self {
+            transport: Transport::Ssh(Arc::new(Ssh::new(address, show))),
+            ..Self::new(Path::new(&name), request_id)
+        }
+    }
+
+    pub fn ssh_address(&self) -> Option<&SshAddress> {
+        match &self.transport {
+            Transport::Ssh(ssh) => Some(&ssh.address),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the client authenticates to a manager with a certificate.
+    pub const fn uses_certificate(&self) -> bool {
+        matches!(self.transport, Transport::Manager(_))
+    }
+
     /// Creates an in-process client of this daemon.
     pub fn within(connector: Arc<dyn Connector>, request_id: &str) -> Self {
         Self {
@@ -79,10 +102,29 @@ impl Client {
         stream.peer_cred().ok()?.pid()
     }
 
+    /// Logs in if the transport is SSH. This precedes a request's deadline, because ssh may prompt the
+    /// user, and because a write has certainly not happened if it fails.
+    pub(crate) async fn log_in(&self) -> Result<(), ClientError> {
+        match &self.transport {
+            Transport::Ssh(ssh) => ssh.log_in().await.map_err(|it| self.broken(false, it)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Opens a TCP connection to a node. Over SSH, it comes from the daemon's host.
+    pub async fn connect_to_port(&self, host: &str, port: u16) -> std::io::Result<Pipe> {
+        if let Transport::Ssh(ssh) = &self.transport {
+            let address = host.parse().map_err(std::io::Error::other)?;
+            return ssh.connect_to_port(address, port).await;
+        }
+        Ok(Box::new(TcpStream::connect((host, port)).await?))
+    }
+
     pub async fn connect(&self) -> Result<Pipe, ClientError> {
         let manager = match &self.transport {
             Transport::Socket => return Ok(Box::new(self.connect_to_socket().await?)),
             Transport::InProcess(connector) => return Ok(connector.open()),
+            Transport::Ssh(ssh) => return self.connect_over_ssh(ssh).await,
             Transport::Manager(manager) => manager,
         };
         let connected = manager.tls_client.call(&manager.host, manager.port).await;
@@ -92,6 +134,16 @@ impl Client {
             source,
         })?;
         Ok(Box::new(stream))
+    }
+
+    async fn connect_over_ssh(&self, ssh: &Ssh) -> Result<Pipe, ClientError> {
+        let connected = ssh.connect_to_daemon().await;
+        connected.map_err(|source| match source.kind() {
+            std::io::ErrorKind::PermissionDenied => ClientError::NoPermission {
+                socket: self.socket.clone(),
+            },
+            _ => self.broken(false, source),
+        })
     }
 
     async fn connect_to_socket(&self) -> Result<UnixStream, ClientError> {

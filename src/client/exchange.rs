@@ -86,6 +86,7 @@ impl Client {
         writes: bool,
         work: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
+        self.log_in().await?;
         tokio::time::timeout(self.deadline, work)
             .await
             .unwrap_or(Err(ClientError::TimedOut {

@@ -69,7 +69,7 @@ impl Client {
     fn is_retry_safe(&self, error: &ClientError) -> bool {
         match error {
             ClientError::Refused { code, .. } => *code == Some(ErrorCode::OutcomeUnknown),
-            ClientError::Broken { .. } => self.is_remote(),
+            ClientError::Broken { .. } => self.uses_certificate(),
             _ => false,
         }
     }

@@ -2,6 +2,7 @@
 //! verified by counting containers and responses.
 
 mod api_versions;
+mod build_endpoint;
 mod clients;
 mod containers;
 mod disaster;
@@ -28,6 +29,8 @@ mod rules;
 mod secrets;
 mod snapshots;
 mod sources;
+mod ssh;
+mod sshd;
 mod stack;
 mod task_socket;
 mod timed;

@@ -1,41 +1,54 @@
-//! Runs every shell block of docs/tutorial.md, in order and unchanged, and checks the results that the page promises.
-//! No registry is reachable, so local images stand in for those of Docker Hub.
+//! Runs the shell blocks of docs/tutorial.md, in order and unchanged, and checks the results that the page promises.
+//!
+//! They run on a client that has neither an engine nor the `docker` command, and reaches the nodes over SSH.
+//! Local images stand in for those of Docker Hub, and Pebble for Let's Encrypt.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, Hosts, IMAGE_WEB_1, IMAGE_WEB_2, Setup, eventually, image_archive};
+use serde_json::json;
+use testhosts::{Host, Hosts, Output, Setup, eventually};
 
-use super::{WAIT_LIMIT, running};
+use super::routes::acme::start_pebble_with_lifetime;
+use super::{WAIT_LIMIT, sshd};
 
 const PAGE: &str = include_str!("../../docs/tutorial.md");
+const NAME: &str = "notes.example.com";
+const FIRST_TITLE: &str = r#""title":"Notes""#;
+const SECOND_TITLE: &str = r#""title":"My notes""#;
 
-/// Receives a block's standard output. Checks the result, and does what the page describes only in prose.
-type FollowUp = fn(&Hosts, &str) -> Result<()>;
+/// Runs a block, checks its result, and does what the page describes only in prose.
+type Step = fn(&Tutorial, &str) -> Result<()>;
 
 /// The page's blocks, in order.
-const STEPS: [(&str, FollowUp); 16] = [
-    ("init", initialized),
-    ("first-service", two_replicas_run),
-    ("first-request", |_, output| contains(output, "version=1")),
-    ("join-token", join_workers),
-    ("managers", |hosts, _| nodes(hosts, 3, 3)),
-    ("scale", scaled_and_removed),
-    ("prepare", |hosts, _| lists(hosts, "secret", "db_password")),
-    ("compose-file", |hosts, _| {
-        file_exists(hosts, "compose.yaml")
-    }),
-    ("deploy", deployed),
-    ("write-row", |hosts, _| move_database_to_node3(hosts)),
-    ("update", updated),
-    ("rollback", |hosts, _| web_serves(hosts, "version=1")),
-    ("drain", drained_and_rebalanced),
-    ("read-row", |_, output| contains(output, "hello")),
-    ("backup", |hosts, _| file_exists(hosts, "cluster.backup")),
-    ("clean-up", cleaned_up),
+const STEPS: [(&str, Step); 15] = [
+    ("init", init),
+    ("application", run),
+    ("compose-file", run),
+    ("deploy", deploy),
+    ("first-request", first_request),
+    ("inspect", inspect),
+    ("change", change),
+    ("rollback", roll_back),
+    ("join", join),
+    ("managers", promote),
+    ("scale", scale),
+    ("drain", drain),
+    ("read-notes", read_notes),
+    ("backup", back_up),
+    ("clean-up", clean_up),
 ];
+/// The number of blocks that need only one node.
+const ONE_NODE_STEPS: usize = 8;
+
+/// All programs of the client.
+const CLIENT_PROGRAMS: &str = "base64 cat curl grep head mkdir sed ssh swarmr";
 
 /// Adds what the tutorial uses of the official PostgreSQL image.
 const POSTGRES_SETUP: &str = r#"busybox ln -s /usr/lib/postgresql/*/bin/pg_isready /bin/pg_isready
@@ -46,15 +59,12 @@ busybox cat >/bin/serve <<'END'
 set -e
 export PGDATA=/var/lib/postgresql/data
 if [ ! -s $PGDATA/PG_VERSION ]; then
-    initdb --auth-local=trust --auth-host=scram-sha-256 --pwfile="$POSTGRES_PASSWORD_FILE" --locale=C
+    initdb --auth-local=trust --auth-host=scram-sha-256 --pwfile="$POSTGRES_PASSWORD_FILE" --locale=C -E UTF8
     echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
 fi
 exec postgres -c listen_addresses='*' -c jit=off
 END"#;
 const POSTGRES_CONFIG: [&str; 3] = ["ENV PATH=/bin", "USER postgres", r#"CMD ["/bin/serve"]"#];
-/// Makes the test web server listen on Adminer's port.
-const ADMINER_SETUP: &str = "sed -i '/listen/s/80/8080/' /etc/nginx/nginx.conf";
-const ADMINER_CONFIG: [&str; 1] = [r#"CMD ["nginx", "-c", "/etc/nginx/nginx.conf"]"#];
 
 #[test]
 fn every_block_has_a_step() -> Result<()> {
@@ -67,18 +77,14 @@ fn every_block_has_a_step() -> Result<()> {
 }
 
 #[test]
-fn the_tutorial_works_as_written() -> Result<()> {
-    let scripts = scripts(PAGE)?;
-    let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr")))?;
-    hosts.explain(prepare(&hosts))?;
-    for ((name, follow_up), script) in STEPS.into_iter().zip(scripts) {
-        let result = shell(&hosts[0], &script).and_then(|output| {
-            println!("--- {name}\n{output}");
-            follow_up(&hosts, &output)
-        });
-        hosts.explain(result.with_context(|| format!("block {name}")))?;
-    }
-    Ok(())
+fn the_tutorial_deploys_changes_and_rolls_back_on_one_node() -> Result<()> {
+    Tutorial::new(1)?.follow(&STEPS[..ONE_NODE_STEPS])
+}
+
+/// `scripts/test --full` repeats this on the newest engine.
+#[test]
+fn extended_builds_and_all_other_steps_of_the_tutorial_work_as_written() -> Result<()> {
+    Tutorial::new(3)?.follow(&STEPS)
 }
 
 /// Returns the page's scripts. Fails unless its blocks, except sample output, are exactly those of [`STEPS`].
@@ -108,72 +114,169 @@ fn scripts(page: &str) -> Result<Vec<String>> {
     Ok(scripts)
 }
 
-/// Names the hosts and starts their engines. The daemons are started by `init` and `join`, as on the page.
-fn prepare(hosts: &Hosts) -> Result<()> {
-    for (number, host) in (1..).zip(hosts.iter()) {
-        let rename = format!("hostname node{number} && hostname >/etc/hostname");
-        shell(host, &rename)?;
-        let log = host.path("/var/lib/swarmr/daemon.log")?;
-        symlink(log, host.folder().join("log/swarmr.log"))?;
-    }
-    hosts.each(Host::start_engine)?;
-
-    // The images are built once and copied, so that they have the same IDs on all hosts.
-    let first = &hosts[0];
-    first.load_images(&image_archive()?)?;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/build-postgres-image");
-    let built = Command::new(script).output()?;
-    ensure!(built.status.success(), "{built:?}");
-    let root = String::from_utf8(built.stdout)?;
-    first.docker(&["import", root.trim(), "base"])?.ok()?;
-    first.docker(&["tag", IMAGE_WEB_1, "nginx:1.27"])?.ok()?;
-    derive(
-        first,
-        "base",
-        "postgres:17",
-        POSTGRES_SETUP,
-        &POSTGRES_CONFIG,
-    )?;
-    for (base, name) in [(IMAGE_WEB_1, "adminer:4"), (IMAGE_WEB_2, "adminer:5")] {
-        derive(first, base, name, ADMINER_SETUP, &ADMINER_CONFIG)?;
-    }
-    let archive = first.folder().join("tutorial-images.tar");
-    let output = format!("--output={}", archive.display());
-    let images = ["nginx:1.27", "postgres:17", "adminer:4", "adminer:5"];
-    let save = [&["save", output.as_str()][..], &images[..]].concat();
-    first.docker(&save)?.ok()?;
-    let mut others = hosts.iter().skip(1);
-    others.try_for_each(|host| host.load_images(&archive))
+/// The client, which is the first host, and the nodes.
+struct Tutorial {
+    hosts: Hosts,
 }
 
-/// Creates the image `name` by running `setup` in `base` and applying the Dockerfile instructions `config`.
-fn derive(host: &Host, base: &str, name: &str, setup: &str, config: &[&str]) -> Result<()> {
-    let mut run = vec!["run", "--name=build", "--network=none"];
-    run.extend([base, "/bin/sh", "-ec", setup]);
+impl Tutorial {
+    fn new(nodes: u8) -> Result<Self> {
+        let hosts = Hosts::new(&Setup::swarmr(nodes + 1, env!("CARGO_BIN_EXE_swarmr")))?;
+        Ok(Self { hosts })
+    }
+
+    fn client(&self) -> &Host {
+        &self.hosts[0]
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().skip(1)
+    }
+
+    fn follow(&self, steps: &[(&str, Step)]) -> Result<()> {
+        self.hosts.explain(self.prepare())?;
+        for ((name, step), script) in steps.iter().zip(scripts(PAGE)?) {
+            println!("--- {name}");
+            let result = step(self, &script).with_context(|| format!("block {name}"));
+            self.hosts.explain(result)?;
+        }
+        Ok(())
+    }
+
+    /// Starts the engines and sshd. The daemons are started by `init` and `join`, as on the page.
+    fn prepare(&self) -> Result<()> {
+        let client = self.client();
+        sshd::prepare_client(client)?;
+        let address = self.hosts[1].address();
+        let furnish = format!(
+            "cd && mkdir bin && ln -s $(type -P {CLIENT_PROGRAMS}) bin && echo 'PATH=~/bin' >session && \
+             echo {address} {NAME} >>/etc/hosts"
+        );
+        client.sh(&furnish)?.ok()?;
+        for (number, node) in (1..).zip(self.nodes()) {
+            let name = format!("node{number}");
+            let rename = format!("hostname {name} && hostname >/etc/hostname");
+            node.sh(&rename)?.ok()?;
+            let log = node.path("/var/lib/swarmr/daemon.log")?;
+            symlink(log, node.folder().join("log/swarmr.log"))?;
+            sshd::start(node, &name, client, &[])?;
+            // An engine that has two image stores builds on one, and the last node receives on the other.
+            let has_containerd_store = number < 3 && engine_version(node)? >= 28;
+            node.start_engine_with(&if has_containerd_store {
+                json!({"features": {"containerd-snapshotter": true}})
+            } else {
+                json!({})
+            })?;
+        }
+        // The other nodes get their images from this one.
+        install_images(&self.hosts[1])
+    }
+
+    /// Runs a script on the client, and fails at its first command that fails. Its variables and its
+    /// directory last until the next one. Returns both outputs.
+    fn shell(&self, script: &str) -> Result<String> {
+        let save = "{ export -p; printf 'cd %q\\n' \"$PWD\"; } >~/session";
+        let script = format!("set -euo pipefail; cd; . ~/session; exec 2>&1\n{script}\n{save}");
+        let output = self.client().sh(&script)?.ok()?;
+        println!("{output}");
+        Ok(output)
+    }
+
+    /// Like [`Self::shell`], while notes are being posted to every node. Checks that each request was
+    /// answered and stored once, and that both releases answered. The proxy does not retry a `POST` that it sent.
+    fn shell_without_losing_requests(&self, script: &str, nodes: usize) -> Result<String> {
+        let before = self.count_notes()?;
+        let is_done = AtomicBool::new(false);
+        let nodes: Vec<&Host> = self.nodes().take(nodes).collect();
+        let mut responses = self.post_notes(nodes[0])?;
+        let output = thread::scope(|scope| {
+            let posting = scope.spawn(|| {
+                for node in nodes.iter().cycle() {
+                    let is_last = is_done.load(Ordering::Relaxed);
+                    responses.extend(self.post_notes(node)?);
+                    if is_last {
+                        break;
+                    }
+                }
+                anyhow::Ok(())
+            });
+            let output = self.shell(script);
+            is_done.store(true, Ordering::Relaxed);
+            posting.join().unwrap().context("a request was lost")?;
+            output
+        })?;
+        let stored = self.count_notes()? - before;
+        let sent = responses.len();
+        ensure!(stored == sent, "{stored} of {sent} notes were stored");
+        for title in [FIRST_TITLE, SECOND_TITLE] {
+            let count = responses.iter().filter(|it| it.contains(title)).count();
+            println!("{count} of {sent} responses had {title}");
+            ensure!(count > 0, "no response had {title}");
+        }
+        Ok(output)
+    }
+
+    /// Posts ten notes in one second, and returns the responses.
+    fn post_notes(&self, node: &Host) -> Result<Vec<String>> {
+        let address = node.address();
+        let post = format!(
+            "curl -sS --fail --fail-early --max-time 60 --rate 10/s --cacert ~/ca.pem --connect-to ::{address}: \
+             --data note=load 'https://{NAME}/?[1-10]'"
+        );
+        let responses = self.client().sh(&post)?.ok()?;
+        Ok(responses.lines().map(str::to_owned).collect())
+    }
+
+    fn count_notes(&self) -> Result<usize> {
+        let count = "echo 'select count(*) from notes' | swarmr service exec -i notes_db psql -U postgres -At";
+        Ok(self.shell(count)?.parse()?)
+    }
+
+    /// Returns the running containers of a service on each node.
+    fn containers(&self, service: &str) -> Result<Vec<Vec<String>>> {
+        let nodes = self.nodes();
+        nodes.map(|it| it.service_containers(service)).collect()
+    }
+
+    /// Waits until `node ls` shows that many ready nodes and managers.
+    fn wait_for_nodes(&self, ready: usize, managers: usize) -> Result<()> {
+        eventually("the nodes have their roles", WAIT_LIMIT, || {
+            let table = self.hosts[1].swarmr(&["node", "ls"])?.ok()?;
+            let found = ["Ready", "Leader", "Reachable"].map(|cell| rows(&table, &[cell]));
+            ensure!(found == [ready, 1, managers - 1], "{table}");
+            Ok(())
+        })
+    }
+}
+
+fn engine_version(host: &Host) -> Result<u32> {
+    let version = host.run(&["dockerd", "--version"])?.ok()?;
+    let major = version.split([' ', '.']).nth(2).context("no version")?;
+    Ok(major.parse()?)
+}
+
+fn install_images(host: &Host) -> Result<()> {
+    let import = |script: &str, name: &str| {
+        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
+        let archive = Output::of(&mut Command::new(scripts.join(script)))?.ok()?;
+        let path = "ENV PATH=/usr/local/bin:/usr/bin";
+        host.docker(&["import", "-c", path, &archive, name])?.ok()
+    };
+    import("build-python-image", "python:3.13-slim")?;
+    import("build-postgres-image", "base")?;
+    let mut run = vec!["run", "--name=setup", "--network=none"];
+    run.extend(["base", "/bin/sh", "-ec", POSTGRES_SETUP]);
     host.docker(&run)?.ok()?;
     let mut commit = vec!["commit"];
-    commit.extend(config.iter().flat_map(|line| ["--change", *line]));
-    commit.extend(["build", name]);
+    commit.extend(POSTGRES_CONFIG.iter().flat_map(|line| ["--change", *line]));
+    commit.extend(["setup", "postgres:17"]);
     host.docker(&commit)?.ok()?;
-    host.docker(&["rm", "build"])?.ok().map(drop)
-}
-
-/// Runs a script in the host's own home directory, and fails at the first command that fails.
-fn shell(host: &Host, script: &str) -> Result<String> {
-    host.sh(&format!("set -euo pipefail; cd\n{script}"))?.ok()
+    host.docker(&["rm", "setup"])?.ok().map(drop)
 }
 
 fn contains(output: &str, expected: &str) -> Result<()> {
     ensure!(output.contains(expected), "no {expected:?} in:\n{output}");
     Ok(())
-}
-
-fn lists(hosts: &Hosts, kind: &str, name: &str) -> Result<()> {
-    contains(&hosts[0].swarmr(&[kind, "ls"])?.ok()?, name)
-}
-
-fn file_exists(hosts: &Hosts, name: &str) -> Result<()> {
-    shell(&hosts[0], &format!("test -s {name}")).map(drop)
 }
 
 /// Counts the lines of `table` that have all of `cells`.
@@ -183,98 +286,140 @@ fn rows(table: &str, cells: &[&str]) -> usize {
     table.lines().filter(matches).count()
 }
 
-/// Waits until `node ls` shows that many ready nodes and managers.
-fn nodes(hosts: &Hosts, ready: usize, managers: usize) -> Result<()> {
-    eventually("the nodes have their roles", WAIT_LIMIT, || {
-        let table = shell(&hosts[0], "swarmr node ls")?;
-        let found = ["Ready", "Leader", "Reachable"].map(|cell| rows(&table, &[cell]));
-        ensure!(found == [ready, 1, managers - 1], "{table}");
-        Ok(())
-    })
+fn run(tutorial: &Tutorial, script: &str) -> Result<()> {
+    tutorial.shell(script).map(drop)
 }
 
-fn initialized(hosts: &Hosts, _: &str) -> Result<()> {
-    nodes(hosts, 1, 1)?;
-    let table = shell(&hosts[0], "docker --context swarmr node ls")?;
-    contains(&table, "node1")
+fn init(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let output = tutorial.shell(script)?;
+    ensure!(rows(&output, &["node1", "Leader"]) == 1, "{output}");
+    let table = tutorial.shell("ssh root@node1 docker --context swarmr node ls")?;
+    contains(&table, "node1")?;
+
+    let client = tutorial.client();
+    let (own_root, issuing_root) =
+        start_pebble_with_lifetime(client, Duration::from_secs(90 * 86_400))?;
+    let use_pebble = format!(
+        "swarmr update --acme-directory https://{}:14000/dir --acme-root {}
+         cat {} >~/ca.pem && export CURL_CA_BUNDLE=~/ca.pem",
+        client.address(),
+        own_root.display(),
+        issuing_root.display()
+    );
+    run(tutorial, &use_pebble)
 }
 
-fn two_replicas_run(_: &Hosts, output: &str) -> Result<()> {
-    let tasks = rows(output, &["nginx:1.27", "node1", "Running"]);
-    ensure!(tasks == 2, "{output}");
+fn deploy(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let node = &tutorial.hosts[1];
+    let logins = sshd::logins(node)?;
+    contains(&tutorial.shell(script)?, &format!("https://{NAME}"))?;
+    ensure!(sshd::logins(node)? == logins + 1, "more than one login");
+    eventually("the certificate is served", WAIT_LIMIT, || {
+        tutorial.shell(&format!("curl -sS -o /dev/null https://{NAME}/missing"))
+    })?;
+    let files = tutorial.shell("swarmr service exec notes_web ls /app")?;
+    ensure!(
+        files.contains("app.py") && !files.contains("db_password"),
+        "the image has {files}"
+    );
+
+    let before = tutorial.containers("notes_web")?;
+    contains(&tutorial.shell(script)?, "nothing to change")?;
+    let after = tutorial.containers("notes_web")?;
+    ensure!(after == before, "an unchanged directory restarted tasks");
     Ok(())
 }
 
-fn join_workers(hosts: &Hosts, output: &str) -> Result<()> {
-    let command = output.lines().find(|line| line.contains("swarmr join "));
-    let command = command.context("no join command was printed")?;
-    for host in hosts.iter().skip(1) {
-        shell(host, command)?;
+fn first_request(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let expected = r#"{"notes":["hello"],"title":"Notes"}"#;
+    contains(PAGE, expected)?;
+    contains(&tutorial.shell(script)?, expected)
+}
+
+fn inspect(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let output = tutorial.shell(script)?;
+    for row in [["notes_db", "1/1"], ["notes_web", "2/2"]] {
+        ensure!(rows(&output, &row) == 1, "no row {row:?} in:\n{output}");
     }
-    nodes(hosts, 3, 1)
+    ensure!(rows(&output, &["node1", "Running"]) == 2, "{output}");
+    contains(&output, "Listening at: http://0.0.0.0:8000")?;
+    contains(&output, " hello\n")
 }
 
-fn scaled_and_removed(hosts: &Hosts, output: &str) -> Result<()> {
-    let tasks = ["node1", "node2", "node3"].map(|node| rows(output, &[node, "Running"]));
-    ensure!(tasks == [2, 2, 2], "{output}");
-    running(hosts, "hello", 0).map(drop)
+fn change(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let database = tutorial.containers("notes_db")?;
+    let output = tutorial.shell_without_losing_requests(script, 1)?;
+    ensure!(!output.contains("Installing collected"), "pip ran again");
+    ensure!(tutorial.containers("notes_db")? == database, "db restarted");
+    contains(&output, SECOND_TITLE)
 }
 
-fn deployed(hosts: &Hosts, output: &str) -> Result<()> {
-    for row in [["shop_db", "1/1"], ["shop_web", "3/3"]] {
-        ensure!(rows(output, &row) > 0, "no row {row:?} in:\n{output}");
+fn roll_back(tutorial: &Tutorial, script: &str) -> Result<()> {
+    // A rollback needs no files.
+    let script = format!("cd ..\n{script}\ncd notes");
+    let output = tutorial.shell_without_losing_requests(&script, 1)?;
+    for release in ["1", "2"] {
+        ensure!(rows(&output, &[release, "succeeded"]) > 0, "{output}");
     }
-    lists(hosts, "network", "shop_default")?;
-    running(hosts, "shop_db", 1)?;
-    web_serves(hosts, "version=1")?;
-    let sign_in = r#"swarmr service exec shop_db sh -c \
-        "PGPASSWORD=$(cat db_password.txt) psql -w -h db -U postgres -c 'select 1'""#;
-    shell(&hosts[0], sign_in).map(drop)
+    contains(&output, FIRST_TITLE)
 }
 
-/// Waits until the three web replicas run and port 8081 of every node responds with `version`.
-fn web_serves(hosts: &Hosts, version: &str) -> Result<()> {
-    running(hosts, "shop_web", 3)?;
-    eventually("every node serves port 8081", WAIT_LIMIT, || {
-        hosts.iter().try_for_each(|host| {
-            let request = format!("curl -fsS --max-time 5 http://{}:8081", host.address());
-            contains(&shell(&hosts[0], &request)?, version)
-        })
-    })
+fn join(tutorial: &Tutorial, script: &str) -> Result<()> {
+    tutorial.shell(script)?;
+    tutorial.wait_for_nodes(3, 1)
 }
 
-/// The scheduler may place the database anywhere, but the drain only moves its volume if it is on `node3`.
-fn move_database_to_node3(hosts: &Hosts) -> Result<()> {
-    if hosts[2].service_containers("shop_db")?.is_empty() {
-        shell(&hosts[0], "swarmr volume move shop_data node3")?;
-    }
-    eventually("the database is healthy on node3", WAIT_LIMIT, || {
-        ensure!(hosts[2].service_containers("shop_db")?.len() == 1);
-        let table = shell(&hosts[0], "swarmr stack services shop")?;
-        ensure!(rows(&table, &["shop_db", "1/1"]) == 1, "{table}");
+fn promote(tutorial: &Tutorial, script: &str) -> Result<()> {
+    tutorial.shell(script)?;
+    tutorial.wait_for_nodes(3, 3)
+}
+
+fn scale(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let output = tutorial.shell(script)?;
+    let tasks = ["node1", "node2", "node3"].map(|node| rows(&output, &[node, "Running"]));
+    ensure!(tasks == [2, 1, 1], "{output}");
+
+    // The directory still has the change. Shipping it now needs transfers between nodes.
+    let ship =
+        "sed -i 's/replicas: 2/replicas: 4/' compose.yaml; swarmr stack deploy --build notes";
+    tutorial.shell_without_losing_requests(ship, 3)?;
+    tutorial.shell_without_losing_requests("swarmr stack rollback notes", 3)?;
+    let keep = "swarmr service scale notes_web=4; curl -sSf --data note=before-the-drain https://notes.example.com/";
+    run(tutorial, keep)
+}
+
+fn drain(tutorial: &Tutorial, script: &str) -> Result<()> {
+    tutorial.shell(script)?;
+    let databases = tutorial.containers("notes_db")?;
+    ensure!(databases[0].is_empty(), "the database is still on node1");
+    eventually("a web task is back on node1", WAIT_LIMIT, || {
+        let containers = tutorial.containers("notes_web")?;
+        let tasks: Vec<usize> = containers.iter().map(Vec::len).collect();
+        let is_even = tasks.iter().collect::<BTreeSet<_>>() == BTreeSet::from([&1, &2]);
+        ensure!(is_even, "tasks per node: {tasks:?}");
         Ok(())
     })
 }
 
-fn updated(hosts: &Hosts, output: &str) -> Result<()> {
-    contains(output, "adminer:5")?;
-    web_serves(hosts, "version=2")
+fn read_notes(tutorial: &Tutorial, script: &str) -> Result<()> {
+    contains(&tutorial.shell(script)?, "before-the-drain")
 }
 
-fn drained_and_rebalanced(hosts: &Hosts, _: &str) -> Result<()> {
-    let databases = hosts[2].service_containers("shop_db")?;
-    ensure!(databases.is_empty(), "the database is still on node3");
-    eventually("a web task is back on node3", WAIT_LIMIT, || {
-        let tasks = hosts.each(|host| Ok(host.service_containers("shop_web")?.len()))?;
-        ensure!(tasks == [1, 1, 1], "tasks per node: {tasks:?}");
-        Ok(())
-    })
+fn back_up(tutorial: &Tutorial, script: &str) -> Result<()> {
+    contains(&tutorial.shell(script)?, "notes_data")?;
+    run(tutorial, "test -s ~/cluster.backup")
 }
 
-fn cleaned_up(hosts: &Hosts, _: &str) -> Result<()> {
-    running(hosts, "shop_web", 0)?;
-    running(hosts, "shop_db", 0)?;
-    let secrets = shell(&hosts[0], "swarmr secret ls --quiet")?;
+fn clean_up(tutorial: &Tutorial, script: &str) -> Result<()> {
+    tutorial.shell(script)?;
+    for service in ["notes_web", "notes_db"] {
+        eventually("its containers are gone", WAIT_LIMIT, || {
+            let containers = tutorial.containers(service)?.concat();
+            ensure!(containers.is_empty(), "{service} has {containers:?}");
+            Ok(())
+        })?;
+    }
+    let secrets = tutorial.shell("swarmr secret ls --quiet")?;
     ensure!(secrets.is_empty(), "secrets remain: {secrets}");
-    lists(hosts, "volume", "shop_data")
+    contains(&tutorial.shell("swarmr volume ls")?, "notes_data")
 }

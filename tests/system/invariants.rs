@@ -222,6 +222,7 @@ impl Run {
                 model.may_wait &= workload == Workload::Replica;
             }
         }
+        self.check_built_stack()?;
         self.is_undisturbed = true;
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The test of the whole system: random sequences of commands and faults on real daemons, checked against
 //! a model of what a user may expect. `docs/design/testing.md` describes its invariants and variables.
 
+mod builds;
 mod cluster;
 mod engine;
 mod invariants;
@@ -75,6 +76,22 @@ fn extended_restored_backups_hold_the_rows_before_their_time() {
     check_restores(Engine::Fake);
 }
 
+#[test]
+fn extended_built_stack_serves_what_its_history_says() {
+    check_builds(Engine::Fake);
+}
+
+/// Rolls back past failures, and to an image that has outlived a newer build, a prune and its builder's drain.
+fn check_builds(engine: Engine) {
+    let harness = Harness::new(engine);
+    let script = "BuildTwice; BuildFailing; BuildCrashing; BuildGood; RollBackStack; BuildGood; PruneImages; \
+                  Restart h1; Drain h1; Drain h2; Settle; RollBackStack; BuildCrashing; RollBackStack";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    assert_eq!(successes.get(&Action::BuildGood), Some(&2));
+    assert_eq!(successes.get(&Action::RollBackStack), Some(&3));
+}
+
 /// Fails over from a live node, from a lost one, and from a recreated volume.
 fn check_failovers(engine: Engine) {
     let harness = Harness::new(engine);
@@ -99,7 +116,12 @@ fn check_restores(engine: Engine) {
 }
 
 mod real {
-    use super::{Engine, Harness, check_failovers, check_restores};
+    use super::{Engine, Harness, check_builds, check_failovers, check_restores};
+
+    #[test]
+    fn extended_builds_serve_what_their_history_says() {
+        check_builds(Engine::Docker);
+    }
 
     #[test]
     fn extended_promoted_replicas_hold_the_rows_of_postgresql() {

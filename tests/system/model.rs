@@ -27,6 +27,10 @@ pub(super) enum Violation {
     NotConverged,
     /// A routed service did not answer during a deployment.
     Outage,
+    /// A stack's history has a release that was never deployed, or is wrong about one.
+    FalseHistory,
+    /// Deploying an unchanged source restarted a task or recorded a release.
+    NeedlessChange,
     Panicked,
 }
 

@@ -14,8 +14,9 @@ use super::engine::Engine;
 use super::model::Violation;
 use super::run::Run;
 use super::workload::quote;
-use crate::cluster::helpers::{WAIT_LIMIT, text};
+use crate::cluster::helpers::{WAIT_LIMIT, list, text};
 
+const HOST: &str = "site.test";
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,8 +64,7 @@ impl ReleaseKind {
         };
         let mut web = service(image, &script);
         let deadline = if self == Self::WrongPort { "4s" } else { "1m" };
-        web["x-swarmr"] =
-            json!({"routes": ["site.test=80,tls=off"], "update": {"progress_deadline": deadline}});
+        web["x-swarmr"] = json!({"routes": [format!("{HOST}=80,tls=off")], "update": {"progress_deadline": deadline}});
         web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
         let mut migration = service(migration, migrate);
         migration["deploy"] = json!({"update_config": {"monitor": "100ms"}});
@@ -73,16 +73,20 @@ impl ReleaseKind {
 }
 
 impl Run {
-    /// Deploys the releases, and waits only for the last. In a calm cluster, checks that the route answers
-    /// throughout, and that the exit code and the release that serves afterwards are right.
-    pub(super) fn deploy_releases(&mut self, releases: &[ReleaseKind]) -> Result<()> {
+    /// Returns whether nothing has disturbed the cluster, and no node is drained.
+    pub(super) fn is_calm(&self) -> bool {
         let is_active = |node: &Value| text(node, "/Spec/Availability") == "active";
-        let is_undisturbed = self.is_undisturbed
+        self.is_undisturbed
             && self
                 .cluster
                 .nodes()
-                .is_ok_and(|it| it.iter().all(is_active));
-        if !is_undisturbed {
+                .is_ok_and(|it| it.iter().all(is_active))
+    }
+
+    /// Deploys the releases, and waits only for the last. In a calm cluster, checks that the route answers
+    /// throughout, and that the exit code and the release that serves afterwards are right.
+    pub(super) fn deploy_releases(&mut self, releases: &[ReleaseKind]) -> Result<()> {
+        if !self.is_calm() {
             for release in releases {
                 let script = self.deploy_script(*release, "--detach");
                 self.command(&script)?;
@@ -103,9 +107,10 @@ impl Run {
             .map(|it| self.deploy_script(*it, "--detach") + "; sleep 2")
             .collect();
         scripts.push(self.deploy_script(*last, ""));
-        let (output, failures) = while_probing(&self.cluster, || {
-            self.cluster.run(&scripts.join("; "), 2 * WAIT_LIMIT)
-        });
+        let (output, failures) = while_probing(
+            || probe(&self.cluster).map(drop),
+            || self.cluster.run(&scripts.join("; "), 2 * WAIT_LIMIT),
+        );
         let output: Output = output?;
         self.note(&format!(
             "    exit {:?}: {}",
@@ -146,13 +151,16 @@ impl Run {
 }
 
 /// Runs `work`, and returns its result and the probes that have failed meanwhile.
-fn while_probing<T>(cluster: &Cluster, work: impl FnOnce() -> T) -> (T, Vec<anyhow::Error>) {
+pub(super) fn while_probing<T>(
+    probe: impl Fn() -> Result<()> + Sync,
+    work: impl FnOnce() -> T,
+) -> (T, Vec<anyhow::Error>) {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let prober = scope.spawn(|| {
             let mut failures = Vec::new();
             while !is_done.load(Ordering::Relaxed) {
-                failures.extend(probe(cluster).err());
+                failures.extend(probe().err());
                 thread::sleep(PROBE_INTERVAL);
             }
             failures
@@ -167,24 +175,32 @@ fn while_probing<T>(cluster: &Cluster, work: impl FnOnce() -> T) -> (T, Vec<anyh
 /// if it has backends, and all of them listen.
 fn probe(cluster: &Cluster) -> Result<String> {
     if cluster.engine == Engine::Docker {
-        return cluster
-            .run(
-                "curl -fsS --noproxy '*' -m 10 -H 'Host: site.test' http://127.0.0.1/",
-                WAIT_LIMIT,
-            )?
-            .ok();
+        return request_page(cluster, HOST);
     }
-    let api = cluster.hosts[0].swarmr_api()?;
-    let routes = api.get("/swarmr/v1/routes")?;
-    let backends = routes[0]["Targets"][0]["Backends"]
-        .as_array()
-        .context("no route")?;
     let mut release = None;
-    for backend in backends {
-        let task = api.get(&format!("/tasks/{}", text(backend, "/TaskID")))?;
-        let image = text(&task, "/Spec/ContainerSpec/Image");
+    for image in backend_images(cluster, HOST)? {
         ensure!(!image.contains("closed"), "a backend has {image}");
         release = image.rsplit(':').next().map(str::to_owned);
     }
-    release.context("the route has no backend")
+    release.context("no release")
+}
+
+pub(super) fn request_page(cluster: &Cluster, host: &str) -> Result<String> {
+    let request = format!("curl -fsS --noproxy '*' -m 10 -H 'Host: {host}' http://127.0.0.1/");
+    cluster.run(&request, WAIT_LIMIT)?.ok()
+}
+
+/// Returns the image of each backend of a route. Fails if it has none.
+pub(super) fn backend_images(cluster: &Cluster, host: &str) -> Result<Vec<String>> {
+    let api = cluster.hosts[0].swarmr_api()?;
+    let routes = list(&api, "/swarmr/v1/routes")?;
+    let route = routes.iter().find(|it| text(it, "/Host") == host);
+    let backends = route.and_then(|it| it["Targets"][0]["Backends"].as_array());
+    let mut images = Vec::new();
+    for backend in backends.context("no route")? {
+        let task = api.get(&format!("/tasks/{}", text(backend, "/TaskID")))?;
+        images.push(text(&task, "/Spec/ContainerSpec/Image"));
+    }
+    ensure!(!images.is_empty(), "the route has no backend");
+    Ok(images)
 }

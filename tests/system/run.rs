@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Output, eventually};
 
+use super::builds::{BuildModel, Source};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
@@ -32,13 +33,14 @@ pub(super) struct Run {
     pub(super) can_undelete: bool,
     pub(super) last_row: u32,
     pub(super) last_release: u32,
+    pub(super) builds: BuildModel,
     pub(super) slow_backups: Vec<SlowBackup>,
     archives: BTreeMap<Workload, Archive>,
     pub(super) finished_backups: BTreeMap<Workload, Vec<FinishedBackup>>,
     /// The models at the time of the cluster's backup.
     cluster_backup: Option<BTreeMap<Workload, Model>>,
     /// Whether a command of the present step has exited with 0.
-    has_succeeded: bool,
+    pub(super) has_succeeded: bool,
     /// The actions of the steps in which that happened.
     pub(super) effective: Vec<Action>,
     began: Instant,
@@ -74,6 +76,7 @@ impl Run {
             is_undisturbed: true,
             last_row: 0,
             last_release: 0,
+            builds: BuildModel::default(),
             slow_backups: Vec::new(),
             archives: BTreeMap::new(),
             finished_backups: BTreeMap::new(),
@@ -238,6 +241,13 @@ impl Run {
             ShipTwoBad => {
                 self.deploy_releases(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage])
             }
+
+            BuildGood => self.deploy_source(Source::Good),
+            BuildTwice => self.deploy_source_twice(),
+            BuildFailing => self.deploy_source(Source::Unbuildable),
+            BuildCrashing => self.deploy_source(Source::Crashing),
+            RollBackStack => self.roll_back_stack(),
+            PruneImages => self.command("swarmr image prune").map(drop),
 
             Drain => self.change_node(&format!("swarmr node drain -q --move-volumes {node}")),
             Rejoin | Promote | Demote if host == 0 => Ok(()),
@@ -519,6 +529,7 @@ impl Run {
         self.repair(|(fault, host)| host == 0 && fault != Fault::FullVolumeDisk)?;
         self.cluster.restore()?.ok().context(Violation::Refused)?;
         self.has_succeeded = true;
+        self.builds.forget_outcomes();
         for (workload, model) in &mut self.models {
             let saved = backup.get(workload).cloned().unwrap_or_default();
             // The nodes' records reveal moves, but a node that was cut off knows of no other change.

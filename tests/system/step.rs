@@ -83,6 +83,15 @@ actions! {
     /// A release on the wrong port, and one with a missing image before the first has failed.
     ShipTwoBad: Cluster, 1;
 
+    /// These deploy another routed stack from its source; see [`Source`](super::builds::Source).
+    BuildGood: Cluster, 10;
+    /// Deploys the same source again.
+    BuildTwice: Cluster, 3;
+    BuildFailing: Cluster, 4;
+    BuildCrashing: Cluster, 4;
+    RollBackStack: Cluster, 10;
+    PruneImages: Cluster, 4;
+
     /// `node drain --move-volumes`.
     Drain: Host, 3;
     /// The node leaves the cluster, and joins it again with its volumes.
@@ -177,7 +186,7 @@ impl Action {
     }
 
     /// Returns whether a seed's sequence may have this action. Half of the seeds have replicas. Every
-    /// fifth has scheduled backups, which take restic several seconds each.
+    /// fifth has scheduled backups, which take restic several seconds each. Every third has builds.
     const fn is_allowed(self, seed: u64) -> bool {
         use Action::*;
         match self {
@@ -186,6 +195,9 @@ impl Action {
             }
             ScheduleBackups | RunBackup | RestoreBackup | RestoreFirstBackup => {
                 seed.is_multiple_of(5)
+            }
+            BuildGood | BuildTwice | BuildFailing | BuildCrashing | RollBackStack | PruneImages => {
+                seed.is_multiple_of(3)
             }
             _ => true,
         }
@@ -196,7 +208,15 @@ impl Action {
         use Action::*;
         matches!(
             self,
-            Deploy | Stop | Settle | SyncReplica | FailOverForced | RunBackup | RestoreBackup
+            Deploy
+                | Stop
+                | Settle
+                | SyncReplica
+                | FailOverForced
+                | RunBackup
+                | RestoreBackup
+                | BuildGood
+                | RollBackStack
         )
     }
 }
@@ -257,12 +277,17 @@ pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
             actions.extend([companion; 4]);
         }
     }
-    // The first replica and backup come before any fault can prevent them.
-    let mut steps: Vec<Step> = [Action::Deploy, Action::SyncReplica, Action::RunBackup]
-        .into_iter()
-        .filter(|action| action.is_allowed(seed))
-        .map(|action| Step::new(action, workloads[0], 0))
-        .collect();
+    // The first replica, backup and build come before any fault can prevent them.
+    let mut steps: Vec<Step> = [
+        Action::Deploy,
+        Action::SyncReplica,
+        Action::RunBackup,
+        Action::BuildGood,
+    ]
+    .into_iter()
+    .filter(|action| action.is_allowed(seed))
+    .map(|action| Step::new(action, workloads[0], 0))
+    .collect();
     while steps.len() < length {
         // The first workload gets three quarters of the steps.
         let workload = workloads[random.below(4) / 3];
@@ -340,6 +365,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
             .rev()
             .take(8)
             .any(|it| it.action == BackUpCluster),
+        RollBackStack => earlier.iter().filter(|it| it.action == BuildGood).count() > 1,
         Rejoin | Promote | Demote | Lose => step.host != 0,
         Observe => since_settle.take_while(|it| *it != Observe).any(|it| {
             matches!(

@@ -3,7 +3,7 @@
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::page::{PageLinks, PageOpen};
-use swarmr_client::target;
+use swarmr_client::{SshAddress, target};
 use swarmr_spec::Nanos;
 
 use super::client::{RoleArg, lifetime};
@@ -37,11 +37,11 @@ pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> 
     for link in &response.links {
         context.print(&format!("{link}\n"))?;
     }
-    context.say(&advice(&response));
+    context.say(&advice(&response, context.client.ssh_address()));
     Ok(())
 }
 
-fn advice(response: &PageLinks) -> SafeText {
+fn advice(response: &PageLinks, ssh: Option<&SshAddress>) -> SafeText {
     let lifetime = age::in_words(response.lifetime).to_lowercase();
     let mut advice = safe_format!(
         "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {}.",
@@ -52,7 +52,16 @@ fn advice(response: &PageLinks) -> SafeText {
         let address = link.strip_prefix("http://")?.split('/').next()?;
         Some(address.rsplit_once(':')?.1)
     });
-    if let Some(port) = local {
+    if let Some(port) = local
+        && let Some(ssh) = ssh
+    {
+        advice.push(&safe_format!(
+            "\nFirst run this, and keep it running: ssh -N -L {}:127.0.0.1:{} {}",
+            port,
+            port,
+            ssh.destination().join(" ")
+        ));
+    } else if let Some(port) = local {
         advice.push(&safe_format!(
             "\nFrom another host, first run: ssh -L {}:127.0.0.1:{} THIS-HOST",
             port,
@@ -76,21 +85,28 @@ mod tests {
 
     #[test]
     fn advice_explains_remote_access() {
-        let advice = |links: &[&str]| {
-            advice(&PageLinks {
+        let advice = |links: &[&str], ssh: Option<SshAddress>| {
+            let response = PageLinks {
                 links: links.iter().map(|&link| link.to_owned()).collect(),
                 role: ClientRole::Viewer,
                 namespaces: swarmr_spec::namespace::NamespaceRoles::default(),
                 lifetime: PageOpen::LIFETIME,
-            })
+            };
+            advice(&response, ssh.as_ref())
         };
-        let local = advice(&["http://127.0.0.1:2374/page/login?code=1"]);
+        let link = "http://127.0.0.1:2374/page/login?code=1";
+        let over_ssh = advice(&[link], "ssh://me@a:22".parse().ok());
+        assert!(
+            over_ssh.ends_with("ssh -N -L 2374:127.0.0.1:2374 -l me -p 22 a"),
+            "{over_ssh}"
+        );
+        let local = advice(&[link], None);
         assert!(local.contains("as viewer, for 8 hours."), "{local}");
         assert!(
             local.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-HOST"),
             "{local}"
         );
-        let remote = advice(&["https://[fd00::1]:2376/page/login?code=1"]);
+        let remote = advice(&["https://[fd00::1]:2376/page/login?code=1"], None);
         assert!(
             remote.contains("root CA") && !remote.contains("ssh"),
             "{remote}"

@@ -1,14 +1,18 @@
-//! Selects the daemon that a command connects to: the local one, or a remote manager.
+//! Selects the daemon that a command connects to: the local one, a remote manager over TLS, or any
+//! node over SSH.
 
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{env, fs};
 
+use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
-use swarmr_client::{Client, Identity};
+use swarmr_client::{Client, Identity, SshAddress};
 
 use super::options::Global;
+use crate::output::escape_controls;
 use crate::output::failure::{Exit, Failure};
 
 /// The value of `-H`.
@@ -20,28 +24,31 @@ pub(crate) enum Host {
         host: String,
         port: u16,
     },
+    Ssh(SshAddress),
 }
 
 impl FromStr for Host {
-    type Err = &'static str;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, &'static str> {
-        let expected = "expected unix://PATH or tcp://HOST:PORT";
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let expected = "expected unix://PATH, tcp://HOST:PORT or ssh://[USER@]HOST[:PORT][/SOCKET]";
+        if text.starts_with("ssh://") {
+            return Ok(Self::Ssh(text.parse()?));
+        }
         if let Some(path) = text.strip_prefix("unix://").filter(|path| !path.is_empty()) {
             return Ok(Self::Socket(PathBuf::from(path)));
         }
-        let address = text.strip_prefix("tcp://").ok_or(expected)?;
-        let (host, port) = address.rsplit_once(':').ok_or(expected)?;
+        let address = text.strip_prefix("tcp://").context(expected)?;
+        let (host, port) = address.rsplit_once(':').context(expected)?;
         let host = host.trim_matches(['[', ']']);
-        let port = port.parse().map_err(|_| expected)?;
+        let port = port.parse().ok().context(expected)?;
         if host.is_empty() {
-            Err(expected)
-        } else {
-            Ok(Self::Manager {
-                host: host.to_owned(),
-                port,
-            })
+            bail!(expected);
         }
+        Ok(Self::Manager {
+            host: host.to_owned(),
+            port,
+        })
     }
 }
 
@@ -54,6 +61,7 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
     };
     let (host, port) = match host {
         Host::Socket(path) => return Ok(Client::new(&path, request_id)),
+        Host::Ssh(address) => return Ok(Client::over_ssh(address, show_ssh_message, request_id)),
         Host::Manager { host, port } => (host, port),
     };
     let read = |name: &str| {
@@ -71,6 +79,10 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
         key: read("key.pem")?,
     };
     Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
+}
+
+fn show_ssh_message(line: &str) {
+    drop(writeln!(io::stderr(), "{}", escape_controls(line)));
 }
 
 /// Returns the certificate directory, which is the same as for Docker's client.
@@ -136,25 +148,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_sockets_or_managers() {
+    fn hosts_are_sockets_managers_or_logins() {
+        let parse = |text: &str| text.parse::<Host>().unwrap();
         let manager = |host: &str, port| {
             let host = host.to_owned();
-            Ok(Host::Manager { host, port })
+            Host::Manager { host, port }
         };
-        assert_eq!("unix:///run/s".parse(), Ok(Host::Socket("/run/s".into())));
-        assert_eq!("tcp://10.0.0.1:2376".parse(), manager("10.0.0.1", 2376));
-        assert_eq!("tcp://[fd00::1]:2376".parse(), manager("fd00::1", 2376));
+        assert_eq!(parse("unix:///run/s"), Host::Socket("/run/s".into()));
+        assert_eq!(parse("ssh://a"), Host::Ssh("ssh://a".parse().unwrap()));
+        assert_eq!(parse("tcp://10.0.0.1:2376"), manager("10.0.0.1", 2376));
+        assert_eq!(parse("tcp://[fd00::1]:2376"), manager("fd00::1", 2376));
         for invalid in [
             "/run/s",
             "unix://",
             "tcp://a",
             "tcp://:1",
-            "ssh://a",
+            "http://a:1",
             "tcp://a:b",
         ] {
-            let error = invalid.parse::<Host>().unwrap_err();
+            let error = invalid.parse::<Host>().unwrap_err().to_string();
             assert!(
-                error.contains("expected unix://PATH or tcp://"),
+                error.contains("expected unix://PATH, tcp://"),
                 "{invalid}: {error}"
             );
         }

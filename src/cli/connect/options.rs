@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context as _, anyhow, bail};
 use clap::{Arg, Args};
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::http::Target;
@@ -16,6 +16,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::{Nanos, parse};
 
 use super::endpoint::Host;
+use super::user_path::variable;
 
 pub(crate) const DEFAULT_SOCKET: &str = "/run/swarmr/docker.sock";
 pub(crate) const DEFAULT_STATE_DIR: &str = "/var/lib/swarmr";
@@ -270,10 +271,14 @@ pub(crate) struct Global {
     )]
     pub(crate) namespace: Option<String>,
     /// Daemon to connect to; for tcp://, set DOCKER_CERT_PATH to the directory from "swarmr client
-    /// create"
-    #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]
+    /// create"; the default is SWARMR_HOST
+    #[arg(
+        short = 'H',
+        long,
+        value_name = "unix://PATH|tcp://HOST:PORT|ssh://[USER@]HOST"
+    )]
     pub(crate) host: Option<Host>,
-    /// Name of the Docker context to use
+    /// Name of the Docker context to use; the default is SWARMR_CONTEXT
     #[arg(long, value_name = "NAME", conflicts_with = "host")]
     pub(crate) context: Option<String>,
     /// Read from this manager's own state, which may be out of date; works without a quorum
@@ -305,6 +310,25 @@ pub(crate) struct Global {
 }
 
 impl Global {
+    /// Selects the daemon by `SWARMR_HOST` or `SWARMR_CONTEXT`, unless an option has. clap's own support
+    /// for variables would report a conflict between one of them and the other's option.
+    ///
+    /// Docker's variables are not read, because they often name an engine.
+    pub(crate) fn select_daemon_from_environment(&mut self) -> anyhow::Result<()> {
+        if self.host.is_some() || self.context.is_some() {
+            return Ok(());
+        }
+        match (variable("SWARMR_HOST"), variable("SWARMR_CONTEXT")) {
+            (Some(_), Some(_)) => bail!("SWARMR_HOST and SWARMR_CONTEXT are both set; unset one"),
+            (Some(host), None) => {
+                let host = host.to_string_lossy().parse::<Host>();
+                self.host = Some(host.context("invalid SWARMR_HOST")?);
+            }
+            (None, name) => self.context = name.map(|name| name.to_string_lossy().into_owned()),
+        }
+        Ok(())
+    }
+
     pub(crate) fn socket(&self) -> PathBuf {
         match &self.host {
             Some(Host::Socket(path)) => path.clone(),

@@ -31,8 +31,8 @@ impl Scope {
     pub(crate) async fn select(client: &Client, requested: Option<&str>) -> Result<Self, Failure> {
         let name = match requested.filter(|name| !name.is_empty()) {
             Some(name) => name.to_owned(),
-            // The local socket gives access to the whole cluster.
-            None if !client.is_remote() => return Ok(Self::default()),
+            // A socket gives access to the whole cluster.
+            None if !client.uses_certificate() => return Ok(Self::default()),
             None => {
                 let headers = match client.head("/_ping").await {
                     // The command's own request gets the reason, which a response to HEAD lacks.

@@ -73,7 +73,14 @@ fn check_issuance_and_renewal(hosts: &Hosts) -> Result<()> {
 
 /// Starts Pebble, for which [`NAME`] resolves to `host`. Returns the files of the root of its own
 /// TLS port and of the root that it issues under.
-fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
+pub(super) fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
+    start_pebble_with_lifetime(host, LIFETIME)
+}
+
+pub(in crate::real) fn start_pebble_with_lifetime(
+    host: &Host,
+    lifetime: Duration,
+) -> Result<(PathBuf, PathBuf)> {
     let file = |name: &str| host.folder().join(name);
     let folder = host.folder().display();
     let address = host.address();
@@ -92,7 +99,7 @@ fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {
         "privateKey": file("pebble.key"),
         "httpPort": 80,
         "tlsPort": 443,
-        "certificateValidityPeriod": LIFETIME.as_secs(),
+        "certificateValidityPeriod": lifetime.as_secs(),
     }});
     fs::write(file("pebble.json"), config.to_string())?;
     let words = [

@@ -15,7 +15,7 @@ pub(super) async fn confirm(
     swarm: &Swarm,
     is_confirmed: bool,
 ) -> Result<(), Failure> {
-    if context.client.is_remote() {
+    if context.client.uses_certificate() {
         return Err(Failure::usage(
             "--emergency cannot be used remotely: it revokes the root CA that signed your client certificate",
         )

@@ -7,10 +7,11 @@ use anyhow::{anyhow, bail};
 use hyper::header::{HOST, USER_AGENT};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
+use swarmr_client::Client;
 use swarmr_io::http1;
+use swarmr_io::pipe::Pipe;
 use swarmr_io::unverified_tls;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,10 +30,14 @@ pub(super) fn parse(url: &str) -> anyhow::Result<(Uri, u16)> {
 
 /// Sends a `GET` for `url` to the first reachable address. The error says why the route does not
 /// serve yet.
-pub(super) async fn request(addresses: &[String], url: &str) -> anyhow::Result<()> {
+pub(super) async fn request(
+    client: &Client,
+    addresses: &[String],
+    url: &str,
+) -> anyhow::Result<()> {
     let (url, port) = parse(url)?;
     let is_tls = url.scheme_str() == Some("https");
-    let stream = connect(addresses, port).await?;
+    let stream = connect(client, addresses, port).await?;
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     let exchange = async {
         if is_tls {
@@ -63,10 +68,10 @@ fn evaluate(response: &Parts) -> anyhow::Result<()> {
     }
 }
 
-async fn connect(addresses: &[String], port: u16) -> anyhow::Result<TcpStream> {
+async fn connect(client: &Client, addresses: &[String], port: u16) -> anyhow::Result<Pipe> {
     let mut reason = None;
     for address in addresses {
-        let connecting = TcpStream::connect((address.as_str(), port));
+        let connecting = client.connect_to_port(address, port);
         let error = match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => error,
@@ -109,6 +114,10 @@ mod tests {
 
     use super::*;
 
+    async fn request_locally(addresses: &[String], url: &str) -> anyhow::Result<()> {
+        request(&Client::new("unused".as_ref(), ""), addresses, url).await
+    }
+
     /// Responds with `head`, and returns the request's head.
     async fn respond(stream: impl AsyncRead + AsyncWrite + Unpin, head: &str) -> String {
         let mut stream = BufReader::new(stream);
@@ -138,7 +147,7 @@ mod tests {
             ("503 Service Unavailable", false),
         ] {
             let server = async { respond(listener.accept().await.unwrap().0, head).await };
-            let (outcome, received) = tokio::join!(request(&addresses, &url), server);
+            let (outcome, received) = tokio::join!(request_locally(&addresses, &url), server);
             assert_eq!(outcome.is_ok(), is_ready, "{head}: {outcome:?}");
             let start = format!("GET /api HTTP/1.1\r\nhost: www.a.test:{port}\r\n");
             assert!(received.starts_with(&start), "{received}");
@@ -169,7 +178,7 @@ mod tests {
             respond(stream, "200 OK").await
         };
         let addresses = ["127.0.0.1".to_owned()];
-        let (outcome, received) = tokio::join!(request(&addresses, &url), server);
+        let (outcome, received) = tokio::join!(request_locally(&addresses, &url), server);
         outcome.unwrap();
         assert!(received.starts_with("GET / HTTP/1.1\r\n"), "{received}");
     }

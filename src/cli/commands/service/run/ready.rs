@@ -105,7 +105,7 @@ async fn check(
                     "waiting for the certificate, which is {state}{error}"
                 ))
             }
-            None => response_error(route, node).await,
+            None => response_error(context, route, node).await,
         };
         let text = not_ready_reason
             .clone()
@@ -132,7 +132,7 @@ fn is_usable(certificate: &CertificateInfo) -> bool {
     }
 }
 
-async fn response_error(route: &RouteInfo, node: &ProbedNode) -> Option<String> {
+async fn response_error(context: &Context, route: &RouteInfo, node: &ProbedNode) -> Option<String> {
     let about_node = format!("Node {} ", node.name);
     let mut problems = route
         .problems
@@ -146,7 +146,9 @@ async fn response_error(route: &RouteInfo, node: &ProbedNode) -> Option<String> 
     {
         return Some(problem.clone());
     }
-    let reason = probe::request(&node.addresses, &route.url).await.err()?;
+    let reason = probe::request(&context.client, &node.addresses, &route.url)
+        .await
+        .err()?;
     Some(match problems.next() {
         Some(problem) => format!("waiting for a response: {reason}. {problem}"),
         None => format!("waiting for a response: {reason}"),

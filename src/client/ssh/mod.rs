@@ -1,0 +1,111 @@
+//! The transport to a daemon's socket on another host, through the user's own `ssh`.
+//!
+//! A client logs in once, before its first request. `ssh` runs `swarmr ssh-relay` on the host, and
+//! `relay` carries all connections over that one command. `login` falls back to ssh's forwarding on a
+//! host whose swarmr has no relay.
+
+mod address;
+mod login;
+mod relay;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use swarmr_io::pipe::Pipe;
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+
+pub use self::address::{SshAddress, SshAddressError};
+use self::login::{Channel, LoginError, Session};
+pub use self::relay::serve_relay;
+
+/// The pause after a failed login. Hosts lock out clients that fail several times in quick succession.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The login that all copies of a client share.
+#[derive(Debug)]
+pub(crate) struct Ssh {
+    pub(crate) address: SshAddress,
+    show: fn(&str),
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+enum State {
+    New,
+    LoggedIn(Box<Session>),
+    Failed { error: Arc<LoginError>, at: Instant },
+}
+
+impl Ssh {
+    pub(crate) fn new(address: SshAddress, show: fn(&str)) -> Self {
+        Self {
+            address,
+            show,
+            state: Mutex::new(State::New),
+        }
+    }
+
+    /// Logs in, unless a session is open.
+    pub(crate) async fn log_in(&self) -> io::Result<()> {
+        self.channel().await.map(drop)
+    }
+
+    pub(crate) async fn connect_to_daemon(&self) -> io::Result<Pipe> {
+        let connected = self.channel().await?.connect_to_daemon().await;
+        connected.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionRefused => io::Error::other(format!(
+                "nothing is listening on {} there; start the daemon, or add its socket's path to the address",
+                self.address.socket()
+            )),
+            _ => error,
+        })
+    }
+
+    /// Connects from the host, because this computer may reach only its SSH port.
+    pub(crate) async fn connect_to_port(&self, address: IpAddr, port: u16) -> io::Result<Pipe> {
+        let target = SocketAddr::new(address, port);
+        let stream = match self.channel().await? {
+            Channel::Relay(relay) => return relay.connect(&target.to_string()).await,
+            // Without a relay, the connection has to come from here.
+            Channel::Forwarded(_) if address.is_loopback() => {
+                TcpStream::connect((self.address.host(), port)).await?
+            }
+            Channel::Forwarded(_) => TcpStream::connect(target).await?,
+        };
+        Ok(Box::new(stream))
+    }
+
+    async fn channel(&self) -> io::Result<Channel> {
+        let mut state = self.state.lock().await;
+        match &mut *state {
+            State::LoggedIn(session) => {
+                if session.is_open() {
+                    return Ok(session.channel.clone());
+                }
+            }
+            State::Failed { error, at } if at.elapsed() < RETRY_DELAY => {
+                return Err(io::Error::other(Arc::clone(error)));
+            }
+            State::New | State::Failed { .. } => {}
+        }
+        // Boxed, so that the future of every request does not grow by this one.
+        match Box::pin(Session::log_in(&self.address, self.show)).await {
+            Ok(session) => {
+                let channel = session.channel.clone();
+                *state = State::LoggedIn(Box::new(session));
+                Ok(channel)
+            }
+            Err(error) => {
+                let error = Arc::new(error);
+                *state = State::Failed {
+                    error: Arc::clone(&error),
+                    at: Instant::now(),
+                };
+                Err(io::Error::other(error))
+            }
+        }
+    }
+}

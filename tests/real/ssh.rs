@@ -1,0 +1,183 @@
+//! `-H ssh://…` with OpenSSH, between two test hosts. The daemon has the fake engine. The tutorial's test
+//! covers builds, logs and `exec`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use anyhow::{Context as _, Result, ensure};
+use testhosts::{Host, Hosts, Output, Setup};
+
+use super::sshd::{self, GUEST};
+
+const LIST_NODES: &str = "node ls --format '{{.Hostname}}'";
+
+type Case = fn(&Pair) -> Result<()>;
+
+#[test]
+fn commands_reach_the_daemon_through_ssh() -> Result<()> {
+    // As on hardened hosts.
+    run_cases(
+        &["-oDisableForwarding=yes"],
+        &[
+            ("one_login", one_login),
+            ("variables_and_contexts", variables_and_contexts),
+            ("user_configuration", user_configuration),
+            ("errors_of_ssh", errors_of_ssh),
+            ("errors_on_the_host", errors_on_the_host),
+        ],
+    )
+}
+
+#[test]
+fn extended_host_with_an_older_swarmr_is_reached_by_forwarding() -> Result<()> {
+    run_cases(&[], &[("older_host", older_host)])
+}
+
+fn run_cases(sshd_options: &[&str], cases: &[(&str, Case)]) -> Result<()> {
+    let pair = Pair(Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr")))?);
+    let server = pair.server();
+    sshd::prepare_client(pair.client())?;
+    sshd::start(server, "server", pair.client(), sshd_options)?;
+    server.start_fake_daemon(&[])?;
+    server.swarmr(&["init"])?.ok()?;
+    for (name, case) in cases {
+        pair.0.explain(case(&pair).context((*name).to_owned()))?;
+    }
+    Ok(())
+}
+
+struct Pair(Hosts);
+
+impl Pair {
+    fn client(&self) -> &Host {
+        &self.0[0]
+    }
+
+    fn server(&self) -> &Host {
+        &self.0[1]
+    }
+
+    /// Runs the command, to which the listing of nodes is appended, on the client.
+    fn list_nodes(&self, command: &str) -> Result<Output> {
+        self.client().sh(&format!("{command} {LIST_NODES}"))
+    }
+
+    fn check_reached(&self, command: &str) -> Result<()> {
+        let output = self.list_nodes(command)?;
+        let is_right = output.succeeded() && output.stdout.trim() == self.server().name();
+        ensure!(is_right && output.stderr.is_empty(), "{output}");
+        Ok(())
+    }
+
+    fn check_fails(&self, command: &str, code: i32, message: &str) -> Result<()> {
+        let output = self.list_nodes(command)?;
+        let is_right = output.code == Some(code) && output.stderr.contains(message);
+        ensure!(is_right, "expected {code} and {message:?}: {output}");
+        Ok(())
+    }
+}
+
+fn one_login(pair: &Pair) -> Result<()> {
+    let before = sshd::logins(pair.server())?;
+    let script = "export SWARMR_HOST=ssh://root@server:22
+        swarmr completion bash >/dev/null &&
+        swarmr service create -q --no-resolve-image --update-monitor 100ms --name web web:1";
+    pair.client().sh(script)?.ok()?;
+    let logins = sshd::logins(pair.server())? - before;
+    ensure!(logins == 1, "{logins} logins");
+    pair.server().swarmr(&["service", "inspect", "web"])?.ok()?;
+    Ok(())
+}
+
+fn variables_and_contexts(pair: &Pair) -> Result<()> {
+    let create = "docker context create far --docker host=ssh://root@server";
+    pair.client().sh(create)?.ok()?;
+    pair.check_reached("SWARMR_CONTEXT=far SWARMR_HOST= swarmr")?;
+    pair.check_reached("SWARMR_HOST=unix:///run/none swarmr --context far")?;
+    pair.check_reached("SWARMR_CONTEXT=none swarmr -H ssh://server/run/swarmr/docker.sock")?;
+    let local = "nothing is listening on /run/";
+    pair.check_fails(
+        "SWARMR_HOST=ssh://server swarmr --socket /run/none",
+        6,
+        local,
+    )?;
+    pair.check_fails(
+        "DOCKER_HOST=ssh://server DOCKER_CONTEXT=far swarmr",
+        6,
+        local,
+    )?;
+    pair.check_fails(
+        "SWARMR_HOST=ssh://server SWARMR_CONTEXT=far swarmr",
+        2,
+        "both set",
+    )?;
+    pair.check_fails(
+        "SWARMR_HOST=ssh://-v swarmr",
+        2,
+        "invalid SWARMR_HOST: the host",
+    )?;
+    let output = pair.client().sh("swarmr -H ssh://server init")?;
+    ensure!(output.stderr.contains("acts on the local host"), "{output}");
+    Ok(())
+}
+
+/// An alias with a shared connection and with settings for interactive logins, and a talkative shell.
+fn user_configuration(pair: &Pair) -> Result<()> {
+    let config = "Host prod\nHostName server\nRequestTTY force\nRemoteCommand false\n\
+                  ControlMaster auto\nControlPath /run/shared\nControlPersist 300\n";
+    fs::write(pair.client().folder().join("home/.ssh/config"), config)?;
+    fs::write(pair.server().folder().join("home/.bashrc"), "printf Hello")?;
+    let before = sshd::logins(pair.server())?;
+    pair.check_reached("swarmr -H ssh://prod")?;
+    pair.check_reached("swarmr -H ssh://prod")?;
+    let logins = sshd::logins(pair.server())? - before;
+    ensure!(logins == 1, "{logins} logins");
+    Ok(())
+}
+
+fn errors_of_ssh(pair: &Pair) -> Result<()> {
+    // The key is known only under the name. Without a terminal, ssh cannot ask.
+    let unknown = format!("setsid --wait swarmr -H ssh://{}", pair.server().address());
+    pair.check_fails(&unknown, 6, "Host key verification failed.\nswarmr: ")?;
+    pair.check_fails(
+        "swarmr -H ssh://server:23",
+        6,
+        "port 23: Connection refused",
+    )?;
+    pair.check_fails("swarmr -H ssh://absent@server", 6, "Permission denied")?;
+    let without_ssh = "PATH=$(dirname $(type -P swarmr)) swarmr -H ssh://server";
+    pair.check_fails(without_ssh, 6, "install the OpenSSH client")?;
+    // A write that was never sent does not have an unknown outcome.
+    let output = pair
+        .client()
+        .sh("swarmr -H ssh://server:23 service rm web")?;
+    ensure!(output.code == Some(6), "{output}");
+    Ok(())
+}
+
+fn errors_on_the_host(pair: &Pair) -> Result<()> {
+    let missing = "nothing is listening on /run/none there";
+    pair.check_fails("swarmr -H ssh://server/run/none", 6, missing)?;
+    // The guest may not be allowed into the directories of the program or of the host.
+    let install = "mkdir /run/bin && touch /run/bin/swarmr && mount --bind $(type -P swarmr) /run/bin/swarmr && \
+                   mount --rbind /run/bin /usr/local/sbin";
+    pair.server().sh(install)?.ok()?;
+    let guest = format!("swarmr -H ssh://{GUEST}@server");
+    pair.check_fails(&guest, 5, "member of the group swarmr")
+}
+
+fn older_host(pair: &Pair) -> Result<()> {
+    let program = pair.server().folder().join("bin/swarmr");
+    fs::remove_file(&program)?;
+    let script = "#!/bin/sh\necho 'error: unrecognized subcommand' >&2\nexit 2\n";
+    fs::write(&program, script)?;
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
+    pair.client().sh("mkdir /run/temporary")?.ok()?;
+    pair.check_reached("TMPDIR=/run/temporary swarmr -H ssh://server")?;
+    pair.client().sh("rmdir /run/temporary")?.ok()?;
+    pair.check_fails(
+        "swarmr -H ssh://server/run/none",
+        6,
+        "forwarding /run/none failed",
+    )
+}
