@@ -414,6 +414,21 @@ secrets:
     }
 
     #[test]
+    fn only_the_deployed_name_of_a_built_image_is_not_resolved() {
+        let mut deployed = deployed();
+        let container = &mut deployed.services[0].task_template.container_spec;
+        container.image = format!("web:1@sha256:{}", "ab".repeat(32));
+        for (image, is_resolved) in [("web:1", false), ("web:2", true)] {
+            let file = FILE.replace("web:1", &format!("{image}\n    build: ."));
+            let outcome = convert_again(&request(), &files(&[("compose.yaml", &file)]), &deployed);
+            let Outcome::Made(result, _) = outcome else {
+                panic!("{outcome:?}");
+            };
+            assert_eq!(result.stack.builds[0].is_named, is_resolved, "{image}");
+        }
+    }
+
+    #[test]
     fn a_changed_reference_needs_its_file() {
         for name in ["web.env", "key.txt"] {
             let wanted = BTreeSet::from(["/app/new".to_owned()]);

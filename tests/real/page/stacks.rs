@@ -26,8 +26,8 @@ fn a_stack_is_redeployed_and_rolled_back() {
     local.form(1).unwrap();
     let node = &local[0];
     let project = tempfile::tempdir().unwrap();
-    deploy(node, project.path(), "1", "first").unwrap();
-    deploy(node, project.path(), "2", "second").unwrap();
+    deploy(node, project.path(), "first").unwrap();
+    deploy(node, project.path(), "second").unwrap();
     let browser = Browser::open().unwrap();
     let base = browser.sign_in(node, "http://").unwrap();
     rolls_back(&browser, &base).unwrap();
@@ -38,12 +38,12 @@ fn a_stack_is_redeployed_and_rolled_back() {
 }
 
 /// Deploys the stack `shop` with the CLI. `word` goes into its secret and its env file.
-fn deploy(node: &LocalNode, project: &Path, tag: &str, word: &str) -> Result<()> {
+fn deploy(node: &LocalNode, project: &Path, word: &str) -> Result<()> {
     fs::create_dir_all(project.join("parts"))?;
     for (name, content) in [
         ("compose.yaml", COMPOSE),
         ("parts/db.yaml", "services:\n  db:\n    image: db:1\n"),
-        (".env", format!("TAG={tag}\n").as_str()),
+        (".env", "TAG=1\n"),
         ("web.env", format!("WORD={word}\n").as_str()),
         ("key.txt", word),
     ] {
@@ -62,7 +62,7 @@ fn rolls_back(browser: &Browser, base: &str) -> Result<()> {
     browser.wait_for_text("parts/db.yaml")?;
     inspect(browser, "release")?;
     activate(browser, "Roll back to 1")?;
-    browser.wait_for_text("image web:2 to web:1")?;
+    browser.wait_for_text("~ service shop_web: env WORD, secrets")?;
     inspect(browser, "rollback")?;
     activate(browser, "Roll back")?;
     browser.wait_for_text("rollback to 1")?;
