@@ -257,7 +257,7 @@ fn escape_dollars(node: &mut Node) {
 }
 
 /// Returns the variable name at the start of `text`, which may be empty.
-fn name_of(text: &str) -> &str {
+pub(crate) fn name_of(text: &str) -> &str {
     let ends = |(position, char): (usize, char)| {
         let fits =
             char == '_' || char.is_ascii_alphabetic() || (position > 0 && char.is_ascii_digit());

@@ -12,6 +12,7 @@
 
 pub mod autopilot;
 pub mod budget;
+pub mod build;
 pub mod by_id;
 pub mod cluster;
 pub mod config;
@@ -43,6 +44,7 @@ pub mod policy;
 pub mod privileges;
 pub mod protection;
 mod publishing;
+pub mod release;
 pub mod remote;
 pub mod retry_after;
 pub mod routing;

@@ -34,6 +34,7 @@ use swarmr_spec::{
 
 use self::objects::alert::AlertKey;
 use self::objects::protection::{Destination, VolumeProtection};
+use self::objects::release::StackHistory;
 use self::objects::routing::RouteCertificates;
 use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
@@ -118,6 +119,8 @@ pub struct State {
     destinations: Table<String, Destination>,
     /// Keyed by the volume's name.
     protections: Table<String, VolumeProtection>,
+    /// Keyed by the stack's name.
+    releases: Table<String, StackHistory>,
     certificates: RouteCertificates,
     /// Keyed by name.
     users: Table<String, User>,

@@ -33,6 +33,7 @@ pub(crate) mod planning;
 pub(crate) mod pods;
 pub(crate) mod protection;
 pub(crate) mod receiver;
+mod releases;
 pub(crate) mod remote;
 mod remote_docker;
 mod requests;

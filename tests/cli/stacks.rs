@@ -89,6 +89,47 @@ fn changed_content_creates_a_new_secret_and_updates_services() {
 }
 
 #[test]
+fn deployment_without_a_history_succeeds_with_a_warning() {
+    let (_folder, path) = file("services: {web: {image: 'web:1'}}\n");
+    let too_low = "this operation needs level 4, but the cluster is at level 3";
+    for (status, message, reason) in [
+        (404, "page not found", "the daemon is too old; upgrade it"),
+        (409, too_low, too_low),
+    ] {
+        let refusal = json!({"message": message}).to_string();
+        let daemon = Canned::start(&[
+            ("GET /services", &[(200, "[]")]),
+            ("GET /networks", &[(200, "[]")]),
+            ("POST /networks/create", &[(201, r#"{"Id":"net"}"#)]),
+            ("POST /services/create", &[(201, r#"{"ID":"web"}"#)]),
+            ("POST /swarmr/v1/stacks/s/releases", &[(status, &refusal)]),
+        ]);
+        let result = daemon.run_line(&format!(
+            "stack deploy -d --resolve-image never -c {path} s"
+        ));
+        let warning = format!("warning: no history is kept of this change to stack s: {reason}\n");
+        assert_eq!((result.code, result.stderr), (0, warning));
+    }
+}
+
+#[test]
+fn files_of_a_release_are_printed_without_control_characters() {
+    let files = json!([
+        {"Path": "compose.yml", "Content": "a:\t\u{1b}[2J\n"},
+        {"Path": "/app/db.yml", "Content": "b: 1", "Included": true},
+    ]);
+    let release = json!({"Release": 2, "Source": {"Files": files}});
+    let daemon = Canned::with_json(&[("GET /swarmr/v1/stacks/s/releases/2", release)]);
+    let printed = daemon.run_line("stack history s 2").stdout;
+    assert!(printed.starts_with("--- # compose.yml\na:\t"), "{printed}");
+    assert!(
+        printed.ends_with("[2J\n--- # /app/db.yml\nb: 1\n"),
+        "{printed}"
+    );
+    assert!(!printed.contains('\u{1b}'), "{printed}");
+}
+
+#[test]
 fn malicious_compose_files_are_rejected_with_a_location() {
     let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n".to_owned();
     for level in 1..200 {

@@ -12,6 +12,7 @@ mod networking;
 mod operations;
 mod pod_settings;
 mod protection;
+mod releases;
 mod retries;
 mod routing;
 mod samples;

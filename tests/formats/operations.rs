@@ -33,6 +33,12 @@ fn operation_format_is_compatible_with_releases() {
         super::jobs::operations(),
         super::pod_settings::operations(),
         super::protection::operations(),
+        vec![Op::NoteBuild {
+            node: swarmr::spec::NodeId::from_bits(1),
+            image: "web:latest".to_owned(),
+            stage: swarmr_state::command::BuildStage::Started,
+        }],
+        super::releases::operations(),
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -6,6 +6,7 @@ mod kubernetes;
 mod namespaces;
 mod nodes;
 mod pods;
+mod releases;
 mod routes;
 mod services;
 mod volumes;

@@ -11,7 +11,7 @@ use super::operation::Operation;
 use crate::ErrorBody;
 
 /// Maps a path segment to the name of the path parameter that follows it.
-const NAMES: [(&str, &str); 22] = [
+const NAMES: [(&str, &str); 24] = [
     ("clients", "client"),
     ("configs", "config"),
     ("containers", "container"),
@@ -25,10 +25,12 @@ const NAMES: [(&str, &str); 22] = [
     ("operations", "operation"),
     ("plugins", "plugin"),
     ("registries", "registry"),
+    ("releases", "release"),
     ("revisions", "revision"),
     ("secrets", "secret"),
     ("selector-services", "selector"),
     ("services", "service"),
+    ("stacks", "stack"),
     ("tasks", "task"),
     ("tokens", "token"),
     ("users", "user"),

@@ -4,6 +4,7 @@
 //! Objects that already match are left unchanged, so deploying is idempotent, except that what has failed
 //! is tried again.
 
+mod builds;
 mod change;
 mod error;
 mod files;
@@ -11,22 +12,29 @@ mod images;
 mod networks;
 mod objects;
 mod order;
+mod release;
 mod remove;
+mod restore;
 mod routes;
 mod services;
+mod traefik;
 
 use std::collections::BTreeSet;
 
+pub use self::builds::pin_built;
 pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::DeployError;
 pub use self::files::{Kind, ListedFile, files_of};
 pub use self::images::{RESOLVE_DEADLINE, ResolvePolicy, pin, unpinned_warning};
 pub use self::objects::{StackObjects, remove_stack_objects, restore_stack_objects};
+pub use self::release::{Rollback, RollbackError, is_unknown_endpoint, record_release, roll_back};
 pub use self::remove::{remove_object, remove_services};
+pub use self::restore::undo;
 pub use self::services::{DeployedService, deploy_services, place as deploy_service};
 use swarmr_api_types::Service;
 use swarmr_compose::{NAMESPACE, Stack};
 
+use self::builds::BuiltImages;
 use self::services::{Unchanged, deploy_all, shares_a_port};
 use crate::{Client, ClientError, filters, target};
 
@@ -75,8 +83,11 @@ pub async fn deploy(
 ) -> Result<Deployment, DeployError> {
     let client = options.client;
     let existing = stack_services(client, &stack.name).await?;
+    traefik::warn_about_labels(client, &stack, change_log).await?;
 
-    let clients = images::pin_all(options, &mut stack.services, &existing, change_log).await;
+    let built = BuiltImages::substitute(&mut stack, &existing, change_log)?;
+    let clients =
+        images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
     let networks = networks::ensure(client, &stack.networks, change_log).await?;
     let secrets = files::ensure(
         client,

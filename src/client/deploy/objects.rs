@@ -88,6 +88,10 @@ impl StackObjects {
     }
 }
 
+pub(super) fn specs<S: NamedSpec>(deployed: &[Deployed<S>]) -> Vec<S> {
+    deployed.iter().map(|it| it.spec.clone()).collect()
+}
+
 /// Lists the objects of a kind. A daemon that does not know the kind has none.
 pub(super) async fn list<T: DeserializeOwned>(
     client: &Client,
@@ -196,7 +200,7 @@ async fn restore<S: NamedSpec>(
     current: &[Deployed<S>],
     change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
-    let desired: Vec<S> = previous.iter().map(|it| it.spec.clone()).collect();
+    let desired = specs(previous);
     ensure(client, &desired, current, change_log).await?;
     prune(client, &desired, current, change_log).await
 }

@@ -37,7 +37,7 @@ pub struct DeployedService {
     pub is_converged: bool,
 }
 
-/// Creates or updates services, each through its own client, in an order in which routes can move
+/// Creates or updates services, each through its own client, in an order in which routes and ports can move
 /// between them. `existing` holds the deployed services. Those in `obsolete` are about to be
 /// removed, so they give up routes too. One that holds a port that is needed is removed at once. `networks` maps network IDs to names.
 pub async fn deploy_services(
@@ -82,9 +82,11 @@ pub(super) async fn deploy_all(
     while !pending.is_empty() {
         let names: BTreeSet<&str> = pending.iter().map(|(spec, _)| spec.name.as_str()).collect();
         let is_ready = |spec: &ServiceSpec| !depends_on_pending(spec, &names, &current);
-        let next = pending
-            .iter()
-            .position(|(spec, _)| is_ready(spec) && handover.has_no_conflicts(spec));
+        let next = pending.iter().position(|(spec, _)| {
+            is_ready(spec)
+                && handover.has_no_conflicts(spec)
+                && !needs_port_of_pending(spec, &names, &current)
+        });
         let next = next.or_else(|| pending.iter().position(|(spec, _)| is_ready(spec)));
         let (spec, client) = pending.remove(next.unwrap_or(0));
         let port_holders = obsolete.iter().filter(|it| shares_a_port(&it.spec, &spec));
@@ -130,6 +132,21 @@ fn depends_on_pending(
         pending.contains(it.service.as_str())
             && (existing.contains_key(&it.service) || existing.contains_key(&spec.name))
     })
+}
+
+/// Returns whether a service takes over a port that one of `pending` has yet to give up.
+fn needs_port_of_pending(
+    spec: &ServiceSpec,
+    pending: &BTreeSet<&str>,
+    existing: &BTreeMap<String, Service>,
+) -> bool {
+    let mut others = pending.iter().filter(|name| **name != spec.name);
+    !spec.ports().is_empty()
+        && others.any(|name| {
+            existing
+                .get(*name)
+                .is_some_and(|it| shares_a_port(&it.spec, spec))
+        })
 }
 
 /// Returns whether two services publish the same port, as after a rename.
@@ -303,7 +320,10 @@ fn comparable(
 }
 
 /// Returns a stored spec with its networks as a Compose file has them: by name, and sorted.
-fn with_network_names(spec: &ServiceSpec, networks: &BTreeMap<String, String>) -> ServiceSpec {
+pub(super) fn with_network_names(
+    spec: &ServiceSpec,
+    networks: &BTreeMap<String, String>,
+) -> ServiceSpec {
     let mut spec = spec.clone();
     let attachments = &mut spec.task_template.networks;
     for network in attachments.iter_mut() {

@@ -53,6 +53,15 @@ pub(crate) struct Project {
     pub left_out: BTreeSet<String>,
 }
 
+/// What a project was loaded from.
+#[derive(Debug, Default)]
+pub(crate) struct Sources {
+    /// The paths of the Compose files, once for each reference.
+    pub compose_files: Vec<String>,
+    /// The variables that env files define, including those of included files.
+    pub env_names: BTreeSet<String>,
+}
+
 struct Loader<'a> {
     request: &'a Request,
     file_set: &'a FileSet<'a>,
@@ -60,6 +69,7 @@ struct Loader<'a> {
     /// The unused part of `MAX_BYTES`.
     budget: Cell<usize>,
     contents: RefCell<BTreeMap<String, String>>,
+    sources: RefCell<Sources>,
 }
 
 /// The base directory and variables of files that are loaded together.
@@ -74,6 +84,15 @@ struct LoadContext<'a> {
 /// Loads the project. Problems go to `findings`, and `file_set` records the files that are still
 /// needed.
 pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Findings) -> Project {
+    load_with_sources(request, file_set, findings).0
+}
+
+/// Like [`load`], and also returns what was read.
+pub(crate) fn load_with_sources(
+    request: &Request,
+    file_set: &FileSet<'_>,
+    findings: &Findings,
+) -> (Project, Sources) {
     let loader = Loader::new(request, file_set, findings);
     let command_line = start_of("command line");
     let variables = loader.variables();
@@ -89,12 +108,13 @@ pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Finding
         profiles.extend(variables.list("COMPOSE_PROFILES", ","));
     }
     let left_out = remove_disabled_services(&mut tree, &profiles, findings);
-    Project {
+    let project = Project {
         tree,
         contents: loader.contents.into_inner(),
         variables,
         left_out,
-    }
+    };
+    (project, loader.sources.into_inner())
 }
 
 /// The variables that the request's Compose files are interpolated with.
@@ -114,13 +134,14 @@ fn start_of(file: &str) -> Place {
 }
 
 impl<'a> Loader<'a> {
-    const fn new(request: &'a Request, file_set: &'a FileSet<'a>, findings: &'a Findings) -> Self {
+    fn new(request: &'a Request, file_set: &'a FileSet<'a>, findings: &'a Findings) -> Self {
         Self {
             request,
             file_set,
             findings,
             budget: Cell::new(MAX_BYTES),
             contents: RefCell::new(BTreeMap::new()),
+            sources: RefCell::default(),
         }
     }
 
@@ -186,6 +207,8 @@ impl<'a> Loader<'a> {
                 dotenv::read(&file, bytes, variables, &mut found, self.findings);
             }
         }
+        let names = found.keys().cloned();
+        self.sources.borrow_mut().env_names.extend(names);
         found
     }
 
@@ -197,7 +220,10 @@ impl<'a> Loader<'a> {
             self.extend_all(&mut tree, file, context, &layers);
             layers.push(tree);
         }
-        merge(layers, FILE).unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())))
+        let mut tree =
+            merge(layers, FILE).unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())));
+        forms::add_default_contexts(&mut tree, &context.folder);
+        tree
     }
 
     /// Loads and normalizes one file with its includes. `extends` is not resolved yet.
@@ -207,6 +233,10 @@ impl<'a> Loader<'a> {
         let Some(bytes) = bytes.filter(|bytes| self.has_capacity(bytes.len(), place)) else {
             return empty_map();
         };
+        self.sources
+            .borrow_mut()
+            .compose_files
+            .push(file.to_owned());
         let documents = yaml::documents(file, bytes, self.findings).unwrap_or_else(|error| {
             self.findings.error(&error.place, "", error.message);
             Vec::new()
@@ -242,14 +272,19 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Resolves the variables that a file references by name alone: `environment` entries without a
-    /// value, and the `environment` source of secrets and configs. This is done per file, because
-    /// an included file has its own variables.
+    /// Resolves the variables that a file references by name alone: entries of `environment` and
+    /// `build.args` without a value, and the `environment` source of secrets and configs. This is done
+    /// per file, because an included file has its own variables.
     fn resolve_variable_references(&self, tree: &mut Node, variables: &Lookup<'_>) {
         let services = tree.get_mut("services").and_then(Node::as_map_mut);
         for service in services.into_iter().flatten() {
-            let environment = service.node.get_mut("environment");
-            for entry in environment.and_then(Node::as_map_mut).into_iter().flatten() {
+            let keys = service.node.as_map_mut().into_iter().flatten();
+            let maps = keys.filter_map(|entry| match entry.key.as_str() {
+                "environment" => entry.node.as_map_mut(),
+                "build" => entry.node.get_mut("args")?.as_map_mut(),
+                _ => None,
+            });
+            for entry in maps.flatten() {
                 if entry.node.value == Value::Null
                     && let Some(value) = variables.get(&entry.key)
                     && self.charge(value.len(), &entry.place)

@@ -6,6 +6,7 @@ pub mod limits;
 pub mod namespaces;
 pub mod ports;
 mod protection;
+mod releases;
 pub mod routing;
 pub mod service;
 #[cfg(test)]
@@ -103,6 +104,7 @@ pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
         Op::WriteNetworkPolicy { spec, .. } => {
             require_none("network policy", validate_network_policy(spec))
         }
+        Op::ChangeRelease(change) => releases::check(change, state),
         Op::CreateWebhook { want, .. } => webhook::check(want, state),
         Op::UpdateCluster { spec, .. } | Op::ChangeRoot { spec, .. } => {
             protection::check_cluster(spec, state)?;

@@ -16,7 +16,7 @@ use swarmr_state::{Record, State};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::volumes::protection::{failover_response, requested_response};
-use crate::handlers::{files, networks, services, tokens};
+use crate::handlers::{files, networks, releases, services, tokens};
 
 /// `unrestricted` is the state of the whole cluster, which has the audit log.
 pub(crate) fn repeat(
@@ -52,6 +52,7 @@ pub(crate) fn repeat(
             let request = RequestId::from_bits(record.operation.bits());
             services::run_started(state, &id, request)
         }
+        Route::ReleaseCreate(stack) => releases::created_response(state, stack, record.version),
         Route::ConfigRenew(_) => files::renew_response::<ConfigSpec>(state, &id),
         Route::SecretRenew(_) => files::renew_response::<SecretSpec>(state, &id),
         Route::TokenCreate => tokens::created_response(state, &id, api.control.cluster_time(state)),

@@ -131,6 +131,11 @@ impl State {
         update_each(&mut self.namespaces, |it| jump.meta(&mut it.meta));
         update_each(&mut self.selector_services, |it| jump.meta(&mut it.meta));
         update_each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
+        update_each(&mut self.releases, |history| {
+            for release in &mut history.releases {
+                jump.meta(&mut Arc::make_mut(release).meta);
+            }
+        });
         for document in self.all_documents().cloned().collect::<Vec<_>>() {
             let mut meta = document.meta;
             jump.meta(&mut meta);

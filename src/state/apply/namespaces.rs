@@ -176,6 +176,13 @@ impl State {
                 .into_iter()
                 .filter(|it| has_prefix(it, namespace) && counts_volume(it)),
         );
+        // The services of the other stacks are listed already.
+        let stacks = self.stack_histories().map(|it| it.stack.as_str());
+        let stacks = stacks.filter(|stack| {
+            has_prefix(&format!("{stack}_"), namespace)
+                && self.stack_services(stack).next().is_none()
+        });
+        found.extend(stacks.map(|stack| format!("stack {stack}")));
         found
     }
 

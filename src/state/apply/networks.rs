@@ -99,6 +99,7 @@ impl State {
         self.local_networks.remove(&id);
         if let Some(network) = self.networks.remove(&id) {
             self.network_names.remove(&network.spec.name);
+            self.forget_removed_stack(&network.spec.labels);
         }
         self.networks_changed(self.index);
         Ok(Reply::Done)

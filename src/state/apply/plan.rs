@@ -333,6 +333,7 @@ impl State {
         if has_completed {
             let mut service = service.clone();
             self.record_health(&mut service, at);
+            self.note_release_progress(&service, at);
             self.services.insert(id, Arc::new(service));
         }
         self.touched.service(id, index);

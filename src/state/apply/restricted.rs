@@ -41,6 +41,7 @@ impl State {
             departed: filtered(&self.departed, |it| owns(it.name())),
             selector_services: filtered(&self.selector_services, |it| owns(it.name())),
             network_policies: filtered(&self.network_policies, |it| owns(it.name())),
+            releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
             secrets: filtered_files(&self.secrets, owns),
             configs: filtered_files(&self.configs, owns),
             volumes: filtered(&self.volumes, |it| owns(&it.name)),

@@ -187,11 +187,11 @@ impl State {
     }
 
     pub(super) fn remove_service(&mut self, index: u64, at: Timestamp, id: ServiceId) -> Applied {
-        let service = self
-            .services
-            .remove(&id)
-            .ok_or_else(|| not_found(Kind::Service, &id))?;
+        let service = self.require_service(id)?.clone();
+        self.before_service_changes(&service, None);
+        self.services.remove(&id);
         self.service_names.remove(&service.spec.name);
+        self.forget_removed_stack(&service.spec.labels);
         self.index_service(id, Some(&service));
         self.anti_affinity_services.remove(&id);
         self.index_dependencies(id, Some(&service.spec));
@@ -277,7 +277,16 @@ impl State {
             self.affinity_services.remove(&id);
         }
         let service = Arc::new(service);
+        if let Some(stored) = self.services.get(&id).cloned() {
+            self.before_service_changes(&stored, Some(&service));
+        }
         let previous = self.services.insert(id, service.clone());
+        if let Some(relabelled) = previous
+            .as_ref()
+            .filter(|it| it.spec.stack() != service.spec.stack())
+        {
+            self.forget_removed_stack(&relabelled.spec.labels);
+        }
         self.index_service(id, previous.as_deref());
         self.index_balance(id);
         self.index_dependencies(id, previous.as_ref().map(|previous| previous.spec.as_ref()));

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Op;
 use crate::objects::document::{DocumentContent, DocumentKey, DocumentScope};
 use crate::objects::protection::ProtectionChange;
+use crate::objects::release::ReleaseChange;
 
 /// The resources that are written too often for the audit log, and that grant nothing.
 const UNAUDITED: [&str; 2] = ["leases.coordination.k8s.io", "events"];
@@ -56,6 +57,8 @@ impl Op {
             Self::ChangeProtection(change) => {
                 !matches!(**change, ProtectionChange::ContentReplaced { .. })
             }
+            // The outcome of a release comes from its tasks, and not from the client.
+            Self::ChangeRelease(change) => matches!(**change, ReleaseChange::Create { .. }),
             _ => true,
         }
     }

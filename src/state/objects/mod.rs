@@ -31,6 +31,7 @@ pub mod quota;
 pub mod registry;
 pub mod registry_auth;
 pub mod rejected;
+pub mod release;
 pub mod revision;
 pub mod rotation;
 pub mod routing;

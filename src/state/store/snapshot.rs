@@ -22,6 +22,7 @@ use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
 use crate::objects::protection::{Destination, VolumeProtection};
 use crate::objects::registry::Registry;
+use crate::objects::release::StackHistory;
 use crate::objects::routing::{
     AcmeAccount, Challenge, RouteAuthority, RouteCertificate, RouteCertificates,
 };
@@ -102,6 +103,8 @@ struct Stored {
     destinations: Vec<Arc<Destination>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     protections: Vec<Arc<VolumeProtection>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    releases: Vec<Arc<StackHistory>>,
 }
 
 impl State {
@@ -150,6 +153,7 @@ impl State {
             task_metadata: self.task_metadata.clone().into_iter().collect(),
             destinations: self.destinations.values().cloned().collect(),
             protections: self.protections.values().cloned().collect(),
+            releases: self.releases.values().cloned().collect(),
         };
         codec::encode_into(&stored, output)
     }
@@ -200,6 +204,7 @@ impl State {
             task_metadata: stored.task_metadata.into_iter().collect(),
             destinations: table(stored.destinations, |it| it.name.clone()),
             protections: table(stored.protections, |it| it.name.clone()),
+            releases: table(stored.releases, |it| it.stack.clone()),
             ..Self::default()
         };
         state.rebuild_indexes();

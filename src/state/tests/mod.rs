@@ -19,6 +19,7 @@ mod networks;
 mod protection;
 mod recovery;
 mod registries;
+mod releases;
 mod routing;
 mod rules;
 mod scaling;

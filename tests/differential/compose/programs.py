@@ -1,8 +1,10 @@
 """Runs the two programs on a case. Neither reaches an engine or a network."""
 
+import io
 import json
 import socketserver
 import subprocess
+import tarfile
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -43,10 +45,11 @@ class Programs:
         files = [word for file in case.compose_files for word in ("-c", file)]
         return run([self.swarmr, "stack", *arguments, *files, *case.flags], case, directory)
 
-    def deploy(self, case: Case, directory: Path) -> tuple[Output, Json]:
+    def deploy(self, case: Case, directory: Path, has_builds: bool) -> tuple[Output, Json]:
         """Returns the objects that `stack deploy` creates, by kind and name."""
+        flags = ["--detach", "--resolve-image=never", *(["--build"] if has_builds else [])]
         with recorder(directory / "socket") as created:
-            return self.stack(["deploy", "--detach", "--resolve-image=never", STACK], case, directory), created
+            return self.stack(["deploy", *flags, STACK], case, directory), created
 
 
 def write_files(case: Case, directory: Path) -> None:
@@ -85,15 +88,31 @@ def recorder(socket: Path) -> Iterator[Json]:
             self.respond([external_object(kind, name) for name in EXTERNAL.get(kind, ())])
 
         def do_POST(self) -> None:
+            if self.path.endswith("/builds"):
+                return self.build()
             kind = urlsplit(self.path).path.split("/")[-2]
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            if self.path.endswith("/releases"):
+                self.respond({"Release": 1})
+                return
             created.setdefault(kind, {})[body["Name"]] = body
             self.respond(
                 {"Id": body["Name"], "Warning": ""} if kind == "networks" else {"ID": body["Name"], "Warnings": []}
             )
 
+        def build(self) -> None:
+            body = b""
+            while size := int(self.rfile.readline(), 16):
+                body += self.rfile.read(size + 2)[:size]
+            self.rfile.readline()
+            build = describe_build(body)
+            created.setdefault("builds", {})[build["Name"]] = build
+            system, _, architecture = build.get("Platform", "").partition("/")
+            platform = {"OS": system, "Architecture": architecture}
+            self.respond({"Built": {"Reference": build["Name"], "Platform": platform}})
+
         def respond(self, value: object) -> None:
-            body = json.dumps(value).encode()
+            body = json.dumps(value).encode() + b"\n"
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -110,6 +129,19 @@ def recorder(socket: Path) -> Iterator[Json]:
         finally:
             server.shutdown()
             thread.join()
+
+
+def describe_build(body: bytes) -> Json:
+    """Returns a build's request, with the content of its Dockerfile and of the file `marker` in its context."""
+    line, _, archive = body.partition(b"\n")
+    build: Json = json.loads(line)
+    build["BuildArgs"] = build.pop("Args", {})
+    build["BuildSecrets"] = build.pop("Secrets", {})
+    if "GitURL" in build:
+        return {"Context": build.pop("GitURL"), "Dockerfile": "Dockerfile"} | build
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        files = {entry.name: file.read() for entry in tar if (file := tar.extractfile(entry))}
+    return build | {"Context": files["marker"].decode(), "Dockerfile": files[build["Dockerfile"]].decode()}
 
 
 def external_object(kind: str, name: str) -> Json:

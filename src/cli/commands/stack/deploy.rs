@@ -6,14 +6,15 @@ use clap::Args;
 use swarmr_api_types::Service;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, DeployOptions, Deployment, Kind, ListedFile, files_of, label_of,
-    remove_object,
+    record_release, remove_object, undo,
 };
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::{Nanos, parse};
 
+use super::build::{self, BuildFlags, BuildSettings};
+use super::git;
 use super::images::ImageFlags;
 use super::source::SourceFlags;
-use super::undo::undo;
 use super::wait::Waiter;
 use crate::commands::route;
 use crate::connect::context::{Context, filters};
@@ -26,6 +27,8 @@ pub(crate) struct DeployArgs {
     pub(super) stack: String,
     #[command(flatten)]
     source: SourceFlags,
+    #[command(flatten)]
+    build: BuildFlags,
     /// Remove the stack's services, selector services and network policies that are no longer in the
     /// Compose files, and its unused secrets and configs
     #[arg(long)]
@@ -68,12 +71,20 @@ pub(crate) struct DiffArgs {
 }
 
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let stack = args.source.stack(context, &args.stack)?;
+    let (mut stack, mut source) = args.source.stack_and_source(context, &args.stack)?;
+    // The working tree may change during a long build.
+    source.git = git::commit_of(&source.directory).await;
     let mode = if args.dry_run {
         DeployMode::DryRun
     } else {
         DeployMode::Apply
     };
+    let settings = BuildSettings {
+        mode,
+        is_quiet: args.quiet,
+        with_registry_auth: args.images.with_registry_auth,
+    };
+    args.build.run(context, &mut stack, settings).await?;
     let routed = stack.services.iter().filter(|spec| spec.has_routes());
     let mut routed: Vec<String> = routed.map(|spec| spec.name.clone()).collect();
     let selectors = stack.selector_services.iter();
@@ -85,9 +96,17 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
             route::print_urls(context, &routed).await;
         }
     };
-    let waiter = Waiter::new(context, &stack, args.timeout, args.quiet);
+    let waiter = Waiter::new(
+        context,
+        &stack.name,
+        &stack.services,
+        args.timeout,
+        args.quiet,
+    );
     let mut change_log = ChangeLog::new(context, mode, args.quiet);
-    let deployment = deploy(context, stack, &args.images, args.prune, &mut change_log).await?;
+    let mut deployment = deploy(context, stack, &args.images, args.prune, &mut change_log).await?;
+    let client = &context.client;
+    let release = record_release(client, &args.stack, source, &deployment, &change_log).await;
     if !args.quiet {
         report_unchanged(context, &change_log, &deployment);
     }
@@ -95,7 +114,8 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         print_urls().await;
         return Ok(());
     }
-    if let Err(failure) = waiter.wait(deployment.services).await {
+    let services = std::mem::take(&mut deployment.services);
+    if let Err(failure) = waiter.wait_for_release(services, release).await {
         if !args.rollback || failure.exit == Exit::Interrupted {
             return Err(failure);
         }
@@ -105,14 +125,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
                 .clone()
                 .then(&format!(": rolling back {}", args.stack)),
         );
-        let deployed = undo(
-            context,
-            &args.stack,
-            &deployment.previous,
-            &deployment.previous_objects,
-            &mut change_log,
-        )
-        .await?;
+        let deployed = undo(client, &args.stack, &deployment, &mut change_log).await?;
         waiter.wait(deployed).await?;
         return Err(failure.next("The stack was rolled back."));
     }
@@ -124,7 +137,8 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 }
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
-    let stack = args.source.stack(context, &args.stack)?;
+    let mut stack = args.source.stack(context, &args.stack)?;
+    build::skip(context, &mut stack, DeployMode::DryRun)?;
     let mut change_log = ChangeLog::new(context, DeployMode::DryRun, false);
     let deployment = deploy(context, stack, &args.images, args.prune, &mut change_log).await?;
     report_unchanged(context, &change_log, &deployment);

@@ -1,11 +1,14 @@
 //! `swarmr stack …`.
 
+mod build;
 mod deploy;
+mod git;
+mod history;
 mod images;
 mod list;
 mod remove;
+mod rollback;
 mod source;
-mod undo;
 mod wait;
 
 use clap::{Args, Subcommand};
@@ -25,6 +28,10 @@ pub(crate) enum StackCommand {
     Diff(deploy::DiffArgs),
     /// Validate Compose files and print the merged result
     Config(source::ConfigArgs),
+    /// List the releases of a stack, or print the Compose files of one
+    History(history::HistoryArgs),
+    /// Return a stack to an earlier release, and remove the services that it did not have
+    Rollback(rollback::RollbackArgs),
     /// List stacks
     #[command(visible_alias = "list")]
     Ls(list::StackListArgs),
@@ -62,6 +69,8 @@ impl StackCommand {
             Self::Config(_) | Self::Ls(_) => Vec::new(),
             Self::Deploy(args) => vec![&mut args.stack],
             Self::Diff(args) => vec![&mut args.stack],
+            Self::History(args) => vec![&mut args.stack],
+            Self::Rollback(args) => vec![&mut args.stack],
             Self::Services(args) => vec![&mut args.stack],
             Self::Ps(args) => vec![&mut args.stack],
             Self::Logs(args) => vec![&mut args.stack],
@@ -78,6 +87,8 @@ pub(crate) async fn run(context: &Context, mut command: StackCommand) -> Result<
         StackCommand::Deploy(args) => deploy::run(context, *args).await,
         StackCommand::Diff(args) => deploy::diff(context, args).await,
         StackCommand::Config(args) => source::print(context, &args),
+        StackCommand::History(args) => history::run(context, args).await,
+        StackCommand::Rollback(args) => rollback::run(context, args).await,
         StackCommand::Ls(args) => list::run(context, args).await,
         StackCommand::Services(args) => services_of(context, args).await,
         StackCommand::Ps(args) => tasks_of(context, args).await,

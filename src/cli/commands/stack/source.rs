@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use swarmr_compose::{Content, Files, Finding, Folder, Outcome, Request, Stack, Variables};
+use swarmr_spec::release::ReleaseSource;
 
 use crate::connect::context::Context;
 use crate::connect::input;
@@ -60,7 +61,10 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
         source.load_with(context, swarmr_compose::compose)?
     } else {
         // The full conversion finds errors that merging the files does not.
-        source.load_with(context, swarmr_compose::convert)?;
+        let stack = source.load_with(context, swarmr_compose::convert)?;
+        // Even the errors among these are warnings, because the files can be deployed without a build.
+        let findings = stack.builds.iter().flat_map(|build| &build.findings);
+        findings.for_each(|finding| context.warn(finding));
         if args.quiet {
             return Ok(());
         }
@@ -76,12 +80,19 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 impl SourceFlags {
     /// Loads the stack into the selected namespace, and prints its warnings.
     pub(super) fn stack(&self, context: &Context, name: &str) -> Result<Stack, Failure> {
+        self.open(context, name)?.stack(context)
+    }
+
+    /// Like [`Self::stack`], and also returns what a release keeps of the files.
+    pub(super) fn stack_and_source(
+        &self,
+        context: &Context,
+        name: &str,
+    ) -> Result<(Stack, ReleaseSource), Failure> {
         let mut source = self.open(context, name)?;
-        let mut stack = source.load_with(context, swarmr_compose::convert)?;
-        if let Some(namespace) = context.scope.name() {
-            stack.qualify(namespace, context.scope.shared_networks());
-        }
-        Ok(stack)
+        let stack = source.stack(context)?;
+        let kept = source.load_with(&IgnoreWarnings, swarmr_compose::release_source)?;
+        Ok((stack, kept))
     }
 
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
@@ -183,6 +194,14 @@ struct Source {
 }
 
 impl Source {
+    fn stack(&mut self, context: &Context) -> Result<Stack, Failure> {
+        let mut stack = self.load_with(context, swarmr_compose::convert)?;
+        if let Some(namespace) = context.scope.name() {
+            stack.qualify(namespace, context.scope.shared_networks());
+        }
+        Ok(stack)
+    }
+
     /// Calls `load` repeatedly, reading the files that it requests, until it succeeds or fails.
     fn load_with<T>(
         &mut self,

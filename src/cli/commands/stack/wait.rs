@@ -9,10 +9,9 @@ use futures::stream::FuturesUnordered;
 use swarmr_api_types::Task;
 use swarmr_client::deploy::DeployedService;
 use swarmr_client::target;
-use swarmr_compose::Stack;
-use swarmr_spec::Nanos;
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Nanos, ServiceSpec};
 
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -37,13 +36,14 @@ pub(super) struct Waiter<'a> {
 impl<'a> Waiter<'a> {
     pub(super) fn new(
         context: &'a Context,
-        stack: &Stack,
+        stack: &str,
+        services: &[ServiceSpec],
         timeout: Option<Nanos>,
         quiet: bool,
     ) -> Self {
         let mut awaited = BTreeSet::new();
         let mut dependants: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for spec in &stack.services {
+        for spec in services {
             for dependency in spec.swarmr.iter().flat_map(|it| &it.depends_on) {
                 dependants
                     .entry(dependency.service.clone())
@@ -54,19 +54,39 @@ impl<'a> Waiter<'a> {
                 }
             }
         }
-        let run_once = stack.services.iter().filter(|spec| {
+        let run_once = services.iter().filter(|spec| {
             let policy = spec.task_template.restart_policy.as_ref();
             let can_complete = policy.is_some_and(|it| it.condition() != RestartCondition::Any);
             spec.mode.is_job() || (can_complete && awaited.contains(&spec.name))
         });
         Self {
             context,
-            stack: stack.name.clone(),
+            stack: stack.to_owned(),
             flags: ProgressFlags::silent(timeout),
             quiet,
             run_once: run_once.map(|spec| spec.name.clone()).collect(),
             dependants,
         }
+    }
+
+    /// Like [`Self::wait`], and then has the daemon store the outcome of the release, if there is one.
+    pub(super) async fn wait_for_release(
+        &self,
+        services: Vec<DeployedService>,
+        release: Option<u64>,
+    ) -> Result<(), Failure> {
+        let result = self.wait(services).await;
+        let is_interrupted = result
+            .as_ref()
+            .is_err_and(|it| it.exit == Exit::Interrupted);
+        if let Some(number) = release.filter(|_| !is_interrupted) {
+            let client = &self.context.client;
+            // Without it, the daemon goes on deriving the status from the tasks.
+            let _ = client
+                .finish_release(&self.stack, number, result.is_ok())
+                .await;
+        }
+        result
     }
 
     /// Waits for all services concurrently, and reports each one as it converges. Does not wait for those

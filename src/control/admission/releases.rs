@@ -1,0 +1,48 @@
+//! The checks of a new release of a stack.
+
+use swarmr_spec::json_size::JsonSize;
+use swarmr_spec::release::MAX_SOURCE_BYTES;
+use swarmr_state::State;
+use swarmr_state::objects::release::{KEPT_RELEASES, ReleaseChange, ReleaseOrigin};
+
+use super::limits::LimitViolations;
+use super::{AdmissionError, require_none};
+
+/// Applies to the files and specs of all releases together.
+const TOTAL_BYTES: u64 = 256 << 20;
+
+pub(super) fn check(change: &ReleaseChange, state: &State) -> Result<(), AdmissionError> {
+    let ReleaseChange::Create { stack, origin, .. } = change else {
+        return Ok(());
+    };
+    let mut violations = LimitViolations::default();
+    if let ReleaseOrigin::Deploy(source) = origin {
+        if source.git.as_ref().is_some_and(|it| !it.is_valid()) {
+            return Err(AdmissionError::Refused(
+                "invalid release: Source.Git.Commit must be 40 or 64 hexadecimal digits".to_owned(),
+            ));
+        }
+        violations.bytes(
+            "Source",
+            (0, JsonSize::of(source).bytes as u64),
+            (MAX_SOURCE_BYTES as u64, "as JSON"),
+            "leave out the files",
+        );
+    }
+    // `apply` reports why there is no next release.
+    if let Ok(release) = state.next_release(stack, origin.clone()) {
+        let all = state.stack_histories().flat_map(|it| &it.releases);
+        let before: u64 = all.map(|it| it.bytes).sum();
+        let history = state.stack_history(stack);
+        let full = history.filter(|it| it.releases.len() >= KEPT_RELEASES);
+        let dropped = full.and_then(|it| it.releases.first());
+        let after = before + release.bytes - dropped.map_or(0, |it| it.bytes);
+        violations.bytes(
+            "Release",
+            (before.min(TOTAL_BYTES), after),
+            (TOTAL_BYTES, "for the releases of all stacks together"),
+            "remove stacks that are no longer used",
+        );
+    }
+    require_none("release", violations.0)
+}
