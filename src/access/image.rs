@@ -35,6 +35,13 @@ impl Policy<'_> {
         )
     }
 
+    /// Authorizes moving a tag to a new image while the old image stays, which affects no service that
+    /// has pinned it.
+    pub(crate) fn move_tag(&self, name: &str) -> Result<(), Denied> {
+        let follows_tag = |used: &str| !used.contains('@') && tag(used) == tag(name);
+        self.image_users(follows_tag, "is used by a service without a digest")
+    }
+
     /// Authorizes loading an archive of images, which can contain any tag.
     pub fn load_images(&self) -> Result<(), Denied> {
         let is_unpinned = |used: &str| !used.contains('@') && !is_id(used);
@@ -56,7 +63,7 @@ impl Policy<'_> {
     }
 }
 
-fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+pub(crate) fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     let others = spec.containers().map(|it| it.spec.image.as_str());
     let sandbox = may_have_sandbox(spec).then_some(SANDBOX_REPOSITORY);

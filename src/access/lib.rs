@@ -11,10 +11,11 @@
 //! Requests to the Kubernetes API pass [`rbac`] first. Their operations are then checked like any other.
 //!
 //! The checks are by subject: `service`, `container` and `host_config` for what runs, `mount`,
-//! `volume` and `file` for data, and `image`, `logging`, `route`, `node_update` and `document` for
-//! the rest.
+//! `volume` and `file` for data, and `image`, `build`, `logging`, `route`, `node_update` and
+//! `document` for the rest.
 
 mod allow_list;
+mod build;
 mod container;
 mod document;
 mod file;

@@ -1,8 +1,9 @@
 //! Authorization of changes to a node's spec. Operators may change labels and availability, unless
-//! that promotes or demotes a node, directly or through the autopilot.
+//! that promotes or demotes a node, directly or through the autopilot, or changes who may build.
 
 use std::collections::BTreeMap;
 
+use swarmr_spec::build::BUILDER_LABEL;
 use swarmr_spec::{Autopilot, Availability, NodeSpec};
 use swarmr_state::{Node, State};
 
@@ -24,6 +25,10 @@ pub(crate) fn node_update(node: &Node, after: &NodeSpec, state: &State) -> Verdi
         Err("it promotes or demotes a node".to_owned())
     } else if *name != node.spec.name {
         Err("it renames a node, and admins select nodes by name".to_owned())
+    } else if changes(BUILDER_LABEL) {
+        Err(format!(
+            "the label {BUILDER_LABEL} determines who may build on the node"
+        ))
     } else if changes(Autopilot::LABEL) {
         // Even without the autopilot, because the label takes effect when an admin enables it.
         Err(selects(Autopilot::LABEL))

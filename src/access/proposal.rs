@@ -63,7 +63,10 @@ fn is_internal(op: &Op) -> bool {
         Op::Conditional { op, .. } => is_internal(op),
         Op::ChangeCertificates(change) => change.requested_host().is_none(),
         Op::ChangeProtection(change) => change.is_internal(),
-        Op::FailRollout { .. } | Op::CreateSession { .. } | Op::RemoveSession { .. } => true,
+        Op::FailRollout { .. }
+        | Op::NoteBuild { .. }
+        | Op::CreateSession { .. }
+        | Op::RemoveSession { .. } => true,
         _ => op.effects().iter().any(is_internal),
     }
 }
@@ -124,6 +127,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             affected_services()
                 .map_err(|it| it.about(format_args!("volume {name} affects a service")))
         }
+        Op::ChangeRelease(change) => stack(change.stack(), policy),
         Op::CreateConfig { .. }
         | Op::UpdateConfig { .. }
         | Op::RenewConfig { .. }
@@ -206,6 +210,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::ScaleServices(_)
         | Op::ChangeAlerts { .. }
         | Op::NoteBackup
+        | Op::NoteBuild { .. }
         | Op::ReportTransfer { .. }
         | Op::NoteSilences(_)
         | Op::SetClockOffset(_)
@@ -224,6 +229,20 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
     };
     // Routes come last, because their reasons describe the users of the secrets that they name.
     result.and_then(|()| policy.added_routes(op))
+}
+
+/// Authorizes a change to the history of a stack. New releases push out old ones, so the operator must be
+/// able to change at least one of its services.
+fn stack(name: &str, policy: &Policy<'_>) -> Result<(), Denied> {
+    policy.own("stack", &format!("{name}_"))?;
+    let mut verdict = Ok(());
+    for service in policy.state.stack_services(name) {
+        verdict = policy.existing_service(service);
+        if verdict.is_ok() {
+            break;
+        }
+    }
+    verdict
 }
 
 /// Checks the namespace of an object that refers to nothing but its stack.

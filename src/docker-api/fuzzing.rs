@@ -8,6 +8,7 @@ use swarmr_http_server::query::{Query, split_version};
 use swarmr_state::encoding::round_trip::again_in_json;
 
 use crate::admit;
+use crate::engine::build::Progress;
 use crate::http::filters::Filters;
 use crate::http::lenient;
 
@@ -26,6 +27,21 @@ pub fn request_line(bytes: &[u8]) -> Option<()> {
     let query = Query::parse(Some(query)).with("filters", "{}");
     assert_eq!(Query::parse(Some(&query)).get("filters"), Some("{}"));
     Some(())
+}
+
+/// Decodes the parameters of a build.
+pub fn build_request(bytes: &[u8]) -> Option<()> {
+    let request = admit::build::build(bytes).ok()?;
+    let name = swarmr_spec::build::internal_name("shop", &request.name);
+    assert_eq!(swarmr_spec::build::namespace_of(&name), Some("shop"));
+    Some(())
+}
+
+/// Renders BuildKit's progress.
+pub fn build_progress(bytes: &[u8]) -> Option<()> {
+    let mut progress = Progress::default();
+    progress.add_status(bytes);
+    (!progress.finish().is_empty()).then_some(())
 }
 
 pub fn filters(bytes: &[u8]) -> Option<()> {

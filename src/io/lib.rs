@@ -15,6 +15,7 @@ pub mod http1;
 pub mod own_thread;
 pub mod pipe;
 pub mod probe;
+pub mod protobuf;
 pub mod rate_limit;
 pub mod retry_after;
 pub mod task_socket;

@@ -1,6 +1,6 @@
-//! The requests that a manager may send to another node's engine, limited to the containers of
-//! tasks. Both sides parse requests with this one table. The receiving node checks that a container
-//! belongs to a task, and serves resource usage itself, without the engine.
+//! The requests that a manager may send to another node's engine, limited to builds and the
+//! containers of tasks. Both sides parse requests with this one table. The receiving node checks that
+//! a container belongs to a task, and serves resource usage itself, without the engine.
 
 /// A request that may be forwarded to another node's engine. Names and IDs are as the client wrote
 /// them.
@@ -21,6 +21,8 @@ pub enum EngineRequest<'a> {
     },
     /// An action on an exec instance.
     Exec { exec: &'a str, action: &'static str },
+    /// Builds an image. The node makes the engine's calls itself.
+    Build,
 }
 
 /// The methods and actions allowed on a container.
@@ -59,6 +61,7 @@ impl<'a> EngineRequest<'a> {
         let parts: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
         match parts.as_slice() {
             ["events"] => (method == "GET").then_some(Self::Events),
+            ["builds"] => (method == "POST").then_some(Self::Build),
             ["load"] => (method == "GET").then_some(Self::Load),
             ["load", "history"] => (method == "GET").then_some(Self::LoadHistory),
             ["containers", "json"] => (method == "GET").then_some(Self::List),
@@ -78,7 +81,12 @@ impl<'a> EngineRequest<'a> {
     /// respond only on completion, such as when a container has stopped or an upload has finished.
     pub fn begins_at_once(self) -> bool {
         match self {
-            Self::List | Self::Events | Self::Load | Self::LoadHistory | Self::Exec { .. } => true,
+            Self::List
+            | Self::Events
+            | Self::Load
+            | Self::LoadHistory
+            | Self::Exec { .. }
+            | Self::Build => true,
             Self::Container { action, .. } => {
                 !matches!(action, "wait" | "start" | "stop" | "restart" | "archive")
             }

@@ -208,6 +208,7 @@ impl Attacker {
             | Request::UseContainer
             | Request::UseCommand
             | Request::ReadLoad
+            | Request::Build
             | Request::Raft => return Ok(None),
         }))
     }

@@ -37,6 +37,9 @@ impl<'a> References<'a> {
             reasons.record("ContainerSpec.Labels", self.stack(&container.spec.labels));
             reasons.record("CapabilityAdd", raw_sockets(&container.spec.capability_add));
         }
+        for image in crate::image::images(spec) {
+            reasons.record("Image", self.image(image));
+        }
         for file in spec.files() {
             let stored = match file.id {
                 FileId::Secret(id) => self.state.secret(id).map(|it| &it.spec.name),
@@ -102,6 +105,16 @@ impl<'a> References<'a> {
 
     fn named(self, kind: &str, name: &str) -> Verdict {
         self.verdict(self.contains(name), kind, name)
+    }
+
+    /// An image that a namespace has built contains its code.
+    fn image(self, reference: &str) -> Verdict {
+        let owner = swarmr_spec::build::namespace_of(reference);
+        self.verdict(
+            owner.is_none_or(|it| it == self.namespace),
+            "image",
+            reference,
+        )
     }
 
     /// With the label of another namespace's stack, an object would be listed, updated and removed

@@ -148,6 +148,8 @@ table! {
         UseContainer     Manager   Any
         UseCommand       Manager   Any
         ReadLoad         Manager   Any
+        // Runs code on the node, as a task that the manager assigns would.
+        Build            Manager   Any
     }
     RAFT {
         Raft             Voter     Any
@@ -257,6 +259,7 @@ impl From<EngineRequest<'_>> for Request {
             EngineRequest::Container { .. } => Self::UseContainer,
             EngineRequest::Exec { .. } => Self::UseCommand,
             EngineRequest::Load | EngineRequest::LoadHistory => Self::ReadLoad,
+            EngineRequest::Build => Self::Build,
         }
     }
 }
@@ -335,6 +338,7 @@ mod tests {
                 UseContainer,
                 UseCommand,
                 ReadLoad,
+                Build,
             ],
         ),
     ];

@@ -24,6 +24,7 @@ pub const WEBHOOKS: &[&str] = &["name"];
 /// The types of objects, whose filters match IDs and names, and then the other keys.
 pub const EVENTS: &[&str] = &[
     "alert",
+    "build",
     "config",
     "container",
     "daemon",

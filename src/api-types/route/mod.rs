@@ -57,6 +57,13 @@ pub enum Route {
     ServiceRevision(String, String),
     ServiceRun(String),
 
+    ReleaseList(String),
+    ReleaseCreate(String),
+    /// This route and the following two have the stack's name and the release's number.
+    ReleaseInspect(String, String),
+    ReleaseFinish(String, String),
+    ReleaseCheck(String, String),
+
     TaskList,
     TaskInspect(String),
     TaskLogs(String),
@@ -141,6 +148,7 @@ pub enum Route {
     ImageList,
     ImageRemove(String),
     ImagePrune,
+    Build,
     /// The logs of a service or a stack, including those of removed containers.
     LogHistory,
     VolumeList,
@@ -181,6 +189,8 @@ impl Route {
                 | Self::ServiceRebalance(_)
                 | Self::ServiceSteer(..)
                 | Self::ServiceRun(_)
+                | Self::ReleaseCreate(_)
+                | Self::ReleaseFinish(..)
                 | Self::NetworkCreate
                 | Self::NetworkPrune
                 | Self::NetworkRemove(_)
@@ -235,6 +245,8 @@ impl Route {
                 | Self::ServiceRevisions(_)
                 | Self::ServiceRevision(..)
                 | Self::ServiceExplain(_)
+                | Self::ReleaseList(_)
+                | Self::ReleaseInspect(..)
                 | Self::TaskList
                 | Self::TaskInspect(_)
                 | Self::NetworkList

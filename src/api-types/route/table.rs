@@ -11,6 +11,7 @@ use super::service_action::Verb;
 use super::volume_action::Verb as VolumeVerb;
 use super::{Route, filters};
 use crate::backup::{BACKUP_KEY_HEADER, Contents, Restored};
+use crate::build::BuildEvent;
 use crate::client::{Client, ClientCreate, ClientCreated};
 use crate::destination::{
     ClusterRestore, Destination, DestinationCreate, DestinationUpdate, StoredBackup,
@@ -26,6 +27,7 @@ use crate::page::{PageLinks, PageOpen};
 use crate::planning::{DryRun, Explanation};
 use crate::protection::{BackupRestore, FailoverPlan, Requested, RestoreEvent, VolumeUpdate};
 use crate::registry::{Registry, RegistryLogin};
+use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
 use crate::revision::Revision;
 use crate::selector::SelectorService;
 use crate::token::{Token, TokenCreate};
@@ -316,6 +318,20 @@ fn services() -> Vec<Endpoint> {
             || summary("Lists a service's revisions, newest first.").returns::<Vec<Revision>>()),
         get("/swarmr/v1/services/{}/revisions/{}", Viewer).namespaced().to(|it| Route::ServiceRevision(it.name(), it.name()),
             || summary("Returns a revision of a service, with its spec.").returns::<Revision>()),
+        get("/swarmr/v1/stacks/{}/releases", Viewer).namespaced().to(|it| Route::ReleaseList(it.name()),
+            || summary("Lists a stack's releases, newest first.").returns::<Vec<StackRelease>>()),
+        post("/swarmr/v1/stacks/{}/releases", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ReleaseCreate(it.name()),
+            || summary("Records a stack's present objects as its next release.")
+                .accepts::<ReleaseCreate>()
+                .status(StatusCode::CREATED)
+                .returns::<ReleaseCreated>()),
+        get("/swarmr/v1/stacks/{}/releases/{}", Viewer).namespaced().to(|it| Route::ReleaseInspect(it.name(), it.name()),
+            || summary("Returns a release of a stack, with its Compose files and specs.").returns::<StackRelease>()),
+        post("/swarmr/v1/stacks/{}/releases/{}/finish", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ReleaseFinish(it.name(), it.name()),
+            || summary("Stores the status of a release, if its tasks agree with what the client saw.")
+                .flag("converged", "The client saw all services converge.")),
+        get("/swarmr/v1/stacks/{}/releases/{}/check", Operator).namespaced().to(|it| Route::ReleaseCheck(it.name(), it.name()),
+            || summary("Lists what keeps the caller from rolling a stack back to a release.").returns::<ReleaseCheck>()),
         get("/swarmr/v1/services/{}/explain", Viewer).namespaced().to(|it| Route::ServiceExplain(it.name()),
             || summary("Explains why a service's tasks are pending, and suggests fixes.").returns::<Explanation>()),
         post("/swarmr/v1/services/plan", Viewer).namespaced().to(|_| Route::ServicePlan(None),
@@ -554,6 +570,10 @@ fn images() -> Vec<Endpoint> {
                 .returns::<ImagesPruned>()),
         delete("/swarmr/v1/images/{}", Operator).check(BodyCheck::Image).to(|it| Route::ImageRemove(it.name()),
             || summary("Removes an image from all nodes.").returns::<ImageRemoved>()),
+        post("/swarmr/v1/builds", Operator).namespaced().to(|_| Route::Build,
+            || summary("Builds an image on a node, and streams one event per line. The body is a line of JSON with the parameters, followed by the context as a tar archive.")
+                .accepts_file()
+                .returns::<BuildEvent>()),
         // A build's effects on its node cannot be determined from the request.
         post("/build", Admin),
     ]

@@ -117,6 +117,10 @@ fn is_in_scope(event: &Event, scope: &Scope) -> bool {
         "service" | "network" | "secret" | "config" | "selector-service" | "network-policy" => {
             attributes.get("name")
         }
+        "build" => {
+            let namespace = attributes.get(swarmr_spec::namespace::NAME_LABEL);
+            return namespace.map(String::as_str) == scope.name();
+        }
         "namespace" => return attributes.get("name").map(String::as_str) == scope.name(),
         _ => None,
     };

@@ -6,7 +6,7 @@ use swarmr_api_types::Event;
 use swarmr_spec::namespace::{DEFAULT, NAME_LABEL, NamespaceRoles};
 use swarmr_state::State;
 
-use super::changes::ALERT;
+use super::changes::{ALERT, BUILD};
 use super::tasks::PREEMPTED_BY;
 
 /// Returns an event of the cluster or of an engine as such a caller may see it, if at all. `state`
@@ -26,6 +26,8 @@ pub fn visible<'a>(
                 state.find_service_named(about).is_some() || state.volume_binding(about).is_some();
             is_workload.then(|| state.namespace_of(about))?
         }
+        // An admin's image is in no namespace.
+        ("swarm", BUILD) => attribute(NAME_LABEL)?,
         ("swarm", _) => attribute(NAME_LABEL).unwrap_or(DEFAULT),
         (_, "container") => {
             // A container's first events precede the report of its ID. Labels can come from an

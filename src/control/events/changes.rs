@@ -10,11 +10,12 @@ use swarmr_state::{
     Alert, Difference, File, FileSpec, LocalNetwork, Meta, Named, Network, Node, Service, State,
 };
 
-use super::tasks;
+use super::{builds, tasks};
 
 /// Event types that Docker does not have.
 pub const TASK: &str = "task";
 pub const ALERT: &str = "alert";
+pub const BUILD: &str = "build";
 pub const NAMESPACE: &str = "namespace";
 pub const NETWORK_POLICY: &str = "network-policy";
 pub const SELECTOR_SERVICE: &str = "selector-service";
@@ -81,6 +82,7 @@ pub(crate) fn differences(previous: &State, state: &State, tasks_max: usize) -> 
     }
     events.extend(evicted_volumes(previous, state));
     events.extend(alerts(previous, state));
+    events.extend(builds::between(previous, state));
     let tasks = tasks::between(previous, state, tasks_max);
     events.extend(tasks.events);
     events.sort_by_key(|event| event.time_nano);
@@ -391,8 +393,9 @@ impl<S: FileSpec> EventSource for File<S> {
 }
 
 /// The types of cluster events.
-pub const OURS: [&str; 11] = [
+pub const OURS: [&str; 12] = [
     ALERT,
+    BUILD,
     "config",
     NAMESPACE,
     "network",

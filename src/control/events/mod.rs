@@ -1,6 +1,7 @@
 //! Cluster events, which are derived from successive states.
 
 pub mod audience;
+mod builds;
 pub mod changes;
 pub mod hub;
 mod tasks;

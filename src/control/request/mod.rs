@@ -19,6 +19,7 @@ use std::time::Duration;
 use swarmr_protocol::status::{LocalNodeState, ProposeError, Unavailable};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, OperationId};
+use swarmr_state::command::BuildStage;
 use swarmr_state::command::origin::Refusal;
 use swarmr_state::{Op, Origin, Rejected, Reply, State};
 use tokio::sync::mpsc;
@@ -174,6 +175,20 @@ impl RequestContext {
     /// Records that a backup was taken, which suppresses the reminder to take one.
     pub async fn record_backup(&self) -> Result<(), ProposeError> {
         self.control.propose(Op::NoteBackup, None).await.map(drop)
+    }
+
+    /// Records a stage of the caller's build in the audit log. The build must have been authorized.
+    pub async fn record_build(
+        &self,
+        node: NodeId,
+        image: &str,
+        stage: BuildStage,
+    ) -> Result<(), WriteError> {
+        let image = image.to_owned();
+        let op = Op::NoteBuild { node, image, stage };
+        let write = self.new_write(None);
+        let origin = self.origin(&op, &write);
+        self.commit(op, origin, &write).await.map(drop)
     }
 
     /// Returns this node's ID, if it is a member of a cluster.

@@ -3,6 +3,7 @@
 //! Docker's alternative spellings are normalized here, so that a spec that a client reads and sends
 //! back unchanged is not a change. Unimplemented features are rejected by name.
 
+pub(crate) mod build;
 mod cluster;
 mod destination;
 mod file;

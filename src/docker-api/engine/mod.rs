@@ -1,7 +1,8 @@
 //! A Docker engine client that supports streams and upgrades. The local engine receives every
 //! request that swarmr does not handle itself. The engines of other nodes receive requests about
-//! the containers of tasks.
+//! the containers of tasks, and builds.
 
+pub(crate) mod build;
 pub(crate) mod connect;
 pub(crate) mod proxy;
 mod translate;

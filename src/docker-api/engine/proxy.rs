@@ -1,5 +1,5 @@
 //! The server of `swarmr/engine/1`: gives managers access to this node's engine, restricted to the
-//! containers of tasks.
+//! containers of tasks and to builds.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::usage::{self, UsageSource};
-use super::{Engine, connect};
+use super::{Engine, build, connect};
 use crate::http::filters::Filters;
 use crate::{Body, HandlerResult};
 
@@ -111,6 +111,7 @@ impl EngineProxy {
         })?;
         // Use the full ID, so that the container that was checked is the one that is used.
         let path = match engine_request {
+            EngineRequest::Build => return build::serve(&self.engine, request).await,
             EngineRequest::Load => return reply::ok(&self.usage_source()?.load()),
             EngineRequest::LoadHistory => return usage::history(self.usage_source()?, uri.query()),
             EngineRequest::List | EngineRequest::Events => {

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod builds;
 pub(crate) mod clients;
 pub(crate) mod containers;
 pub(crate) mod destinations;
@@ -17,6 +18,7 @@ pub(crate) mod networks;
 pub(crate) mod nodes;
 pub(crate) mod objects;
 pub(crate) mod registries;
+pub(crate) mod releases;
 pub(crate) mod routes;
 pub(crate) mod services;
 pub(crate) mod swarm;

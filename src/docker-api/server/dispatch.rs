@@ -23,9 +23,9 @@ use swarmr_spec::{ConfigSpec, SecretSpec};
 use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
-    audit, backup, clients, containers, destinations, doctor, events, files, images, info, loads,
-    logs, metrics, networks, nodes, objects, registries, routes, swarm, tasks, tokens, users,
-    volumes, webhooks,
+    audit, backup, builds, clients, containers, destinations, doctor, events, files, images, info,
+    loads, logs, metrics, networks, nodes, objects, registries, releases, routes, swarm, tasks,
+    tokens, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -72,6 +72,7 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
         Route::VolumeRestore(name) => {
             return Box::pin(volumes::archive::restore(api, request, name)).await;
         }
+        Route::Build => return Box::pin(builds::create(api, request)).await,
         Route::BackupCheck => return Box::pin(backup::check(request)).await,
         Route::Restore => return Box::pin(backup::restore(api, request)).await,
         _ => {}
@@ -160,6 +161,11 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ServiceRun(name) => services::run_now(api, &name).await,
         Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
         Route::ServiceLogs(name) => logs::of_service(api, req, &name).await,
+        Route::ReleaseList(stack) => releases::list(api, &stack).await,
+        Route::ReleaseCreate(stack) => releases::create(api, req, &stack).await,
+        Route::ReleaseInspect(stack, number) => releases::inspect(api, &stack, &number).await,
+        Route::ReleaseFinish(stack, number) => releases::finish(api, req, &stack, &number).await,
+        Route::ReleaseCheck(stack, number) => releases::check(api, &stack, &number).await,
         Route::ContainerList => containers::list(api, req).await,
         Route::TaskList => tasks::list(api, req).await,
         Route::TaskInspect(name) => tasks::inspect(api, &name).await,
@@ -236,6 +242,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::PageOpen => ui::invite(api, req).await,
         Route::Engine
         | Route::BackupCheck
+        | Route::Build
         | Route::Restore
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)

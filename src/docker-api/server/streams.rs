@@ -13,6 +13,7 @@ pub(super) fn is_stream<B>(request: &Request<B>, route: &Route, path: &str) -> b
         | Route::ServiceLogs(_)
         | Route::TaskLogs(_)
         | Route::LogHistory
+        | Route::Build
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
         | Route::VolumeRestore(_)

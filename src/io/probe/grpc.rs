@@ -12,16 +12,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::task::JoinSet;
 
 use crate::pipe::Pipe;
+use crate::protobuf::{Message, bytes_field, grpc_body};
 
 /// Maximum size of a response, which normally has 7 bytes.
 const BODY_BYTES_MAX: usize = 4 << 10;
 /// The values of `HealthCheckResponse.ServingStatus`.
 const STATUSES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 const SERVING: u64 = 1;
-/// The keys of `HealthCheckRequest.service` and `HealthCheckResponse.status`: field 1 with the wire
-/// types for a string and for an integer.
-const SERVICE_KEY: u8 = 1 << 3 | 2;
-const STATUS_KEY: u64 = 1 << 3;
+/// The numbers of `HealthCheckRequest.service` and `HealthCheckResponse.status`.
+const SERVICE_FIELD: u64 = 1;
+const STATUS_FIELD: u64 = 1;
 
 /// Passes if the server reports `service` as serving. The empty name stands for the whole server.
 pub async fn check(
@@ -73,47 +73,11 @@ async fn call(
     }
 }
 
-/// Encodes the request: a flag for compression, the message's length, and the message.
 pub(super) fn request_body(service: &str) -> Result<Vec<u8>, std::num::TryFromIntError> {
-    let mut message = vec![SERVICE_KEY];
-    let mut length = service.len();
-    while length >= 0x80 {
-        message.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    message.push(length as u8);
-    message.extend_from_slice(service.as_bytes());
-    let length = u32::try_from(message.len())?.to_be_bytes();
-    Ok([&[0][..], &length, &message].concat())
+    grpc_body(&bytes_field(SERVICE_FIELD, service.as_bytes()))
 }
 
 /// Decodes the status in a response's body, skipping unknown fields.
 pub fn serving_status(body: &[u8]) -> Option<u64> {
-    let (length, mut message) = body.strip_prefix(&[0])?.split_first_chunk()?;
-    if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
-        return None;
-    }
-    let mut status = 0;
-    while !message.is_empty() {
-        let key = varint(&mut message)?;
-        let skipped = match key & 7 {
-            0 => {
-                let value = varint(&mut message)?;
-                status = if key == STATUS_KEY { value } else { status };
-                0
-            }
-            1 => 8,
-            2 => usize::try_from(varint(&mut message)?).ok()?,
-            5 => 4,
-            _ => return None,
-        };
-        message = message.get(skipped..)?;
-    }
-    Some(status)
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let last = bytes.iter().take(10).position(|byte| *byte < 0x80)?;
-    let digits = bytes.split_off(..=last)?.iter().rev();
-    Some(digits.fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+    Some(Message::from_grpc(body)?.integer(STATUS_FIELD))
 }

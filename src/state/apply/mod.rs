@@ -25,6 +25,7 @@ mod quotas;
 mod recovery;
 mod registries;
 mod registry_auth;
+mod releases;
 mod reports;
 mod required_level;
 mod restricted;
@@ -310,6 +311,8 @@ impl State {
                 self.set_task_metadata(index, at, task, *metadata)
             }
             Op::ChangeProtection(change) => self.change_protection(index, at, *change),
+            Op::ChangeRelease(change) => self.change_release(index, at, *change),
+            Op::NoteBuild { .. } => Ok(Reply::Done),
         };
         match applied {
             Ok(reply) => {

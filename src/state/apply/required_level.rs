@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarmr_spec::container::Mount;
 use swarmr_spec::extension::RollingExtension;
+use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
 
 use crate::State;
@@ -86,8 +87,17 @@ impl State {
 
     /// Rejects a feature that every node must implement, while one of them is below level 3.
     pub(super) fn check_nodes_support(&self, feature: &str) -> Result<(), Rejected> {
+        self.check_nodes_reach(ClusterVersion::THIRD, feature)
+    }
+
+    /// Rejects a feature that every node must implement, while one of them is below `level`.
+    pub(crate) fn check_nodes_reach(
+        &self,
+        level: ClusterVersion,
+        feature: &str,
+    ) -> Result<(), Rejected> {
         let mut present = self.nodes().filter(|node| !node.status.has_left());
-        let older = present.find(|node| node.description.level() < ClusterVersion::THIRD);
+        let older = present.find(|node| node.description.level() < level);
         older.map_or(Ok(()), |node| {
             Err(Rejected::Conflict {
                 problem: format!(
@@ -135,6 +145,7 @@ pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
         _ if spec.named_volumes().any(Mount::has_protection_labels) => ClusterVersion::FOURTH,
         _ if spec.has_affinity_expressions() => ClusterVersion::FOURTH,
         _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
+        _ if spec.routes().iter().any(HttpRoute::needs_fourth_level) => ClusterVersion::FOURTH,
         _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
             ClusterVersion::THIRD
         }
@@ -154,6 +165,7 @@ impl Op {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION
                     || spec.default_log_driver().is_some()
+                    || spec.routing().needs_fourth_level()
                     || spec.backup_policy().is_some() =>
             {
                 ClusterVersion::FOURTH
@@ -165,12 +177,13 @@ impl Op {
                 ClusterVersion::FOURTH
             }
             Self::WriteSelectorService { spec, .. } if !spec.endpoints.is_empty() => ClusterVersion::FOURTH,
+            Self::WriteSelectorService { spec, .. } if spec.routes.iter().any(HttpRoute::needs_fourth_level) => ClusterVersion::FOURTH,
             Self::WriteDocuments(write) if write.effects.iter().any(|it| it.needs() == ClusterVersion::FOURTH) => ClusterVersion::FOURTH,
             Self::ChangeVolume {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
             } => ClusterVersion::FOURTH,
-            Self::ChangeProtection(_) => ClusterVersion::FOURTH,
+            Self::ChangeProtection(_) | Self::ChangeRelease(_) | Self::NoteBuild { .. } => ClusterVersion::FOURTH,
             Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()

@@ -9,6 +9,7 @@ use crate::State;
 use crate::command::{DocumentChange, Op, ServiceAction, ServiceChange};
 
 use crate::objects::protection::ProtectionChange;
+use crate::objects::release::{ReleaseChange, ReleaseOrigin};
 use crate::objects::rotation::RootChange;
 use crate::objects::volume::VolumeAction;
 
@@ -44,6 +45,17 @@ impl Subject {
                 .unwrap_or_default(),
             name: change.key.path(),
         }
+    }
+
+    fn of_release(change: &ReleaseChange) -> Self {
+        let action = match change {
+            ReleaseChange::Create { origin, .. } => match origin {
+                ReleaseOrigin::Deploy(_) => "stack deploy",
+                ReleaseOrigin::Rollback { .. } => "stack rollback",
+            },
+            ReleaseChange::Finish { .. } => "manage",
+        };
+        Self::new(action, &"", change.stack())
     }
 
     fn of_protection(change: &ProtectionChange) -> Self {
@@ -231,6 +243,8 @@ impl State {
             }
 
             Op::ChangeProtection(change) => Subject::of_protection(change),
+            Op::ChangeRelease(change) => Subject::of_release(change),
+            Op::NoteBuild { node, image, stage } => Subject::new(stage.action(), node, &**image),
 
             // Internal operations, which no client requests.
             Op::ObserveNodes(_)

@@ -3,6 +3,7 @@
 //! A released variant is frozen, because nodes of two versions replay one log. New behaviour needs
 //! a new variant or a field with a default.
 
+mod build;
 mod change;
 mod documents;
 pub mod origin;
@@ -34,6 +35,7 @@ use crate::objects::protection::ProtectionChange;
 use crate::objects::registry::Credential;
 use crate::objects::registry_auth::RegistryAuth;
 use crate::objects::rejected::Rejected;
+use crate::objects::release::ReleaseChange;
 use crate::objects::rotation::RootChange;
 use crate::objects::routing::CertificateChange;
 use crate::objects::scaling::Peak;
@@ -44,6 +46,7 @@ use crate::objects::user::Session;
 use crate::objects::volume::{TransferReport, VolumeAction};
 use crate::objects::webhook::{Delivered, WebhookSpec};
 
+pub use build::BuildStage;
 pub use change::{Change, NewTask};
 pub use documents::{DocumentChange, DocumentWrite};
 
@@ -402,6 +405,14 @@ pub enum Op {
     },
     /// A change of backup destinations, or of the replicas and backups of volumes.
     ChangeProtection(Box<ProtectionChange>),
+    /// Records a release of a stack, or its outcome.
+    ChangeRelease(Box<ReleaseChange>),
+    /// Changes nothing, but leaves an audit record of a build of `image` on `node`.
+    NoteBuild {
+        node: NodeId,
+        image: String,
+        stage: BuildStage,
+    },
 }
 
 /// How a user changes a service.

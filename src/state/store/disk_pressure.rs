@@ -90,6 +90,7 @@ impl Op {
             | Self::CreateUser { .. }
             | Self::WriteNamespace { version: None, .. }
             | Self::WriteSelectorService { .. }
+            | Self::ChangeRelease(_)
             | Self::SetTaskMetadata { .. } | Self::CreateWebhook { .. } => true,
 Self::WriteDocuments(write) => match write.changes.as_slice() {
 [first, ..] => matches!(&first.content, Some(content) if !content.deleting),
@@ -155,6 +156,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::ScaleServices(_)
             | Self::ChangeAlerts { .. }
             | Self::NoteBackup
+            | Self::NoteBuild { .. }
             | Self::RemoveWebhook { .. }
             | Self::NoteDeliveries(_) => false,
         }

@@ -1,5 +1,6 @@
 //! Remote clients over TLS, each with a certificate and a role.
 
+mod builds;
 mod namespaces;
 mod objects;
 mod roles;

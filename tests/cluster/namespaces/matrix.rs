@@ -9,7 +9,7 @@ use testhosts::eventually;
 use testhosts::http::Reply;
 
 use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, service};
-use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, text};
+use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, run, text};
 
 /// The paths under which no role in a namespace permits anything.
 const CLUSTER_WIDE: [&str; 17] = [
@@ -34,8 +34,9 @@ const CLUSTER_WIDE: [&str; 17] = [
 /// The objects that namespaced clients can read but not change.
 const READ_ONLY: [&str; 2] = ["/nodes/", "/swarmr/v1/namespaces/"];
 /// The reads that take the operator role.
-const OPERATOR_READS: [&str; 3] = [
+const OPERATOR_READS: [&str; 4] = [
     "/distribution/",
+    "/swarmr/v1/stacks/a/releases/1/check/",
     "/swarmr/v1/volumes/a/backups/",
     "/swarmr/v1/volumes/a/failover/",
 ];
@@ -54,6 +55,13 @@ struct Objects {
 impl Objects {
     fn create(tenants: &Tenants, namespace: &str, name: &str) -> Result<Self> {
         let task = tenants.populate(name)?;
+        let mut member = service(&format!("{name}_member"));
+        member["Labels"] = json!({"com.docker.stack.namespace": name});
+        member["Mode"] = json!({"Replicated": {"Replicas": 0}});
+        tenants.api().post("/services/create", &member)?;
+        let source = json!({"Source": {"Files": [{"Path": "compose.yaml", "Content": name}]}});
+        let releases = format!("/swarmr/v1/stacks/{name}/releases");
+        tenants.api().post(&releases, &source)?;
         Ok(Self {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
@@ -87,6 +95,7 @@ impl Objects {
             "network-policies" => (name, policy(name)),
             "selector-services" => (&*all, selector(&all, "team_a")),
             "namespaces" => (&*self.namespace, json!({"Name": self.namespace})),
+            "builds" => (name, json!({"Name": name, "Namespace": self.namespace})),
             "tasks" => (&*self.task, json!({})),
             "containers" => (&*self.container, json!({})),
             "nodes" => (&*self.node, json!({})),
@@ -162,6 +171,11 @@ fn marked_objects(tenants: &Tenants) -> Result<Vec<Value>> {
 #[test]
 fn no_request_reveals_or_changes_another_namespace() -> Result<()> {
     let tenants = Tenants::start()?;
+    let node = id(tenants.node())?;
+    run(
+        tenants.node(),
+        &format!("node update --label-add io.swarmr.builder=true {node}"),
+    );
     let own = Objects::create(&tenants, "team", "team_a")?;
     let viewed = Objects::create(&tenants, "lab", "lab_a")?;
     let foreign = [

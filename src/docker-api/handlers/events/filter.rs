@@ -3,7 +3,7 @@
 use swarmr_api_types::Event;
 use swarmr_api_types::route::filters;
 use swarmr_control::events::changes::{
-    ALERT, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK,
+    ALERT, BUILD, NAMESPACE, NETWORK_POLICY, OURS, SELECTOR_SERVICE, TASK,
 };
 use swarmr_control::events::hub::Interest;
 use swarmr_http_server::error::ApiError;
@@ -14,7 +14,14 @@ use crate::http::filters::{Filters, has_label};
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.
-const UNKNOWN_TO_DOCKER: [&str; 5] = [ALERT, NAMESPACE, NETWORK_POLICY, SELECTOR_SERVICE, TASK];
+const UNKNOWN_TO_DOCKER: [&str; 6] = [
+    ALERT,
+    BUILD,
+    NAMESPACE,
+    NETWORK_POLICY,
+    SELECTOR_SERVICE,
+    TASK,
+];
 /// A client's selection of events.
 #[derive(Debug, Clone)]
 pub(super) struct EventFilter {

@@ -1,0 +1,191 @@
+//! Runs a build on a node's engine, for a manager that has authorized it.
+//!
+//! `context` is the upload and `events` the response. `daemon` calls the engine, which asks
+//! `session` for secrets and reports to `progress`. `fake` stands in for all three.
+
+mod context;
+mod daemon;
+mod events;
+mod fake;
+mod lines;
+mod progress;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::HeaderMap;
+use hyper::{Method, Request, Response, StatusCode};
+use serde::{Deserialize, Serialize};
+use swarmr_api_types::build::{BuildEvent, BuildRequest, BuiltImage, MAX_REQUEST_BYTES};
+use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::query::ApiVersion;
+use swarmr_http_server::reply;
+use swarmr_http_server::upload::Upload;
+use swarmr_spec::Digest;
+use swarmr_spec::service::Platform;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+pub(crate) use self::context::BuildContext;
+pub(crate) use self::events::EventSender;
+use self::lines::Lines;
+pub(crate) use self::progress::Progress;
+use super::transport::Transport;
+use super::{Engine, boxed};
+use crate::{Body, HandlerResult};
+
+const MAX_RUNNING: usize = 4;
+const MAX_WAITING: usize = 16;
+static RUNNING: Semaphore = Semaphore::const_new(MAX_RUNNING);
+static ACCEPTED: Semaphore = Semaphore::const_new(MAX_RUNNING + MAX_WAITING);
+/// Deadline for a build, including its wait for others.
+const BUILD_DEADLINE: Duration = Duration::from_secs(2 * 3600);
+/// How long a builder may send nothing. It sends heartbeats far more often.
+const SILENCE_DEADLINE: Duration = Duration::from_secs(90);
+/// Maximum size of one message of an engine or a builder.
+const MAX_MESSAGE_BYTES: usize = 16 << 20;
+
+/// What a manager sends to the builder, in place of the client's request.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct BuildJob {
+    /// With the final name and namespace, and with the cluster's registry credentials.
+    pub(crate) request: BuildRequest,
+    /// The cluster's credential helpers by registry, which the builder runs.
+    pub(crate) credential_helpers: BTreeMap<String, String>,
+}
+
+/// An image that an engine has built and tagged.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Image {
+    pub(crate) id: Digest,
+    pub(crate) platform: Platform,
+}
+
+/// Runs a build on the engine of this or another node, and passes its output on to `events`.
+/// Dropping the future cancels the build.
+pub(crate) async fn run(
+    engine: Arc<Engine>,
+    job: BuildJob,
+    context: BuildContext,
+    events: &EventSender,
+) -> Result<Image, ApiError> {
+    if matches!(engine.transport, Transport::Local(_)) {
+        return run_locally(&engine, job, context, events).await;
+    }
+    let mut line = serde_json::to_vec(&job).map_err(reply::unencodable)?;
+    line.push(b'\n');
+    let path = format!("/v{}/builds", ApiVersion::OURS);
+    let body = context.into_body(Some(line.into()));
+    let request = engine.request(Method::POST, &path, HeaderMap::new(), body)?;
+    let silent = |_| engine.timeout_error(SILENCE_DEADLINE);
+    let response = timeout(SILENCE_DEADLINE, engine.send(request)).await;
+    let response = boxed(response.map_err(silent)??);
+    let mut lines = successful_lines(&engine, response).await?;
+    loop {
+        let line = timeout(SILENCE_DEADLINE, lines.next_line(MAX_MESSAGE_BYTES)).await;
+        let line = line.map_err(silent)?;
+        let line = line.map_err(|error| engine.broken(error))?;
+        let line = line.ok_or_else(|| engine.broken("it ended before the build did"))?;
+        let event: BuildEvent = engine.parse(&line)?;
+        match event {
+            BuildEvent::Output { .. } | BuildEvent::Warning { .. } => events.send(event).await,
+            BuildEvent::Started { .. } | BuildEvent::Heartbeat {} => {}
+            BuildEvent::Built(image) => {
+                return Ok(Image {
+                    id: parse_id(&engine, &image.id)?,
+                    platform: image.platform,
+                });
+            }
+            BuildEvent::Failed { status, message } => {
+                let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
+                return Err(ApiError::new(status, message));
+            }
+        }
+    }
+}
+
+/// Serves a manager's request to build on this node.
+pub(super) async fn serve(engine: &Arc<Engine>, request: Request<Upload>) -> HandlerResult {
+    // The manager has added credentials to the client's parameters.
+    let (line, context) = BuildContext::read(request.into_body(), 2 * MAX_REQUEST_BYTES).await?;
+    let job: BuildJob = serde_json::from_slice(&line).map_err(|_| {
+        ApiError::bad_request("the builder does not understand the build: upgrade swarmr there")
+    })?;
+    let (events, response) = EventSender::open();
+    let local = engine.clone();
+    engine.spawn(async move {
+        let build = Box::pin(run_locally(&local, job, context, &events));
+        if let Some(result) = events.while_connected(build).await {
+            let result = result.map(|image| BuiltImage {
+                id: image.id.to_string(),
+                platform: image.platform,
+                ..BuiltImage::default()
+            });
+            events.finish(result).await;
+        }
+    });
+    Ok(response)
+}
+
+async fn run_locally(
+    engine: &Engine,
+    job: BuildJob,
+    context: BuildContext,
+    events: &EventSender,
+) -> Result<Image, ApiError> {
+    let busy = || {
+        ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "the node runs {MAX_RUNNING} builds, and {MAX_WAITING} more are waiting: try again later"
+            ),
+        )
+    };
+    let _accepted = ACCEPTED.try_acquire().map_err(|_| busy())?;
+    let build = async {
+        if RUNNING.available_permits() == 0 {
+            let line = format!("waiting for one of the node's {MAX_RUNNING} builds to finish");
+            events.output(line).await;
+        }
+        let _running = RUNNING.acquire().await.map_err(|_| busy())?;
+        if engine.is_fake() {
+            Box::pin(fake::build(&job.request, context, events)).await
+        } else {
+            Box::pin(daemon::build(engine, Arc::new(job), context, events)).await
+        }
+    };
+    timeout(BUILD_DEADLINE, build).await.unwrap_or_else(|_| {
+        Err(ApiError::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            format!(
+                "the build was cancelled after {} hours",
+                BUILD_DEADLINE.as_secs() / 3600
+            ),
+        ))
+    })
+}
+
+/// Returns the lines of a response, or its error.
+async fn successful_lines(engine: &Engine, response: Response<Body>) -> Result<Lines, ApiError> {
+    if response.status().is_success() {
+        return Ok(Lines::new(response.into_body()));
+    }
+    let read = timeout(SILENCE_DEADLINE, engine.read(response)).await;
+    let (status, error) = read.map_err(|_| engine.timeout_error(SILENCE_DEADLINE))??;
+    Err(engine_message(status, &error))
+}
+
+fn parse_id(engine: &Engine, id: &str) -> Result<Digest, ApiError> {
+    let invalid = || engine.broken(format!("{id:?} is not an image ID"));
+    Ok(id.parse().map_err(|_| invalid())?)
+}
+
+/// Returns the error of a build that ran and failed.
+fn failed(message: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, message)
+}
