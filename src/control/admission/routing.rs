@@ -127,9 +127,13 @@ fn check_routes(
     if let Some(cluster) = state.cluster().filter(|_| !routes.is_empty()) {
         check_ports(&cluster.spec)?;
     }
-    let added = routes.iter().filter(|it| !stored.contains(it));
-    let problems = added.filter_map(|it| {
-        dns_provider_problem(it, &stored, state).or_else(|| auth_service_problem(owner, it, state))
+    let added = routes.iter().enumerate();
+    let added = added.filter(|(_, route)| !stored.contains(route));
+    let problems = added.filter_map(|(index, route)| {
+        let mut problem = dns_provider_problem(route, &stored, state)
+            .or_else(|| auth_service_problem(owner, route, state))?;
+        problem.field = format!("Swarmr.Routes[{index}].{}", problem.field);
+        Some(problem)
     });
     require_none(kind, problems.collect())?;
     let new = secrets(routes);
@@ -145,9 +149,9 @@ fn dns_provider_problem(route: &HttpRoute, stored: &[HttpRoute], state: &State) 
     let has_provider = state.cluster()?.spec.routing().acme_dns.is_some();
     let is_known = (stored.iter()).any(|it| it.host() == route.host() && it.uses_dns_challenge());
     (route.uses_dns_challenge() && !has_provider && !is_known).then(|| Problem {
-        field: "Swarmr.Routes.Tls".to_owned(),
+        field: "Tls".to_owned(),
         got: format!("an ACME certificate for {}", route.host),
-        allowed: "it needs the DNS-01 challenge, and the cluster has no DNS provider".to_owned(),
+        allowed: "a wildcard or challenge=dns needs DNS-01, and the cluster has no DNS provider".to_owned(),
         fix: "have an admin run swarmr update --acme-dns PROVIDER --acme-dns-secret SECRET, or set tls to \
               secret:NAME, cluster or off"
             .to_owned(),
@@ -159,7 +163,7 @@ fn auth_service_problem(owner: &str, route: &HttpRoute, state: &State) -> Option
     let service = &route.forward_auth.as_ref()?.service;
     let namespace = state.namespace_of(owner);
     (state.namespace_of(service) != namespace).then(|| Problem {
-        field: "Swarmr.Routes.ForwardAuth".to_owned(),
+        field: "ForwardAuth".to_owned(),
         got: format!("service {service}"),
         allowed: format!("expected a service in namespace {namespace}"),
         fix: "run the authentication service in the route's namespace".to_owned(),
