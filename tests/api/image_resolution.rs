@@ -373,7 +373,7 @@ async fn a_forced_update_ends_a_fallback_but_keeps_a_build_from_a_public_image()
 }
 
 #[tokio::test]
-async fn builds_of_swarmr_are_resolved_without_a_registry() {
+async fn internal_and_pinned_builds_are_resolved_without_a_registry() {
     let cluster = Cluster::start().await;
     let internal = "swarmr.internal/shop/app:1";
     let path = format!("/distribution/{internal}/json");
@@ -381,16 +381,24 @@ async fn builds_of_swarmr_are_resolved_without_a_registry() {
     let message = missing["message"].as_str().unwrap();
     assert!(message.contains("swarmr build"), "{message}");
 
-    // A query to the registry of `DOWN` would add a warning, or fail.
+    // A query to the registry of `DOWN` would fail.
     let pinned = format!("{DOWN}@{}", id(3));
     cluster.add(2, internal, id(1), Source::SwarmrBuild);
-    cluster.add(1, DOWN, id(2), Source::SwarmrBuild);
     cluster.add(2, &pinned, id(3), Source::SwarmrBuild);
-    for (name, image) in [(internal, id(1)), (DOWN, id(2)), (pinned.as_str(), id(3))] {
+    for (name, image) in [(internal, id(1)), (pinned.as_str(), id(3))] {
         assert_eq!(cluster.resolve(name).await, (image, String::new()));
     }
 
     // A worker cannot take over a registry's name by claiming to have built it.
     cluster.add(2, APP, id(4), Source::SwarmrBuild);
     assert_eq!(cluster.resolve(APP).await.0, CURRENT_DIGEST);
+
+    // A manager's build does, but never silently.
+    cluster.add(1, APP, id(2), Source::SwarmrBuild);
+    let (image, warnings) = cluster.resolve(APP).await;
+    assert_eq!(image, id(2));
+    assert!(
+        warnings.contains("and not the image of that name in registry"),
+        "{warnings}"
+    );
 }

@@ -199,6 +199,11 @@ async fn prune(context: &Context, args: &PruneArgs) -> Result<(), Failure> {
         context.say("No image can be removed.");
     }
     if pruned.errors.is_empty() {
+        context.say(if args.dry_run {
+            "Nodes on which swarmr has built would also empty their build caches."
+        } else {
+            "Nodes on which swarmr has built have emptied their build caches."
+        });
         return Ok(());
     }
     let mut text = safe_format!("cannot prune the images of some nodes:");

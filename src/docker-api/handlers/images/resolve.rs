@@ -88,11 +88,6 @@ pub(crate) async fn resolve(
         holders,
     };
     let builds = resolver.builds();
-    if let Ok(Some(build)) = select_holder(&builds, resolver.here)
-        && build.is_built_by_swarmr()
-    {
-        return Ok(resolver.resolve_to_holder(build));
-    }
     let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
     let limit = if builds.iter().any(is_certain) {
         ADVISORY_DEADLINE
