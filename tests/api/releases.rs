@@ -37,7 +37,7 @@ async fn rollback_needs_each_image_on_a_node_or_in_the_registry() {
     let problems = response["Problems"].as_array().unwrap();
     assert_eq!(problems.len(), 1, "{response}");
     let problem = problems[0].as_str().unwrap();
-    let expected = format!("no node has image {built}");
+    let expected = format!("no reachable node has image {built}: start");
     assert!(problem.starts_with(&expected), "{problem}");
 
     let holder = ImageHolder {

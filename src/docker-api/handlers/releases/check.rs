@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use swarmr_control::{admission, compute, status};
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::service::STACK_LABEL;
-use swarmr_spec::{ServiceId, ServiceSpec};
+use swarmr_spec::{ServiceId, ServiceSpec, build};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::release::Release;
 use swarmr_state::{Command, Op, State};
@@ -46,7 +46,9 @@ impl Checker<'_> {
             let name = &released.spec.name;
             for object in &missing {
                 problems.push(format!(
-                    "service {name} needs {object}, which was removed: create it again"
+                    "service {name} needs {object}, which was removed: create it again, with the label \
+                     {STACK_LABEL}={} if it was the stack's own",
+                    self.stack
                 ));
             }
             if missing.is_empty()
@@ -152,10 +154,14 @@ impl Checker<'_> {
         let results = futures::stream::iter(images)
             .map(|image| async move {
                 let error = check_obtainable(self.api, &image).await.err()?;
+                let pull_failure = if build::is_internal(&image) {
+                    String::new()
+                } else {
+                    format!(", and it cannot be pulled ({})", error.body.message.trim())
+                };
                 Some(format!(
-                    "no node has image {image}, and it cannot be pulled ({}): start a node that has it, \
-                     or deploy that release's commit again",
-                    error.body.message.trim()
+                    "no reachable node has image {image}{pull_failure}: start a node that has it, or \
+                     deploy that release's commit again"
                 ))
             })
             .buffered(CONCURRENCY);
