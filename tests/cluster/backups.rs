@@ -259,6 +259,37 @@ fn bad_input_is_explained() {
 }
 
 #[test]
+fn extended_a_restore_interrupts_a_running_backup() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    create_database(node, node, "db");
+    let offsite = Offsite::create(node);
+    run(node, &format!("volume update db --backup {ON_REQUEST}"));
+    let first = wait_for_first_backup(&local, "db");
+
+    // The holes take no space, but restic reads them for minutes.
+    fs::write(row(node, "db"), "damaged").unwrap();
+    let sparse = fs::File::create(row(node, "db").with_file_name("sparse")).unwrap();
+    sparse.set_len(1 << 40).unwrap();
+    run(node, "backup run --detach db");
+    eventually("restic is uploading", WAIT_LIMIT, || {
+        let locks = fs::read_dir(offsite.path("backups/volumes/db/locks"))?;
+        ensure!(locks.count() > 0, "there is no lock");
+        Ok(())
+    })
+    .unwrap();
+
+    let restored = run(node, "volume restore db --from offsite --stop --force");
+    assert_eq!(stated_time(&restored).unwrap(), first);
+    assert_eq!(read_row(node, "db"), "first");
+    eventually("the backup has run again", 2 * WAIT_LIMIT, || {
+        ensure!(backup_times(node, "db").len() == 2, "it has not");
+        Ok(())
+    })
+    .unwrap();
+}
+
+#[test]
 fn extended_retention_keeps_the_newest_backups_and_restic_alone_restores_them() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];

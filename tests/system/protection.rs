@@ -123,7 +123,12 @@ impl Run {
         let output = self.command_within(0, &script, WAIT_LIMIT)?;
         self.record_content_change(workload, &output);
         self.model(workload).forget_batches();
-        if !is_stable || !output.succeeded() {
+        if !output.succeeded() {
+            // A scheduled backup that runs meanwhile is no reason to refuse.
+            let was_refused_for_backup = output.stderr.contains("a backup is reading");
+            return check_failure(&output, is_stable && was_refused_for_backup);
+        }
+        if !is_stable {
             return Ok(());
         }
 

@@ -30,19 +30,32 @@ pub(super) const DATA_DIRECTORY: &str = "_data";
 /// all others.
 const GROUPS_MAX: usize = 2;
 
-/// The runs of the newest assignment that a leader sent to this process, or `None` before the first.
 #[derive(Debug, Default)]
-pub(super) struct Backups(watch::Sender<Option<Vec<AssignedBackup>>>);
+pub(super) struct Backups {
+    /// The runs of the newest assignment that a leader sent to this process, or `None` before the
+    /// first.
+    assigned: watch::Sender<Option<Vec<AssignedBackup>>>,
+    /// For each volume that an attempt is reading, the token that cancels that attempt.
+    uploads: parking_lot::Mutex<BTreeMap<String, CancellationToken>>,
+}
 
 impl Backups {
     pub(super) fn assign(&self, backups: &[AssignedBackup]) {
-        self.0.send_if_modified(|known| {
+        self.assigned.send_if_modified(|known| {
             let is_changed = known.as_deref() != Some(backups);
             if is_changed {
                 *known = Some(backups.to_vec());
             }
             is_changed
         });
+    }
+
+    /// Cancels the attempt that is reading a volume, and returns whether there is one. Its run stays
+    /// assigned, so it starts again.
+    pub(super) fn interrupt(&self, volume: &str) -> bool {
+        let uploads = self.uploads.lock();
+        let upload = uploads.get(volume);
+        upload.inspect(|cancel| cancel.cancel()).is_some()
     }
 }
 
@@ -162,7 +175,7 @@ impl Volumes {
     }
 
     async fn follow_backups(self: &Arc<Self>) {
-        let mut assignments = self.backups.0.subscribe();
+        let mut assignments = self.backups.assigned.subscribe();
         if assignments.wait_for(Option::is_some).await.is_err() {
             return;
         }
@@ -226,7 +239,14 @@ impl Volumes {
         backup: AssignedBackup,
         cancel: CancellationToken,
     ) -> Finished {
+        let volumes = &backup.group.volumes;
+        let tokens = volumes.iter().map(|name| (name.clone(), cancel.clone()));
+        self.backups.uploads.lock().extend(tokens);
         let uploads = self.upload_group(&backup, &cancel).await;
+        self.backups
+            .uploads
+            .lock()
+            .retain(|name, _| !volumes.contains(name));
         self.discard_backup_snapshots().await;
         let result = match uploads {
             Ok(uploads) => maintain(uploads, &backup).await,

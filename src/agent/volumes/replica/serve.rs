@@ -23,7 +23,7 @@ use crate::volumes::{Claim, Purpose, blocking};
 
 /// Interval of the replies that show the holder that a snapshot is still being taken.
 const PREPARING_INTERVAL: Duration = Duration::from_secs(20);
-/// Deadline for a cancelled round to release its snapshot.
+/// Deadline for a cancelled round or backup to release its snapshot.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 
@@ -86,19 +86,20 @@ impl Volumes {
         self.serve_streams(connection, Self::serve_snapshot).await;
     }
 
-    /// Claims a volume for a restore or a removal. A round of replication gives way to it, because
-    /// one may be running at almost any time.
+    /// Claims a volume for a restore or a removal. Rounds of replication and scheduled backups give
+    /// way to it, because one may be running at almost any time.
     pub(in crate::volumes) async fn claim_for_writing(
         &self,
         name: &str,
     ) -> Result<Claim, Conflict> {
         let senders = &self.replicas.senders;
         let deadline = Instant::now() + RELEASE_TIMEOUT;
-        let mut was_sending = false;
+        let mut will_be_released = false;
         loop {
-            was_sending |= senders.is_sending(name);
+            will_be_released |= senders.is_sending(name);
+            will_be_released |= self.backups.interrupt(name);
             match self.claims.claim(name, Purpose::Write) {
-                Err(Conflict::BeingRead(_)) if was_sending && Instant::now() < deadline => {}
+                Err(Conflict::BeingRead(_)) if will_be_released && Instant::now() < deadline => {}
                 claimed => return claimed,
             }
             senders.interrupted.send_replace(name.to_owned());
