@@ -332,6 +332,17 @@ fn a_sync_and_a_move_to_the_replica_send_only_the_difference() {
 }
 
 #[test]
+fn extended_a_sync_fails_if_a_copy_has_no_node() {
+    Pair::run(|pair| {
+        let policy = "every=24h,copies=2,max-pause=20s";
+        pair.create_database(&format!("--volume-replicate rows:{policy}"))?;
+        let output = pair.fails("swarmr volume sync --wait-timeout 60s rows", 1)?;
+        ensure!(output.contains("only 1 of its 2 replicas"), "{output}");
+        Ok(())
+    });
+}
+
+#[test]
 fn extended_an_automatic_failover_waits_until_the_old_task_is_fenced() {
     Pair::run(|pair| {
         let manager = pair.manager();

@@ -421,6 +421,43 @@ fn a_run_stays_due_until_its_own_success() {
 }
 
 #[test]
+fn backups_of_a_released_volume_do_not_count_for_its_successor() {
+    let mut log = Log::protected();
+    let run = log.request_backup();
+    log.report_backup(1, run, success());
+    log.act_on_rows(VolumeAction::Release);
+    assert_eq!(log.backup_status().last_success, Some(SNAPSHOT_AT));
+    log.create(1, isolation::with_volume(named("db"), "rows"));
+    log.placed(1, 1, 1, 3);
+    assert_eq!(log.state.volume_node("rows"), Some(node(3)));
+    assert_eq!(log.backup_status().last_success, None);
+}
+
+#[test]
+fn a_stopped_service_does_not_fail_over_automatically() {
+    for replicas in [0, 1] {
+        let mut log = Log::protected();
+        let mut spec = isolation::with_volume(named("db"), "rows");
+        spec.swarmr.get_or_insert_default().strict_single = true;
+        spec.mode = spec.mode.scaled(replicas).unwrap();
+        log.create(1, spec);
+        log.protect(ProtectionChange::UpdateVolume {
+            name: "rows".to_owned(),
+            replicate: SettingChange::Set("every=1m,auto-failover=1h".parse().unwrap()),
+            backup: SettingChange::Set("to=offsite".parse().unwrap()),
+        });
+        log.observe(1, NodeState::Down);
+        let since = log.state.node(node(1)).unwrap().status.since;
+        log.apply(Op::NodeFenced {
+            node: node(1),
+            since,
+        });
+        let failover = log.state.automatic_failover("rows", since);
+        assert_eq!(failover.is_some(), replicas > 0, "{failover:?}");
+    }
+}
+
+#[test]
 fn new_credentials_need_the_repositories_to_be_prepared_again() {
     let mut log = Log::protected();
     log.request_backup();

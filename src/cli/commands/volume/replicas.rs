@@ -70,16 +70,22 @@ pub(super) async fn sync(context: &Context, args: &SyncArgs) -> Result<(), Failu
         })
     };
     let replication = wait.until(poll).await??;
-    if !replication.problem.is_empty() {
-        context.say(&format!("warning: volume {name}: {}", replication.problem));
-    }
-    for replica in replication.replicas {
+    for replica in &replication.replicas {
         if let Some(time) = replica.snapshot_at {
             context.print(&format!(
                 "replica of {name} on node {} has the snapshot of {time}\n",
                 replica.node
             ))?;
         }
+    }
+    let updated = replication.replicas.iter().filter(|it| !it.retiring);
+    if updated.count() < replication.copies as usize {
+        let problem = &replication.problem;
+        let message = format!("volume {name} has too few replicas: {problem}");
+        return Err(Failure::error(message).next(hint));
+    }
+    if !replication.problem.is_empty() {
+        context.say(&format!("warning: volume {name}: {}", replication.problem));
     }
     Ok(())
 }

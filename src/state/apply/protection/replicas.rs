@@ -150,9 +150,15 @@ impl State {
         let node = after.map(|it| it.node);
         let has_same_data =
             after.is_some_and(|it| matches!(it.cause, BindCause::Move | BindCause::Failover));
+        // After a release, the next task creates a new volume, which the earlier backups do not protect.
+        let is_new = after.is_some_and(|it| it.cause == BindCause::Task);
         self.edit_protection(name, |record| {
             record.epoch = index;
             record.replicas.retain(|holder, _| Some(*holder) != node);
+            if is_new && record.backup.last_success.take().is_some() {
+                record.backup.since = record.backup.since.and(Some(at));
+                record.backup.last_verified = None;
+            }
         });
         if !has_same_data {
             self.supersede_replicas(index, at, name);

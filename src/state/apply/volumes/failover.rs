@@ -188,7 +188,8 @@ impl State {
             let live = live.filter(|task| task.node == Some(from) && !task.has_ended());
             services.extend(live.filter_map(|task| Some(&**self.spec_of(task)?)));
         }
-        if services.is_empty() {
+        // A stopped service loses nothing by waiting for its node.
+        if services.iter().all(|spec| spec.replicas() == Some(0)) {
             return None;
         }
         if let Some(spec) = services.iter().find(|spec| !spec.is_strict_single()) {
