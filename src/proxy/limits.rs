@@ -6,8 +6,9 @@ use rustix::process::{Resource, getrlimit};
 
 /// The size of a request's line and headers. Beyond it the answer is 431.
 pub const MAX_HEADER_BYTES: usize = 64 * 1024;
-/// The number of a request's headers. Beyond it the answer is 431.
-pub const MAX_HEADERS: usize = 1000;
+/// The number of a request's headers. Beyond it the answer is 431. hyper reserves room for all of
+/// them in each request, and above 100 that costs a tenth of the proxy's throughput.
+pub const MAX_HEADERS: usize = 100;
 /// The size of a header of the PROXY protocol. Beyond it the connection is closed.
 pub const MAX_PROXY_HEADER_BYTES: usize = 4096;
 /// For a TLS handshake with a client or a backend.

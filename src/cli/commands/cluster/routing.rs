@@ -120,7 +120,7 @@ impl RoutingFlags {
     }
 }
 
-/// Replaces a list if its option was given. An empty value stands for no entries.
+/// Replaces a list if its option was given. An empty value clears the list.
 fn replace_list(list: &mut Vec<String>, given: &[String]) {
     if !given.is_empty() {
         *list = given.iter().filter(|it| !it.is_empty()).cloned().collect();
