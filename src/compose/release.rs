@@ -11,7 +11,7 @@ use crate::node::{Merging, Node, Value, is_foreign_extension};
 use crate::variables::name_of;
 use crate::{Outcome, finish, yaml};
 
-/// The variable that stands for the inline `content` of a secret in the files of a release. It is
+/// The variable that replaces the inline `content` of a secret in the files of a release. It is
 /// required, so that such a file cannot be deployed by mistake.
 pub const REDACTED_VARIABLE: &str = "SWARMR_REDACTED_SECRET";
 
@@ -58,7 +58,7 @@ pub fn release_source(request: &Request, files: &Files) -> Outcome<ReleaseSource
     })
 }
 
-/// Returns the text of a file. One with inline secrets is written anew from its `documents`, which loses
+/// Returns the text of a file. One with inline secrets is regenerated from its `documents`, which loses
 /// its comments. Returns `None` if the file cannot be reproduced.
 fn without_secrets(bytes: &[u8], documents: &mut [Node]) -> Option<String> {
     let mut has_secrets = false;

@@ -103,7 +103,7 @@ pub struct RateLimit {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ForwardAuth {
-    /// The authentication service. Without backends, it admits nobody.
+    /// The authentication service. Without backends, every request is refused.
     pub target: Target,
     /// With its query.
     pub path: String,

@@ -16,7 +16,7 @@ use crate::server::source_of;
 const LONGEST_PERIOD: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) struct Rate {
-    /// Stands for the route and its limit.
+    /// Identifies the route and its limit.
     id: u64,
     /// The time that one request uses up.
     interval: Duration,

@@ -19,7 +19,7 @@ pub struct ReleaseSource {
     /// The directory on the client against which relative paths were resolved.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// The directory that `~` stood for.
+    /// The directory that `~` expanded to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
     /// The enabled profiles.

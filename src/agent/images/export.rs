@@ -54,7 +54,7 @@ pub(super) struct ExportRequest {
     pub(super) image: Digest,
     /// Selects one build of a multi-platform image.
     pub(super) platform: ImagePlatform,
-    /// `None` stands for all layers.
+    /// `None` means all layers.
     pub(super) only_layers: Option<Vec<Digest>>,
 }
 

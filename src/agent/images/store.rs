@@ -27,7 +27,7 @@ use super::archive::layers_of;
 use super::hashing_writer::digest_of;
 use super::manifest::{MANIFESTS_MAX, Manifest, TEXT_BYTES_MAX};
 
-/// The `type` of a [`TarSplitEntry`] that stands for a file's content.
+/// The `type` of a [`TarSplitEntry`] that refers to a file's content.
 const FILE_CONTENT: u8 = 1;
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -37,7 +37,7 @@ pub enum ImageRequest {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         platform: Option<ImagePlatform>,
         /// The only layers that the caller needs, which can spare the node a full export. `None`
-        /// stands for all layers.
+        /// means all layers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         only_layers: Option<Vec<Digest>>,
     },

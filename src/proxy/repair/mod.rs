@@ -97,7 +97,7 @@ impl Repair {
         passed
     }
 
-    /// Output comes in pieces, because a few bytes of HTTP/2 can stand for a long target.
+    /// Output comes in pieces, because a few bytes of HTTP/2 can expand to a long target.
     pub(crate) fn next_output(&mut self) -> Option<Bytes> {
         while self.replacement.is_empty() {
             if self.held.is_empty() {

@@ -23,7 +23,7 @@ use crate::limits::{
 use crate::repair::Repair;
 use crate::request::{Exchange, handle};
 
-/// `is_balancer` tells whether the peer may use the PROXY protocol.
+/// `is_balancer` is whether the peer may use the PROXY protocol.
 pub(super) async fn serve_plain(mut socket: TcpStream, client: Arc<Client>, is_balancer: bool) {
     let mut first = Vec::new();
     if is_balancer {

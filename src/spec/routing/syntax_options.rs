@@ -16,7 +16,7 @@ const OPTIONS: &str = "weight=N, exact, sticky, strip-prefix, basic-auth=SECRET,
                        rate-limit=N/PERIOD, rate-burst=N, forward-auth=SERVICE:PORT[/PATH], \
                        forward-auth-header=NAME, backend-tls=ca:SECRET, backend-tls=insecure or backend-name=NAME";
 
-/// The units that stand for one of themselves in a rate, as in `10/s`.
+/// The periods that a rate can name by their unit alone, as in `10/s`.
 const PERIODS: [(&str, Nanos); 3] = [
     ("s", Nanos::from_secs(1)),
     ("m", Nanos::from_secs(60)),

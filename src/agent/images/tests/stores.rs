@@ -13,7 +13,7 @@ use swarmr_runtime::images::ImageStore;
 use super::*;
 use crate::images::store::layer_records;
 
-/// The bytes at each end of a layer that stand for the headers and padding of its archive.
+/// The bytes at each end of a layer that represent the headers and padding of its archive.
 const RAW_BYTES: usize = 512;
 
 fn base() -> Bytes {

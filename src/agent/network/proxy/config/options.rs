@@ -68,7 +68,7 @@ pub(super) fn options(route: &HttpRoute, auth: Option<Target>, secrets: &Secrets
                 burst: it.burst(),
             }),
             forward_auth: route.forward_auth.as_ref().map(|it| ForwardAuth {
-                // A target without backends admits nobody.
+                // A target without backends refuses every request.
                 target: auth.unwrap_or_default(),
                 path: it.path().to_owned(),
                 headers: it.headers.clone(),
