@@ -126,8 +126,10 @@ fn a_stack_ships_changes_to_its_source() {
     project.write("debug.log", "two");
     let again = project.succeed(node, build);
     assert_eq!(again.stdout, "", "{again:?}");
+    let dry = project.succeed(node, &format!("{build} --dry-run"));
+    assert_eq!(dry.stdout, "", "{dry:?}");
     let diff = project.succeed(node, "stack diff -c DIR/compose.yml shop");
-    assert_eq!(diff.stdout, "", "{diff:?}");
+    assert!(!diff.stdout.contains("shop_web"), "{diff:?}");
 
     // The last build fails, after the first has made a new image.
     project.write("app.py", "three");

@@ -60,6 +60,7 @@ def build(name: str, service: Json, defined: Json) -> Json:
         service.setdefault("platform", platform)
     return {
         "Name": image if ":" in image else f"{image}:latest",
+        "Namespace": STACK,
         "Context": context,
         "Dockerfile": dockerfile,
         "BuildArgs": {name: value for name, value in keys.pop("args", {}).items() if value is not None},

@@ -84,13 +84,23 @@ impl BuildJob {
         Ok(())
     }
 
+    /// Makes the build belong to the namespace of the object with this full name, even if no namespace
+    /// is selected. The daemon takes a prefix that is not a namespace for `default`.
+    pub(crate) fn set_owner(&mut self, name: &str) {
+        if let Some((prefix, _)) = name.split_once('_') {
+            prefix.clone_into(&mut self.request.namespace);
+        }
+    }
+
     /// Runs the build in the selected namespace. A quiet one prints its output only if it fails.
     pub(crate) async fn run(
         mut self,
         context: &Context,
         is_quiet: bool,
     ) -> Result<PinnedImage, Failure> {
-        self.request.namespace = context.scope.name().unwrap_or_default().to_owned();
+        if let Some(namespace) = context.scope.name() {
+            namespace.clone_into(&mut self.request.namespace);
+        }
         let mut log = BuildLog::new(context, is_quiet);
         let contents = self.archive.as_ref().map_or_else(String::new, |archive| {
             let noun = if archive.files == 1 { "file" } else { "files" };

@@ -68,10 +68,15 @@ impl BuildFlags {
             if !jobs.is_empty() {
                 context.say("a dry run does not build, so it cannot show whether images change");
             }
+            // The real deployment would not resolve the names of these images either.
+            for build in &mut stack.builds {
+                build.is_named = false;
+            }
             return Ok(());
         }
         let mut images = BTreeMap::new();
-        for (build, job) in jobs {
+        for (build, mut job) in jobs {
+            job.set_owner(&format!("{}_{}", stack.name, build.service));
             let built = job.run(context, settings.is_quiet).await;
             let built = built.map_err(|failure| {
                 let mut failure = about(failure, build);

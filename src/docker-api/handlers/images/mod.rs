@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
 use hyper::StatusCode;
-use hyper::header::HeaderName;
+use hyper::header::{HeaderMap, HeaderName};
 use swarmr_control::daemon::NodeRequestError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
@@ -78,6 +78,16 @@ pub(crate) async fn list(api: &Api) -> HandlerResult {
     }
     let images = rows.0.into_values().collect();
     reply::ok(&ImageList { images, errors })
+}
+
+/// Checks that a node has an image, or that its registry does.
+pub(crate) async fn check_obtainable(api: &Api, reference: &str) -> Result<(), ApiError> {
+    if !api.control.image_holders(reference).await.is_empty() {
+        return Ok(());
+    }
+    let repository = registry::Repository::new(api, &HeaderMap::new(), reference);
+    let description = repository.inspect(reference, registry::DEADLINE).await;
+    description.map(drop)
 }
 
 /// Has each node remove the images that the cluster has brought there and no longer needs.

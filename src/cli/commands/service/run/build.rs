@@ -85,11 +85,12 @@ impl SourceBuild {
 
     /// Builds the image, and pins `spec` to it.
     pub(super) async fn run(
-        self,
+        mut self,
         context: &Context,
         spec: &mut ServiceSpec,
         is_quiet: bool,
     ) -> Result<(), Failure> {
+        self.job.set_owner(&spec.name);
         let built = self.job.run(context, is_quiet).await;
         let built = built.map_err(|failure| failure.about("cannot build the image"))?;
         pin_built(spec, &self.image, &built);
