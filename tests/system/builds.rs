@@ -134,7 +134,13 @@ impl Run {
             };
         }
         let releases = history(&self.cluster)?;
-        let restored = version_of(releases.first().context("no release")?)?;
+        // A rollback records no release if the services had already rolled back by themselves.
+        let restored = releases.iter().find(|it| match it.status {
+            ReleaseStatus::Succeeded => true,
+            ReleaseStatus::Deploying => it.rollback_to.is_some(),
+            ReleaseStatus::Failed | ReleaseStatus::Superseded => false,
+        });
+        let restored = version_of(restored.context("no release has succeeded")?)?;
         if let Some(previous) = previous.filter(|it| *it != restored) {
             return Err(Violation::FalseHistory)
                 .context(format!("it returned to version {restored}, not {previous}"));
