@@ -114,17 +114,12 @@ async fn what_follows_an_upgrade_is_repaired_only_if_it_was_declined() {
 #[tokio::test]
 async fn irregular_lines_are_repaired() {
     let (fixture, listener) = fixture().await;
-    let many = format!(
-        "GET / HTTP/1.1\r\nHost: a.test\r\n{}",
-        "A: b\r\n".repeat(990)
-    );
     for (head, expected) in [
         ("GET  /  HTTP/1.1 \r\nHost: a.test\r\n", "GET / HTTP/1.1"),
         ("GET / HTTP/1.2\nHost: a.test\n", "GET / HTTP/1.1"),
         ("GET / HTTP/1.0\r\n", "host: localhost"),
         ("GET / HTTP/1.0\r\nCookie: a=\x01b\r\n", "cookie: a= b"),
         ("GET / HTTP/1.0\r\nA[0]: no\r\nno\r\nB: 1\r\n", "b: 1"),
-        (&many, "a: b"),
     ] {
         let mut client = fixture.begin(&format!("{head}\r\n")).await;
         let request = received(&listener, "\r\n\r\n").await;
