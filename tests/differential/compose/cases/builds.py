@@ -28,7 +28,7 @@ FORMS = lines("""
     build: {platforms: [linux/arm64]}
     build: . ;; platform: linux/arm64
     build: {cache_from: [a], cache_to: [b], tags: [c], ssh: [default], network: host, extra_hosts: ["a:10.0.0.1"]}
-    build: {additional_contexts: {a: src}, entitlements: [network.host], privileged: true, isolation: default}
+    build: {additional_contexts: {assets: src}, entitlements: [network.host], privileged: true, isolation: default}
     build: {shm_size: 1m, ulimits: {nofile: 10}, provenance: true, sbom: true}
 """)
 
