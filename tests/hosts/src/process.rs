@@ -75,10 +75,14 @@ impl Process {
         self.parent == pid
     }
 
-    /// Returns whether the process still exists and is not a zombie.
+    /// Returns whether the process still has a thread. The main thread of a killed process is a zombie
+    /// at once, but its files and locks stay open until the others have left their system calls.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        stat(self.pid).is_some_and(|(state, _)| state != 'Z')
+        let has_other_threads = || {
+            fs::read_dir(format!("/proc/{}/task", self.pid)).is_ok_and(|tasks| tasks.count() > 1)
+        };
+        stat(self.pid).is_some_and(|(state, _)| state != 'Z' || has_other_threads())
     }
 }
 
