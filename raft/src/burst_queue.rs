@@ -1,6 +1,6 @@
 //! A bounded queue whose receiver is woken once per burst of items instead of for the first one.
 //!
-//! The consensus thread has a higher priority than the threads that propose. If each proposal woke
+//! Consensus has a higher priority than the threads that propose. If each proposal woke
 //! it, it would preempt them and start a batch of one, while more requests wait in their sockets.
 
 use std::time::Duration;

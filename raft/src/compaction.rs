@@ -57,7 +57,7 @@ impl CompactionRequests {
     }
 }
 
-/// The compaction task. Runs on the consensus thread until the member stops.
+/// The compaction task. Runs until the member stops.
 pub(crate) struct Compactor {
     pub(crate) config: Config<DiskPath>,
     pub(crate) consensus: Consensus,

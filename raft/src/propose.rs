@@ -43,7 +43,7 @@ const UNIT_BYTES: usize = 1024;
 /// because a follower receives only one request with entries at a time anyway. It avoids small
 /// batches, each of which costs a flush and several thread wake-ups. If disks or links are slower
 /// than this, batches overlap.
-const MAX_BATCH_DELAY: Duration = Duration::from_millis(5);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(15);
 
 /// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -190,7 +190,7 @@ fn take_batch(waiting: &mut Vec<Proposal>) -> Vec<Proposal> {
 impl BatchContext {
     /// Submits a batch. Returns `None` if it was not submitted, because this leader has no quorum.
     async fn submit(&self, batch: &[Proposal]) -> Result<Option<Results>, Fatal<TypeConfig>> {
-        if quorum_contact::is_lost(&self.consensus, &self.timing.current()) {
+        if !quorum_contact::wake_for_write(&self.consensus, &self.timing).await {
             return Ok(None);
         }
         let data: Vec<Data> = batch.iter().map(|p| Data(p.data.clone())).collect();

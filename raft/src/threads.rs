@@ -1,5 +1,5 @@
-//! A member's threads. Each component has its own, at a raised priority, so that other work in the
-//! process cannot delay heartbeats.
+//! A member's threads. The log and the state machine each have their own, at a raised priority, so
+//! that they block neither consensus nor each other.
 //!
 //! In a simulation, this module runs the same code as tasks on a single thread instead.
 
@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 
 #[cfg(test)]
 use crate::sim::steps;
+use crate::tasks;
 
 /// Nice value of the consensus, log and machine threads: above ordinary work, below real time.
 const NICE: i32 = -10;
@@ -95,7 +96,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
     if steps::is_simulating() {
         return steps::blocking(work).await;
     }
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)
+    let outcome = tasks::helpers().spawn_blocking(work);
+    outcome.await.map_err(io::Error::other)
 }

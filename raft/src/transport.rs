@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::runtime::Handle;
 
 use crate::member::Member;
 
@@ -43,4 +44,11 @@ pub trait Transport: Send + Sync + 'static {
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>>;
+
+    /// Returns the runtime that drives this transport's connections. Consensus then runs on it too,
+    /// which saves two thread wake-ups for every message. Nothing may block its threads. With
+    /// `None`, consensus has a thread of its own.
+    fn runtime(&self) -> Option<Handle> {
+        None
+    }
 }

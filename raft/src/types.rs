@@ -28,7 +28,7 @@ pub(crate) type Tokio = openraft::impls::TokioRuntime;
 
 /// The runtime that provides openraft's tasks, clock and random election timeouts.
 #[cfg(not(test))]
-type Runtime = Tokio;
+type Runtime = crate::tasks::Runtime;
 #[cfg(test)]
 type Runtime = crate::sim::runtime::Runtime;
 

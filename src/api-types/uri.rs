@@ -11,6 +11,9 @@ pub fn segments(path: &str) -> Vec<String> {
 /// Decodes percent-encoding. In a query, `+` is a space. Invalid escapes are left unchanged.
 pub fn decode(text: &str, in_query: bool) -> String {
     let bytes = text.as_bytes();
+    if !bytes.iter().any(|byte| matches!(byte, b'%' | b'+')) {
+        return text.to_owned();
+    }
     let mut decoded = Vec::with_capacity(bytes.len());
     let mut index = 0;
     while let Some(&byte) = bytes.get(index) {

@@ -18,9 +18,12 @@ use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
+use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, UpgradeStep};
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::network::Subnet;
-use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestamp, UnlockKey};
+use swarmr_spec::{
+    Availability, ClusterSpec, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey,
+};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
 use swarmr_state::objects::protection::FailoverPlan;
@@ -35,6 +38,18 @@ use crate::node_metrics::NodeMetrics;
 pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns this node's cluster membership, without any I/O.
     fn standing(&self) -> LocalNodeState;
+
+    /// Returns this node's ID and role, if it is a member of a cluster. Every request needs them,
+    /// and [`Self::standing`] copies much more.
+    fn member(&self) -> Option<(NodeId, Role)> {
+        match self.standing() {
+            LocalNodeState::Member { node, role, .. } => Some((node, role)),
+            LocalNodeState::Inactive
+            | LocalNodeState::Pending
+            | LocalNodeState::Locked
+            | LocalNodeState::Twin { .. } => None,
+        }
+    }
 
     /// Returns the address on which this node listens for other nodes and remote clients; `None`
     /// outside a cluster.
@@ -139,6 +154,9 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// seconds.
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String>;
 
+    /// Resumes the task of a container on this node, if it is paused because it is idle.
+    async fn wake_for_command(&self, _container: &str) {}
+
     /// Returns this node's current assignment, which is a worker's only source of information about
     /// the cluster's networks.
     fn assignment(&self) -> Option<Arc<Assignment>> {
@@ -215,6 +233,29 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         _number: u32,
     ) -> Result<Bytes, NodeRequestError> {
         Err(NodeRequestError::new("this daemon retains no logs"))
+    }
+
+    /// Performs a step of a node's upgrade. An artifact that the node lacks is sent from this one.
+    async fn upgrade_node(
+        &self,
+        _node: &Node,
+        _step: UpgradeStep,
+    ) -> Result<UpgradeReport, NodeRequestError> {
+        Err(NodeRequestError::new(
+            "this daemon does not support upgrades",
+        ))
+    }
+
+    /// Stores a part of an artifact on this node.
+    async fn store_artifact(&self, _chunk: ArtifactChunk) -> Result<(), NodeRequestError> {
+        Err(NodeRequestError::new(
+            "this daemon does not support upgrades",
+        ))
+    }
+
+    /// Returns whether this daemon has started completely.
+    fn health(&self) -> DaemonHealth {
+        DaemonHealth::default()
     }
 
     /// Lists the named volumes of a node's engine, with their sizes.

@@ -12,6 +12,7 @@ use swarmr_protocol::RAFT;
 use swarmr_raft::{CallKind, Member, Raft, Transport, TransportError};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::context::TokioContext;
 
 /// Maximum size of a request: a batch of entries or a snapshot chunk.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
@@ -20,13 +21,12 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Maximum concurrent calls per peer: a few of each kind.
 const CONCURRENT: usize = 64;
 
-/// Sends Raft's calls over pooled connections. Each call has its own QUIC stream, so an urgent one
-/// does not queue behind a large one.
+/// Sends Raft's calls over pooled connections. Concurrent calls have separate QUIC streams, so an
+/// urgent one does not queue behind a large one. Appends and heartbeats reuse their streams.
 #[derive(Debug, Clone)]
 pub(crate) struct QuicTransport {
     pool: Pool,
-    /// The tokio runtime that drives the connections. A call made on it costs one packet and one
-    /// thread wake-up, whereas a call from Raft's own thread costs several.
+    /// The tokio runtime that drives the connections, and consensus with them.
     runtime: Handle,
     /// See [`ManagerConfig::introduced`](super::ManagerConfig).
     introduced: watch::Receiver<bool>,
@@ -47,7 +47,7 @@ impl Transport for QuicTransport {
     fn call(
         &self,
         to: &Member,
-        _kind: CallKind,
+        kind: CallKind,
         request: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
@@ -58,22 +58,26 @@ impl Transport for QuicTransport {
         let pool = self.pool.clone();
         let to = to.clone();
         pool.set_address(&to.label, to.addr.as_str());
-        // If the caller is cancelled, the call runs until its deadline.
-        let response = self.runtime.spawn(async move {
-            let response = pool.call(&to.label, RAFT, request, deadline, RESPONSE_BYTES_MAX);
-            response.await.map_err(|error| match error {
+        let response = async move {
+            let node = &to.label;
+            let response = if matches!(kind, CallKind::Append | CallKind::Heartbeat) {
+                pool.call_on_lasting_stream(node, RAFT, request, deadline, RESPONSE_BYTES_MAX)
+                    .await
+            } else {
+                pool.call(node, RAFT, request, deadline, RESPONSE_BYTES_MAX)
+                    .await
+            };
+            response.map_err(|error| match error {
                 CallError::Timeout { .. } => TransportError::TimedOut,
                 other => TransportError::Unreachable(in_words(&other)),
             })
-        });
-        let shutting_down = |_| {
-            Err(TransportError::Unreachable(
-                "this node is shutting down".to_owned(),
-            ))
         };
-        response
-            .map(move |response| response.unwrap_or_else(shutting_down))
-            .boxed()
+        // A connection that this call dials must belong to that runtime, whoever calls.
+        TokioContext::new(response, self.runtime.clone()).boxed()
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        Some(self.runtime.clone())
     }
 }
 
@@ -87,6 +91,10 @@ pub(crate) async fn serve(connection: Connection, mut raft: watch::Receiver<Opti
     tokio::select! {
         () = serve_raft_calls(connection.clone(), raft) => {}
         _ = stopped.wait_for(Option::is_none) => connection.close("Raft has stopped on this node"),
+    }
+    // The peer may have been a quiet leader.
+    if let Some(raft) = stopped.borrow().as_ref() {
+        raft.wake();
     }
 }
 

@@ -24,13 +24,14 @@ impl Digest {
 
     /// Returns the 64 hex digits without the prefix.
     pub fn hex(&self) -> String {
-        let mut text = String::with_capacity(64);
+        let mut text = vec![0; 64];
         // Formatting with `fmt` would take longer than computing the hash. Speed matters because
         // every client write extends the audit log's hash chain.
-        for digit in self.0.iter().flat_map(|byte| [byte >> 4, byte & 0xf]) {
-            text.push(char::from(DIGITS[usize::from(digit)]));
+        for (digits, byte) in text.chunks_exact_mut(2).zip(self.0) {
+            digits[0] = DIGITS[usize::from(byte >> 4)];
+            digits[1] = DIGITS[usize::from(byte & 0xf)];
         }
-        text
+        String::from_utf8(text).expect("hex digits are ASCII")
     }
 }
 

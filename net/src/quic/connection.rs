@@ -16,6 +16,7 @@ use super::framed::FramedStream;
 use super::handshake_limit::Permit;
 use super::refusal::{Refusal, RefusalCode, printable};
 use super::router::Access;
+use super::rpc::IdleStreams;
 use crate::identity::PeerIdentity;
 
 /// The remote side of a connection.
@@ -43,6 +44,7 @@ pub(crate) struct Inner {
     peer: Arc<Peer>,
     alpn: &'static str,
     access: Access,
+    idle_streams: IdleStreams,
     _registration: Registration,
     _permit: Option<Permit>,
 }
@@ -106,6 +108,7 @@ impl Connection {
                 peer: Arc::new(peer),
                 alpn,
                 access,
+                idle_streams: IdleStreams::default(),
                 _registration: registration,
                 _permit: permit,
             }
@@ -140,6 +143,10 @@ impl Connection {
     /// Accepts the next stream from the peer. Cancel-safe.
     pub async fn accept_bi(&self) -> Result<(SendStream, RecvStream), ConnectionLost> {
         Ok(self.inner.quic.accept_bi().await?)
+    }
+
+    pub(super) fn idle_streams(&self) -> &IdleStreams {
+        &self.inner.idle_streams
     }
 
     pub async fn open_uni(&self) -> Result<SendStream, ConnectionLost> {

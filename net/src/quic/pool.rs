@@ -18,7 +18,7 @@ use super::address::Address;
 use super::connection::Connection;
 use super::dial::{DialError, DialParams, dial};
 use super::endpoint::Endpoint;
-use super::rpc::{self, CallError};
+use super::rpc::{self, CallError, Stream};
 use super::verify::Expect;
 
 /// Dial settings of a pool.
@@ -162,6 +162,36 @@ impl Pool {
         deadline: Duration,
         max_response: usize,
     ) -> Result<Bytes, CallError> {
+        let stream = Stream::Finished;
+        self.call_with(node_id, alpn, request, stream, deadline, max_response)
+            .await
+    }
+
+    /// Like [`Self::call`], on a stream that is kept open for later calls, which makes frequent
+    /// ones cheaper. The request may be carried out twice. The server must allow more than four
+    /// concurrent calls.
+    pub async fn call_on_lasting_stream(
+        &self,
+        node_id: &str,
+        alpn: &'static str,
+        request: Bytes,
+        deadline: Duration,
+        max_response: usize,
+    ) -> Result<Bytes, CallError> {
+        let stream = Stream::KeptOpen;
+        self.call_with(node_id, alpn, request, stream, deadline, max_response)
+            .await
+    }
+
+    async fn call_with(
+        &self,
+        node_id: &str,
+        alpn: &'static str,
+        request: Bytes,
+        stream: Stream,
+        deadline: Duration,
+        max_response: usize,
+    ) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
         let mut tries = 0;
         loop {
@@ -170,9 +200,10 @@ impl Pool {
                 .await
                 .map_err(CallError::NoConnection)?;
             tries += 1;
-            match rpc::call(
+            match rpc::call_with(
                 &connection,
                 request.clone(),
+                stream,
                 time_until(until),
                 max_response,
             )

@@ -1,4 +1,5 @@
-//! Remote calls: one framed request and one framed response on a dedicated stream.
+//! Remote calls: one framed request and one framed response. A stream carries one call at a time,
+//! so no call waits for another. A client that leaves the stream open may use it for its next call.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -6,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -20,6 +22,10 @@ use super::frame::{self, TooLarge};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_READ_BYTES: usize = 64 << 10;
+
+/// Maximum number of open streams that a connection keeps between calls. Each counts against the
+/// server's limit of concurrent calls.
+const MAX_IDLE_STREAMS: usize = 4;
 
 /// Stream error codes, which are part of the protocol.
 const TOO_LARGE: VarInt = VarInt::from_u32(1);
@@ -49,6 +55,36 @@ pub enum CallError {
     NoConnection(#[source] DialError),
 }
 
+/// What becomes of a stream after a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stream {
+    Finished,
+    KeptOpen,
+}
+
+/// The streams of a connection that wait for another call.
+#[derive(Debug, Default)]
+pub(super) struct IdleStreams(Mutex<Vec<(SendStream, RecvStream)>>);
+
+/// A request or a response.
+struct Message {
+    bytes: Bytes,
+    stream: Stream,
+}
+
+impl IdleStreams {
+    fn take(&self) -> Option<(SendStream, RecvStream)> {
+        self.0.lock().pop()
+    }
+
+    fn keep(&self, send: SendStream, receive: RecvStream) {
+        let mut idle = self.0.lock();
+        if idle.len() < MAX_IDLE_STREAMS {
+            idle.push((send, receive));
+        }
+    }
+}
+
 impl CallError {
     /// Returns whether the request was certainly not executed.
     pub fn was_not_carried_out(&self) -> bool {
@@ -67,7 +103,37 @@ pub async fn call(
     deadline: Duration,
     max_response: usize,
 ) -> Result<Bytes, CallError> {
-    timeout(deadline, send_request(connection, request, max_response))
+    let stream = Stream::Finished;
+    call_with(connection, request, stream, deadline, max_response).await
+}
+
+/// Like [`call`]. With [`Stream::KeptOpen`], the request may be carried out twice.
+pub(super) async fn call_with(
+    connection: &Connection,
+    request: Bytes,
+    stream: Stream,
+    deadline: Duration,
+    max_response: usize,
+) -> Result<Bytes, CallError> {
+    let response = async {
+        if stream == Stream::KeptOpen
+            && let Some((send, receive)) = connection.idle_streams().take()
+        {
+            let bytes = request.clone();
+            let request = Message { bytes, stream };
+            match send_request(connection, send, receive, request, max_response).await {
+                // A server of an older release ends a stream after one call, and its notice may
+                // have been late.
+                Err(CallError::GivenUp) => {}
+                outcome => return outcome,
+            }
+        }
+        let (send, receive) = connection.open_bi().await.map_err(CallError::NotSent)?;
+        let bytes = request;
+        let request = Message { bytes, stream };
+        send_request(connection, send, receive, request, max_response).await
+    };
+    timeout(deadline, response)
         .await
         .unwrap_or(Err(CallError::Timeout { within: deadline }))
 }
@@ -104,7 +170,8 @@ where
         let handler = Arc::clone(&handler);
         let peer = Arc::clone(connection.peer());
         running.spawn(async move {
-            handle_call(send, receive, max_request, |request| handler(peer, request)).await;
+            let handler = move |request| handler(Arc::clone(&peer), request);
+            handle_calls(send, receive, max_request, handler).await;
             drop(permit);
         });
     }
@@ -112,11 +179,13 @@ where
 
 async fn send_request(
     connection: &Connection,
-    request: Bytes,
+    mut send: SendStream,
+    mut receive: RecvStream,
+    request: Message,
     max_response: usize,
 ) -> Result<Bytes, CallError> {
-    let got = request.len();
-    let (mut send, mut receive) = connection.open_bi().await.map_err(CallError::NotSent)?;
+    let got = request.bytes.len();
+    let may_keep = request.stream == Stream::KeptOpen;
     let lost = || connection.lost().unwrap_or(ConnectionLost::Here);
     match write(&mut send, request).await {
         Ok(()) => {}
@@ -126,7 +195,7 @@ async fn send_request(
         Err(TransferError::TooLarge { .. }) => return Err(CallError::RequestTooLarge { got }),
         Err(_) => return Err(CallError::Lost(lost())),
     }
-    read(&mut receive, max_response)
+    let response = read(&mut receive, BytesMut::new(), max_response)
         .await
         .map_err(|error| match error {
             TransferError::TooLarge { got } => CallError::AnswerTooLarge {
@@ -138,25 +207,43 @@ async fn send_request(
             TransferError::Reset(_) | TransferError::Stopped | TransferError::Truncated => {
                 CallError::GivenUp
             }
-        })
+        })?;
+    if may_keep && response.stream == Stream::KeptOpen {
+        connection.idle_streams().keep(send, receive);
+    }
+    Ok(response.bytes)
 }
 
-async fn handle_call<F>(
+/// Answers the calls on one stream, until the client finishes it.
+async fn handle_calls<F>(
     mut send: SendStream,
     mut receive: RecvStream,
     max_request: usize,
-    handler: impl FnOnce(Bytes) -> F,
+    handler: impl Fn(Bytes) -> F,
 ) where
     F: Future<Output = Bytes>,
 {
-    let request = match timeout(TRANSFER_TIMEOUT, read(&mut receive, max_request)).await {
-        Ok(Ok(request)) => request,
-        Ok(Err(TransferError::TooLarge { .. })) => return refuse(send, receive, TOO_LARGE),
-        Ok(Err(_)) | Err(_) => return refuse(send, receive, UNREADABLE),
-    };
-    let response = handler(request).await;
-    // A failure means that the client has gone, so there is no one to report it to.
-    let _ = timeout(TRANSFER_TIMEOUT, write(&mut send, response)).await;
+    let mut start = BytesMut::new();
+    loop {
+        let request = timeout(TRANSFER_TIMEOUT, read(&mut receive, start, max_request)).await;
+        let Message { bytes, stream } = match request {
+            Ok(Ok(request)) => request,
+            Ok(Err(TransferError::TooLarge { .. })) => return refuse(send, receive, TOO_LARGE),
+            Ok(Err(_)) | Err(_) => return refuse(send, receive, UNREADABLE),
+        };
+        let bytes = handler(bytes).await;
+        let response = Message { bytes, stream };
+        // A failure means that the client has gone, so there is no one to report it to.
+        let written = timeout(TRANSFER_TIMEOUT, write(&mut send, response)).await;
+        if stream == Stream::Finished || !matches!(written, Ok(Ok(()))) {
+            return;
+        }
+        // The wait for the next call has no deadline. It ends with the connection.
+        start = match receive.read_chunk(MAX_READ_BYTES, true).await {
+            Ok(Some(chunk)) => BytesMut::from(&chunk.bytes[..]),
+            Ok(None) | Err(_) => return,
+        };
+    }
 }
 
 /// Aborts both halves of a stream. That fails only if the peer has already closed them.
@@ -178,31 +265,42 @@ enum TransferError {
     Lost,
 }
 
-async fn write(stream: &mut SendStream, message: Bytes) -> Result<(), TransferError> {
-    let got = message.len();
+async fn write(stream: &mut SendStream, message: Message) -> Result<(), TransferError> {
+    let got = message.bytes.len();
     let header = frame::header(got).ok_or(TransferError::TooLarge { got })?;
     stream
-        .write_all_chunks(&mut [header, message])
+        .write_all_chunks(&mut [header, message.bytes])
         .await
         .map_err(|error| match error {
             WriteError::Stopped(_) => TransferError::Stopped,
             _ => TransferError::Lost,
         })?;
-    // This fails only if the peer has stopped the stream meanwhile.
-    let _ = stream.finish();
+    if message.stream == Stream::Finished {
+        // This fails only if the peer has stopped the stream meanwhile.
+        let _ = stream.finish();
+    }
     Ok(())
 }
 
-async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, TransferError> {
-    let mut buffer = BytesMut::new();
+/// Reads a message, of which `buffer` holds the beginning.
+async fn read(
+    stream: &mut RecvStream,
+    mut buffer: BytesMut,
+    max: usize,
+) -> Result<Message, TransferError> {
     loop {
         let whole = frame::take(&mut buffer, max);
-        if let Some(message) = whole.map_err(|TooLarge { got }| TransferError::TooLarge { got })? {
+        if let Some(bytes) = whole.map_err(|TooLarge { got }| TransferError::TooLarge { got })? {
             // Read the end of the stream, which usually arrives with the message. Otherwise
             // dropping the stream would send STOP_SENDING, in an extra packet that needs an
             // acknowledgement.
-            let _ = stream.read_chunk(1, true).now_or_never();
-            return Ok(message);
+            let more = stream.read_chunk(1, true).now_or_never();
+            let stream = if more.is_none() && buffer.is_empty() {
+                Stream::KeptOpen
+            } else {
+                Stream::Finished
+            };
+            return Ok(Message { bytes, stream });
         }
         let chunk = stream
             .read_chunk(MAX_READ_BYTES, true)

@@ -100,6 +100,8 @@ fn load_segment(
         let lost_bytes = bytes.len() as u64 - scan.good_bytes;
         tracing::warn!(file = %path.display(), offset = scan.good_bytes, lost_bytes, %why,
             "truncated an unacknowledged write");
+    }
+    if scan.good_bytes < bytes.len() as u64 {
         file.set_length(scan.good_bytes).map_err(at(&path))?;
         file.sync_data().map_err(at(&path))?;
     }

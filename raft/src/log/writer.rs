@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::index::Index;
 use super::record::{self, Location, Record};
 use super::recover::Recovered;
-use super::segment::{self, SEGMENT_HEADER_BYTES};
+use super::segment::{self, SEGMENT_HEADER_BYTES, padding};
 use super::stats::Counters;
 use crate::clock;
 use crate::disk::{DiskFile, DiskPath, Open};
@@ -56,6 +56,10 @@ pub(super) struct Writer {
     offset: u64,
     /// The end of the blocks that are preallocated for the active segment.
     reserved_until: u64,
+    /// Whether the reserve could not be extended, because the disk is full.
+    is_reserve_shrinking: bool,
+    /// The active segment's length. It has zeros from `offset` on.
+    length: u64,
     batch: u32,
     /// The latest vote, purge and commit index that were written. They are repeated at the start of
     /// each segment.
@@ -103,6 +107,8 @@ impl Writer {
             file,
             offset,
             reserved_until: 0,
+            is_reserve_shrinking: false,
+            length: offset,
             batch: recovered.next_batch,
             vote,
             purged,
@@ -129,6 +135,10 @@ impl Writer {
                 tracing::error!(%error, file = %self.path().display(), "cannot write the log");
                 return;
             }
+        }
+        if self.length > self.offset {
+            // If this fails, the next start removes the padding.
+            let _ = self.file.set_length(self.offset);
         }
     }
 
@@ -193,12 +203,16 @@ impl Writer {
 
     fn extend_reserve(&mut self) {
         let bytes = self.reserve_bytes();
+        if self.offset + bytes / 2 <= self.reserved_until {
+            return;
+        }
         // If this fails, what is left of the reserve is in use, and the next batch tries again.
-        if self.offset + bytes / 2 > self.reserved_until
-            && self.file.preallocate(self.offset, bytes).is_ok()
-        {
+        let extended = self.file.preallocate(self.offset, bytes);
+        if extended.is_ok() {
             self.reserved_until = self.offset + bytes;
         }
+        self.is_reserve_shrinking =
+            extended.is_err_and(|error| error.kind() != io::ErrorKind::Unsupported);
     }
 
     fn put(&mut self, records: &[Record]) -> io::Result<()> {
@@ -224,6 +238,12 @@ impl Writer {
                 locations.push((entry.log_id, location));
             }
         }
+        let batch_bytes = bytes.len();
+        let end = self.offset + batch_bytes as u64;
+        if end > self.length && self.seal.is_some() && !self.is_reserve_shrinking {
+            let length = padding::padded_length(end, batch_bytes as u64, self.segment_bytes);
+            bytes.resize((length - self.offset) as usize, 0);
+        }
         if let Err(error) = self.file.write_all_at(&bytes, self.offset) {
             // Nothing in this batch was acknowledged. Truncate the partial write, so that the next
             // startup does not find it.
@@ -232,9 +252,10 @@ impl Writer {
             return Err(error);
         }
         self.flush()?;
-        self.offset += bytes.len() as u64;
+        self.length = self.length.max(self.offset + bytes.len() as u64);
+        self.offset = end;
         self.batch = self.batch.wrapping_add(1);
-        self.counters.record_write(count, bytes.len());
+        self.counters.record_write(count, batch_bytes);
         let mut index = self.index.lock().expect("index lock poisoned");
         for (id, location) in locations {
             index.set_location(id, location);
@@ -244,10 +265,18 @@ impl Writer {
     }
 
     fn encode(&self, record: &Record, is_last: bool, bytes: &mut Vec<u8>) -> Location {
-        let offset = self.offset + bytes.len() as u64;
+        let from = bytes.len();
+        let offset = self.offset + from as u64;
         let batch = (self.batch, is_last);
         let seal = self.seal.as_ref();
-        record::encode(record, self.number, offset, batch, seal, bytes)
+        loop {
+            let location = record::encode(record, self.number, offset, batch, seal, bytes);
+            // An encrypted record ends in its random nonce, so one attempt in 28 is repeated.
+            if !is_last || seal.is_none() || padding::may_end_batch(bytes[bytes.len() - 1]) {
+                return location;
+            }
+            bytes.truncate(from);
+        }
     }
 
     /// Encodes the last record of a batch. If the batch would end too close to a sector boundary
@@ -286,6 +315,13 @@ impl Writer {
         if has_reserve && is_disk_full() {
             return Ok(());
         }
+        if self.length > self.offset {
+            // Only the newest segment may end in zeros. This gives up the reserve too.
+            self.file.set_length(self.offset)?;
+            self.flush()?;
+            self.length = self.offset;
+            self.reserved_until = 0;
+        }
         let number = self.number + 1;
         let file = match create(&self.dir, number, self.batch) {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
@@ -304,6 +340,7 @@ impl Writer {
         self.number = number;
         self.file = file;
         self.offset = SEGMENT_HEADER_BYTES as u64;
+        self.length = self.offset;
         self.reserved_until = 0;
         self.extend_reserve();
         let head = self.head();

@@ -8,7 +8,7 @@ use super::samples::Samples;
 /// How long an unusually slow flush raises the estimate.
 const PEAK_MEMORY: Duration = Duration::from_secs(10);
 
-/// The latest flush times. The log's writer records them, and the consensus thread reads them.
+/// The latest flush times. The log's writer records them, and the consensus tasks read them.
 #[derive(Debug, Default)]
 pub(crate) struct FlushTimes(Mutex<FlushHistory>);
 

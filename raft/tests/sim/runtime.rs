@@ -1,5 +1,5 @@
-//! openraft's runtime in tests. It is tokio, except in a simulation, where the simulator schedules
-//! the tasks, randomness comes from the seed, and the clock can be paused.
+//! openraft's runtime in tests. It is the usual one, except in a simulation, where the simulator
+//! schedules the tasks, randomness comes from the seed, and the clock can be paused.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
@@ -12,6 +12,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::oneshot;
 
 use super::steps;
+use crate::tasks;
 use crate::types::Tokio;
 
 #[derive(Debug)]
@@ -20,7 +21,7 @@ pub(crate) struct Runtime(Tokio);
 /// Resolves to a task's output.
 #[derive(Debug)]
 pub(crate) enum JoinHandle<T> {
-    Task(tokio::task::JoinHandle<T>),
+    Task(tasks::JoinHandle<T>),
     Steps(oneshot::Receiver<T>),
 }
 
@@ -28,7 +29,7 @@ pub(crate) enum JoinHandle<T> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error(transparent)]
-    Task(tokio::task::JoinError),
+    Task(tasks::JoinError),
     #[error("its process has ended")]
     Ended,
 }
@@ -112,7 +113,7 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         if !steps::is_simulating() {
-            return JoinHandle::Task(tokio::spawn(future));
+            return JoinHandle::Task(tasks::spawn(future));
         }
         let (done, outcome) = oneshot::channel();
         steps::spawn(async move {
@@ -145,7 +146,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {
-        matches!(error, JoinError::Task(error) if error.is_panic())
+        matches!(error, JoinError::Task(tasks::JoinError::Panicked))
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

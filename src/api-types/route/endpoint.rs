@@ -1,5 +1,6 @@
 //! The declaration of an endpoint, and the lookup of a request's endpoint and minimum role.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use swarmr_spec::remote::ClientRole;
@@ -8,6 +9,16 @@ use super::operation::Operation;
 use super::{Route, table};
 
 static ENDPOINTS: LazyLock<Vec<Endpoint>> = LazyLock::new(table::all);
+
+/// The endpoints by the first segment of their path, in the order of the table.
+static BY_FIRST_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Endpoint>>> = LazyLock::new(|| {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for endpoint in endpoints() {
+        let first = endpoint.rule.1.split('/').nth(1).unwrap_or_default();
+        groups.entry(first).or_default().push(endpoint);
+    }
+    groups
+});
 
 /// The additional check for callers who are not admins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,8 +130,7 @@ impl Endpoint {
 
     fn parameters(&self, method: &str, mut path: &[&str]) -> Option<Vec<String>> {
         let (own_method, pattern, ..) = self.rule;
-        // Most endpoints are ruled out here, without splitting their pattern.
-        if own_method != method || !pattern[1..].starts_with(path.first()?) {
+        if own_method != method {
             return None;
         }
         let mut parameters = Vec::new();
@@ -144,6 +154,12 @@ impl Endpoint {
 
 pub fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
     ENDPOINTS.iter()
+}
+
+/// Returns the endpoints that may match a path.
+pub(super) fn candidates(path: &[&str]) -> &'static [&'static Endpoint] {
+    let group = path.first().and_then(|first| BY_FIRST_SEGMENT.get(*first));
+    group.map_or(&[], Vec::as_slice)
 }
 
 /// Returns the rules of all endpoints.
@@ -174,7 +190,8 @@ pub fn rule(method: &str, path: &[&str]) -> Option<&'static Rule> {
     if !path.iter().all(is_plain) {
         return None;
     }
-    let endpoint = endpoints().find(|it| it.parameters(method, path).is_some())?;
+    let mut candidates = candidates(path).iter();
+    let endpoint = candidates.find(|it| it.parameters(method, path).is_some())?;
     Some(&endpoint.rule)
 }
 

@@ -44,6 +44,10 @@ pub enum Route {
     NodeUpdate(String),
     NodeRemove(String),
     NodeLead(String),
+    NodeUpgrade(String),
+    /// Has the artifact's digest.
+    UpgradeArtifact(String),
+    UpgradeHealth,
 
     ServiceList,
     ServiceCreate,
@@ -288,7 +292,8 @@ pub fn methods_of(path: &str) -> Vec<Method> {
 pub fn route(method: &Method, path: &str) -> Route {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let listed = endpoint::endpoints().find_map(|it| it.route(method.as_str(), &segments));
+    let mut candidates = endpoint::candidates(&segments).iter();
+    let listed = candidates.find_map(|it| it.route(method.as_str(), &segments));
     listed.unwrap_or_else(|| match segments.first() {
         Some(first) if !OWN_PREFIXES.contains(first) => Route::Engine,
         _ => Route::Unknown,

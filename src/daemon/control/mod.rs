@@ -3,6 +3,7 @@
 mod consensus;
 mod metrics;
 mod nodes;
+mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -28,6 +29,7 @@ use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::status::{
     Consensus, FailingLoop, Lag, LocalNodeState, ProposeError, Unavailable,
 };
+use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, UpgradeStep};
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
@@ -115,6 +117,11 @@ impl Control for Daemon {
                 .map(|manager| (manager.node, manager.addr))
                 .collect(),
         }
+    }
+
+    fn member(&self) -> Option<(NodeId, Role)> {
+        let node = self.node.borrow().clone()?;
+        Some((node.id, node.role()))
     }
 
     fn listen_ip(&self) -> Option<IpAddr> {
@@ -334,6 +341,25 @@ impl Control for Daemon {
         nodes::retained_log_part(&local_node, node, container, number).await
     }
 
+    async fn upgrade_node(
+        &self,
+        node: &swarmr_state::Node,
+        step: UpgradeStep,
+    ) -> Result<UpgradeReport, NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        self.in_node_runtime(upgrades::step(&local_node, node, step))
+            .await
+    }
+
+    async fn store_artifact(&self, chunk: ArtifactChunk) -> Result<(), NodeRequestError> {
+        let stored = self.upgrades.store_chunk(chunk).await;
+        stored.map_err(upgrades::with_causes)
+    }
+
+    fn health(&self) -> DaemonHealth {
+        upgrades::health(self.local_node().ok().as_deref())
+    }
+
     async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {
         let local_node = self.local_node()?;
         nodes::volumes_of(&local_node, &self.local_state(), node).await
@@ -405,6 +431,12 @@ impl Control for Daemon {
     ) -> Result<LoadHistory, String> {
         let local_node = self.local_node()?;
         nodes::load_history(&local_node, node, addr, query).await
+    }
+
+    async fn wake_for_command(&self, container: &str) {
+        if let Ok(local_node) = self.local_node() {
+            local_node.agent.wake_for_command(container).await;
+        }
     }
 
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String> {

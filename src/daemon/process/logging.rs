@@ -85,7 +85,8 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
         mut writer: Writer<'writer>,
         fields: R,
     ) -> fmt::Result {
-        let mut text = String::new();
+        // Every API request has a span, whose fields fit without a reallocation.
+        let mut text = String::with_capacity(128);
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&escape_controls(&text))
     }

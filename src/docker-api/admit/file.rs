@@ -61,7 +61,9 @@ fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
     let mut value = parse(body)?;
     // The `base64` command wraps its output, and Docker accepts that because Go's decoder skips
     // line breaks.
-    if let Some(Value::String(data)) = value.get_mut("Data") {
+    if let Some(Value::String(data)) = value.get_mut("Data")
+        && (data.contains('\n') || data.contains('\r'))
+    {
         data.retain(|char| !matches!(char, '\r' | '\n'));
     }
     let driver = &value["Templating"];

@@ -11,6 +11,11 @@ use swarmr_spec::Role;
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-swarmr-request");
 const MAX_REQUEST_ID_BYTES: usize = 128;
 
+const API_VERSION: HeaderName = HeaderName::from_static("api-version");
+const OS_TYPE: HeaderName = HeaderName::from_static("ostype");
+const EXPERIMENTAL: HeaderName = HeaderName::from_static("docker-experimental");
+const SWARM: HeaderName = HeaderName::from_static("swarm");
+
 /// Returns the client's request ID if it is valid, or else a new one.
 pub(crate) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> HeaderValue {
     let given = request.headers().get(&REQUEST_ID).filter(|id| {
@@ -25,27 +30,32 @@ pub(crate) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> Head
 }
 
 /// Adds the common headers. Responses from the engine get them too.
-pub(crate) fn add_headers(headers: &mut HeaderMap, node_state: &LocalNodeState, id: HeaderValue) {
-    let swarm_state = match node_state {
-        LocalNodeState::Inactive => "inactive",
-        LocalNodeState::Pending => "pending",
-        LocalNodeState::Locked => "locked",
-        LocalNodeState::Twin { .. } => "error",
-        LocalNodeState::Member { role, .. } => match role {
-            Role::Manager => "active/manager",
-            Role::Worker => "active/worker",
-        },
-    };
-    headers.insert(
-        "api-version",
-        HeaderValue::from_static(ApiVersion::OURS_TEXT),
-    );
-    headers.insert("ostype", HeaderValue::from_static("linux"));
-    headers.insert("docker-experimental", HeaderValue::from_static("false"));
-    headers.insert("swarm", HeaderValue::from_static(swarm_state));
+pub(crate) fn add_headers(headers: &mut HeaderMap, control: &dyn Control, id: HeaderValue) {
+    headers.reserve(8);
+    headers.insert(API_VERSION, HeaderValue::from_static(ApiVersion::OURS_TEXT));
+    headers.insert(OS_TYPE, HeaderValue::from_static("linux"));
+    headers.insert(EXPERIMENTAL, HeaderValue::from_static("false"));
+    headers.insert(SWARM, HeaderValue::from_static(swarm_state(control)));
     headers.insert(
         header::SERVER,
         HeaderValue::from_static(concat!("swarmr/", env!("CARGO_PKG_VERSION"), " (linux)")),
     );
     headers.insert(REQUEST_ID, id);
+}
+
+fn swarm_state(control: &dyn Control) -> &'static str {
+    let active = |role| match role {
+        Role::Manager => "active/manager",
+        Role::Worker => "active/worker",
+    };
+    if let Some((_, role)) = control.member() {
+        return active(role);
+    }
+    match control.standing() {
+        LocalNodeState::Inactive => "inactive",
+        LocalNodeState::Pending => "pending",
+        LocalNodeState::Locked => "locked",
+        LocalNodeState::Twin { .. } => "error",
+        LocalNodeState::Member { role, .. } => active(role),
+    }
 }

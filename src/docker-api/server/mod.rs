@@ -271,7 +271,7 @@ async fn answer(
             .into_response()
         }
     };
-    add_headers(response.headers_mut(), &api.control.standing(), id);
+    add_headers(response.headers_mut(), &*api.control, id);
     api.requests
         .note(labels, response.status(), started.elapsed());
     if let Some(write) = idempotent_write {

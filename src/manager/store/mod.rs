@@ -302,6 +302,8 @@ impl Store {
 
     /// Waits for a leader. Returns `None` if it is this manager.
     async fn remote_leader(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
+        // A request follows, so a leader that has died while it was quiet must be replaced now.
+        self.raft.wake();
         let deadline = deadline.min(Instant::now() + self.timeouts().leader);
         let mut status = self.raft.watch();
         let found = timeout_at(deadline, async {
@@ -319,7 +321,7 @@ impl Store {
         let Ok(Some(member)) = found else {
             return Err(Unavailable::NoQuorum(self.no_leader()));
         };
-        if member.id == self.raft.status().id {
+        if member.id == status.borrow().id {
             return Ok(None);
         }
         let node = member

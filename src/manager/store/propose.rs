@@ -3,6 +3,7 @@
 
 use anyhow::{anyhow, bail};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
@@ -58,6 +59,16 @@ impl Store {
             op,
             origin: origin.map(Box::new),
         };
+        self.propose_boxed(proposal).await
+    }
+
+    /// An `async fn` is compiled into each crate that awaits it, at that crate's optimisation level,
+    /// and its state is copied with the caller's. This one is neither.
+    fn propose_boxed(&self, proposal: Proposal) -> BoxFuture<'_, Result<Reply, ProposeError>> {
+        Box::pin(self.propose_with_retries(proposal))
+    }
+
+    async fn propose_with_retries(&self, proposal: Proposal) -> Result<Reply, ProposeError> {
         // Managers of older releases do not deduplicate by origin.
         let has_origin = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
         let requested_at = Instant::now();
@@ -98,7 +109,7 @@ impl Store {
 
     async fn propose_once(&self, proposal: &Proposal, requested_at: Instant) -> Attempt {
         // A follower does not try its local Raft member, which would refuse only after a round trip
-        // to the Raft thread.
+        // to another thread.
         if !self.is_follower()
             && let Some(outcome) = self.propose_as_leader(proposal, requested_at).await
         {
@@ -177,6 +188,7 @@ impl Store {
         }
         let remaining = deadline.saturating_duration_since(Instant::now());
         let connected = tokio::select! {
+            biased;
             connected = connect(&self.pool, leader.node, &leader.addr, remaining) => connected,
             () = self.leader_changed(leader.node) => bail!("the leader just changed"),
         };

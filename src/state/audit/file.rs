@@ -11,7 +11,7 @@ const PROBLEMS_MAX: usize = 20;
 
 /// Formats an entry as a line, without the newline.
 pub fn line(entry: &Entry) -> String {
-    format!("{} {}", entry.hash.hex(), entry.json)
+    [&*entry.hash.hex(), &*entry.json].join(" ")
 }
 
 /// The number of the last record among these lines.

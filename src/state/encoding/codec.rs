@@ -13,6 +13,8 @@ const VERSION: u8 = 1;
 /// Maximum nesting depth when decoding. Specs hold JSON of up to 128 levels and are themselves
 /// nested a few levels deep. Each level uses stack space, even in fields that are ignored.
 const MAX_DEPTH: usize = 192;
+/// Initial size of the buffer for encoding. Growing from one byte would take half of the time.
+const INITIAL_BYTES: usize = 256;
 
 /// An error from decoding.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +30,8 @@ pub enum DecodeError {
 /// Encodes a value. Fails only for types that MessagePack cannot represent, which this crate does
 /// not use.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, rmp_serde::encode::Error> {
-    let mut bytes = vec![VERSION];
+    let mut bytes = Vec::with_capacity(INITIAL_BYTES);
+    bytes.push(VERSION);
     rmp_serde::encode::write_named(&mut bytes, value)?;
     Ok(bytes)
 }

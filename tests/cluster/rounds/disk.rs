@@ -67,7 +67,7 @@ impl FaultInjector<'_> {
         let previous = self.kill_and_wait_for_write(victim)?;
         let log = self.cluster.log(victim)?;
         let mut bytes = fs::read(&log)?;
-        let middle = bytes.len() / 2;
+        let middle = middle_of_records(&bytes);
         bytes[middle] ^= 0x10;
         fs::write(&log, bytes)?;
         let started = self.cluster.start(victim);
@@ -83,7 +83,7 @@ impl FaultInjector<'_> {
         let previous = self.kill_and_wait_for_write(victim)?;
         let log = self.cluster.log(victim)?;
         let file = OpenOptions::new().write(true).open(&log)?;
-        file.set_len(file.metadata()?.len() / 2)?;
+        file.set_len(middle_of_records(&fs::read(&log)?) as u64)?;
         match self.cluster.start(victim) {
             Ok(()) => Ok(()),
             Err(_) => self.follow_advice(victim, &previous, &log),
@@ -109,4 +109,9 @@ impl FaultInjector<'_> {
         }
         self.cluster.replace(victim, previous)
     }
+}
+
+/// Returns the middle of a log segment, without the zeros that follow its records.
+fn middle_of_records(segment: &[u8]) -> usize {
+    segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2
 }

@@ -194,3 +194,81 @@ async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Endpoint {
     endpoint.serve(echo_routes()).unwrap();
     endpoint
 }
+
+/// Starts a server with `router`, and returns it with a pool that knows it as `m1`.
+fn pool_for(router: Router) -> (Endpoint, Pool) {
+    let cluster = Cluster::new("c1");
+    let server = cluster.endpoint("m1", Role::Manager);
+    server.serve(router).unwrap();
+    let pool = pool(&cluster.endpoint("m2", Role::Manager));
+    pool.set_address("m1", address(&server));
+    (server, pool)
+}
+
+async fn lasting_call(pool: &Pool, request: Bytes) -> Result<Bytes, CallError> {
+    pool.call_on_lasting_stream("m1", ECHO, request, WAIT_LIMIT, MAX)
+        .await
+}
+
+#[tokio::test]
+async fn calls_of_all_sizes_share_a_lasting_stream() {
+    let (_server, pool) = pool_for(echo_routes());
+    for size in [0, 1, 5, 65_536, 1 << 20, 3] {
+        let request: Bytes = (0..size).map(|n: u32| n as u8).collect();
+        assert_eq!(lasting_call(&pool, request.clone()).await, Ok(request));
+    }
+    let connection = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
+    let (next, _) = connection.open_bi().await.unwrap();
+    assert_eq!(next.id().index(), 1);
+}
+
+#[tokio::test]
+async fn a_slow_call_on_a_lasting_stream_neither_delays_nor_answers_the_next() {
+    let release = Arc::new(tokio::sync::Notify::new());
+    let released = Arc::clone(&release);
+    let router = Router::new().route(ECHO, Access::Node, move |connection| {
+        let released = Arc::clone(&released);
+        let handler = move |_, request: Bytes| {
+            let released = Arc::clone(&released);
+            async move {
+                if request == "slow" {
+                    released.notified().await;
+                }
+                request
+            }
+        };
+        async move {
+            serve_calls(connection, 8, MAX, handler).await;
+        }
+    });
+    let (_server, pool) = pool_for(router);
+    assert_eq!(lasting_call(&pool, "first".into()).await.unwrap(), "first");
+    let mut slow = Box::pin(lasting_call(&pool, "slow".into()));
+    assert!(futures::poll!(&mut slow).is_pending());
+    assert_eq!(lasting_call(&pool, "fast".into()).await.unwrap(), "fast");
+    drop(slow);
+    release.notify_one();
+    for request in ["next", "last"] {
+        assert_eq!(lasting_call(&pool, request.into()).await.unwrap(), request);
+    }
+}
+
+#[tokio::test]
+async fn lasting_calls_work_with_a_server_that_ends_each_stream_after_one_call() {
+    for is_end_late in [false, true] {
+        let router = Router::new().route(ECHO, Access::Node, move |connection| async move {
+            while let Ok(mut stream) = connection.accept_framed(MAX).await {
+                let request = stream.recv().await.unwrap().unwrap();
+                stream.send(request).await.unwrap();
+                if is_end_late {
+                    // The client has already sent its next request when the stream ends.
+                    let _ = stream.recv().await;
+                }
+            }
+        });
+        let (_server, pool) = pool_for(router);
+        for request in ["one", "two", "three"] {
+            assert_eq!(lasting_call(&pool, request.into()).await.unwrap(), request);
+        }
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! Pure: recovery passes in a file's content, and tests pass in synthetic content.
 
+pub(super) mod padding;
 mod torn;
 
 use self::torn::classify_tail;
@@ -38,7 +39,7 @@ pub(super) struct Scan {
     pub(super) good_bytes: u64,
     /// Number of the next batch.
     pub(super) next_batch: u32,
-    /// The reason to truncate at `good_bytes`, if any data follows.
+    /// The reason to truncate at `good_bytes`, if anything but zeros follows.
     pub(super) torn: Option<String>,
 }
 
@@ -133,14 +134,11 @@ pub(super) fn scan(
                     what: format!("cannot read a record with this member's key: {reason}"),
                 });
             }
-            Err(fault) if last => {
-                scan.torn = Some(classify_tail(
-                    number,
-                    bytes,
-                    offset,
-                    scan.next_batch,
-                    &fault,
-                )?);
+            Err(_) if last && padding::trim(bytes).len() <= offset => break,
+            Err(_) if last => {
+                let is_padded = sealing.is_some();
+                let torn = classify_tail(number, bytes, offset, scan.next_batch, is_padded)?;
+                scan.torn = Some(torn);
                 break;
             }
             Err(fault) => return Err(damage(offset, &fault, "and the log continues after it")),
@@ -368,6 +366,7 @@ mod tests {
         bytes.extend_from_slice(&[0; 4096]);
         let scan = scan(1, &bytes, true).unwrap().unwrap();
         assert_eq!((scan.good_bytes, scan.records.len()), (good, 1));
+        assert_eq!(scan.torn, None);
     }
 
     #[test]

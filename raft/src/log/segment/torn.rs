@@ -1,24 +1,29 @@
 //! Distinguishes a torn write at the end of a segment from corruption.
 
-use super::{Damage, HOLE_BYTES, SECTOR_BYTES, damage};
+use super::{Damage, HOLE_BYTES, SECTOR_BYTES, damage, padding};
 use crate::log::record::{self, Fault, Frame, HEADER_BYTES};
 
-/// Classifies the invalid record at `offset`. Returns a description if it is part of a torn last
-/// write, or an error if it is corruption.
+/// Classifies the invalid record at `offset`, from which on there are not only zeros. Returns a
+/// description if it is part of a torn last write, or an error if it is corruption.
 ///
 /// `batch` is the number of the batch that the record must have belonged to. An intact record of a
 /// later batch proves that the invalid record was once durable, so it is corruption. A torn write
-/// either ends early or leaves whole sectors unwritten, which read as zeros.
+/// either ends early or leaves whole sectors unwritten, which read as zeros. If the segment
+/// `is_padded`, the zeros at its end are not part of any write.
 pub(super) fn classify_tail(
     number: u64,
     bytes: &[u8],
     offset: usize,
     batch: u32,
-    fault: &Fault,
+    is_padded: bool,
 ) -> Result<String, Damage> {
-    if bytes[offset..].iter().all(|byte| *byte == 0) {
-        return Ok("only zeros follow".into());
-    }
+    let written = if is_padded {
+        padding::trim(bytes)
+    } else {
+        bytes
+    };
+    let fault = record::frame(&written[offset..], number, offset as u64).err();
+    let fault = &fault.unwrap_or(Fault::Checksum);
     let mut next = next_record(number, bytes, offset + 1);
     let first = next.as_ref().map(|frame| frame.location.offset as usize);
     while let Some(frame) = next {
@@ -28,12 +33,12 @@ pub(super) fn classify_tail(
         let end = frame.location.offset as usize + frame.location.bytes as usize;
         next = next_record(number, bytes, end);
     }
-    let end = first.map_or(bytes.len(), |first| first.min(sector_of_kind(first)));
+    let end = first.map_or(written.len(), |first| first.min(sector_of_kind(first)));
     if has_hole(bytes, offset, end) {
         return Ok("sectors of the last write are missing".into());
     }
     match (fault, first) {
-        (Fault::Short, None) if !has_only_corrupt_length(number, bytes, offset) => {
+        (Fault::Short, None) if !has_only_corrupt_length(number, written, offset) => {
             Ok("the last write was truncated".into())
         }
         _ => Err(damage(offset, fault, "and it is not a torn write")),

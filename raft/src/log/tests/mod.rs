@@ -131,6 +131,73 @@ fn torn_last_record_loses_no_earlier_record() {
     }
 }
 
+/// Returns a segment with padding, as a crash leaves it, and where its last record is.
+fn padded(path: &Path) -> (Vec<u8>, Range<usize>) {
+    let mut bytes = fs::read(path).unwrap();
+    let end = bytes.len();
+    bytes.resize(SEGMENT as usize, 0);
+    let last = end - (record::HEADER_BYTES + 50 + Seal::EXTRA_BYTES);
+    (bytes, last..end)
+}
+
+fn scan_sealed(bytes: &[u8]) -> Result<segment::Scan, segment::Damage> {
+    let sealing = sealing((1, Former::Nothing));
+    segment::scan(1, bytes, true, Some(&sealing)).map(Option::unwrap)
+}
+
+#[test]
+fn a_write_into_the_padding_that_ends_at_any_byte_is_dropped() {
+    let (_dir, path) = three_entries();
+    let (whole, last) = padded(&path);
+    assert_eq!(scan_sealed(&whole).unwrap().good_bytes, last.end as u64);
+    for end in last.clone() {
+        let mut torn = whole.clone();
+        torn[end..].fill(0);
+        let kept = scan_sealed(&torn).unwrap().good_bytes;
+        assert_eq!(kept, last.start as u64, "cut at {end}");
+    }
+}
+
+#[test]
+fn a_flipped_bit_before_the_padding_is_not_taken_for_a_torn_write() {
+    let (_dir, path) = three_entries();
+    let (whole, last) = padded(&path);
+    for bit in last.start * 8..last.end * 8 {
+        let mut bad = whole.clone();
+        bad[bit / 8] ^= 1 << (bit % 8);
+        let damage = scan_sealed(&bad).err().map(|damage| damage.offset);
+        assert_eq!(damage, Some(last.start as u64), "bit {bit}");
+    }
+}
+
+#[test]
+fn small_writes_keep_the_length_and_a_closed_segment_has_no_padding() {
+    let disk = SimDisk::default();
+    let sealing = sealing((1, Former::Nothing));
+    let open = |disk: &SimDisk| Log::open_with(&disk.path("/"), 64 << 10, 500, Some(&sealing));
+    let first = || disk.volume().files()[&Path::new("/").join(segment::file_name(1))].to_vec();
+    let (mut log, thread) = open(&disk).unwrap();
+    let entries: Vec<_> = (0..101).map(|index| entry(1, index, 100)).collect();
+    for entry in &entries[..100] {
+        run(log.blocking_append([entry.clone()])).unwrap();
+        let bytes = first();
+        assert_eq!(bytes.len(), 36 << 10);
+        let last = bytes.iter().rfind(|byte| **byte != 0).unwrap();
+        assert!(last.count_ones() >= 2, "a batch ends in {last}");
+    }
+    disk.record();
+    log.space().close_segment();
+    run(log.blocking_append([entries[100].clone()])).unwrap();
+    close((log, thread));
+    assert_eq!(disk.volume().files().len(), 2);
+    assert_ne!(first().last(), Some(&0));
+    for volume in disk.take_history() {
+        let mut opened = open(&SimDisk::holding(volume.cut(&[]))).unwrap();
+        assert_eq!(run(all(&mut opened.0))[..100], entries[..100]);
+        close(opened);
+    }
+}
+
 #[test]
 fn flipped_bit_fails_startup_with_location_and_advice() {
     let (dir, path) = three_entries();

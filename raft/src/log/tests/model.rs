@@ -121,7 +121,10 @@ proptest! {
         let mut before = 0;
         run(async {
             for (index, bytes) in sizes.iter().enumerate() {
-                before = fs::metadata(&path).unwrap().len();
+                // Zeros follow the last record while the log is open.
+                let written = fs::read(&path).unwrap();
+                let last = written.iter().rposition(|byte| *byte != 0).unwrap();
+                before = (last + 1).max(segment::SEGMENT_HEADER_BYTES) as u64;
                 let entries = [entry(1, index as u64, *bytes)];
                 log.blocking_append(entries).await.unwrap();
             }

@@ -19,6 +19,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use testhosts::{ArgParser, Report, bench, require_program};
 
+use crate::store::Disk;
+
 /// The command-line options.
 struct Options {
     json: bool,
@@ -26,6 +28,9 @@ struct Options {
     rounds: usize,
     /// Duration of writing for each number of clients.
     write: Duration,
+    /// Whether the writes are compared with Docker Swarm's too.
+    with_swarm: bool,
+    disk: Disk,
     /// Number of times that the leader is killed.
     kills: usize,
     /// Duration of CPU saturation.
@@ -48,7 +53,7 @@ fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     if options.rounds > 0 {
-        writes::measure(swarmr, options.rounds, options.write, &mut report)?;
+        writes::measure(options, &mut report)?;
     }
     if options.kills > 0 {
         failover::measure(swarmr, options.kills, &mut report)?;
@@ -66,6 +71,8 @@ fn options() -> Result<Option<Options>> {
         json: false,
         rounds: 3,
         write: Duration::from_secs(5),
+        with_swarm: true,
+        disk: Disk::Host,
         kills: 10,
         idle: Duration::ZERO,
         round_trips: Vec::new(),
@@ -77,13 +84,18 @@ fn options() -> Result<Option<Options>> {
             "--help" => {
                 println!(
                     "usage: bench-store [--json] [--rounds N] [--seconds N] [--kills N] \
-                     [--idle SECONDS] [--round-trips MS,MS...] --swarmr FILE"
+                     [--no-swarm] [--ext4] [--idle SECONDS] [--round-trips MS,MS...] --swarmr FILE"
                 );
                 return Ok(None);
             }
             "--json" => options.json = true,
             "--rounds" => options.rounds = args.number(&arg)?,
             "--seconds" => options.write = args.seconds(&arg)?,
+            "--no-swarm" => options.with_swarm = false,
+            "--ext4" => {
+                options.disk = Disk::Ext4;
+                options.with_swarm = false;
+            }
             "--kills" => options.kills = args.number(&arg)?,
             "--idle" => options.idle = args.seconds(&arg)?,
             "--round-trips" => {

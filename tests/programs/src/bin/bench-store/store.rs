@@ -1,6 +1,6 @@
 //! Three managers of one system on fresh hosts.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -36,6 +36,15 @@ impl System {
     }
 }
 
+/// Where the managers keep their logs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disk {
+    /// This machine's file system.
+    Host,
+    /// ext4 with a journal, on a loop device for each manager.
+    Ext4,
+}
+
 /// A formed cluster of managers.
 pub(crate) struct Store {
     system: System,
@@ -44,6 +53,10 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn new(system: System, swarmr: &Path) -> Result<Self> {
+        Self::on_disk(system, swarmr, Disk::Host)
+    }
+
+    pub(crate) fn on_disk(system: System, swarmr: &Path, disk: Disk) -> Result<Self> {
         let hosts = u8::try_from(MANAGERS)?;
         let setup = match system {
             System::Swarmr => Setup::swarmr(hosts, swarmr),
@@ -57,6 +70,9 @@ impl Store {
             system,
             hosts: Hosts::new(&setup)?,
         };
+        if disk == Disk::Ext4 {
+            store.hosts.each(|host| store.mount_ext4(host))?;
+        }
         let formed = match system {
             System::Swarmr | System::Swarm => store.form_swarm(),
             System::Etcd => etcd::start(&store.members()),
@@ -66,6 +82,26 @@ impl Store {
             .explain(formed.and_then(|()| store.wait_stable()))
             .with_context(|| format!("three managers of {}", system.name()))?;
         Ok(store)
+    }
+
+    /// Returns the directory of a manager's log, as its host sees it.
+    pub(crate) fn state_directory(&self, host: &Host) -> PathBuf {
+        match self.system {
+            System::Swarmr => PathBuf::from("/var/lib/swarmr"),
+            System::Swarm => host.folder().join("engine/swarm"),
+            System::Etcd => host.folder().join("etcd"),
+        }
+    }
+
+    /// The mount exists only in the host's namespace, so the loop device is freed with the host.
+    fn mount_ext4(&self, host: &Host) -> Result<()> {
+        let script = format!(
+            "truncate --size 2G {image} && mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {image} \
+             && mkdir -p {state} && mount -o loop {image} {state} && rmdir {state}/lost+found && chmod 700 {state}",
+            image = host.folder().join("state.img").display(),
+            state = self.state_directory(host).display(),
+        );
+        host.sh(&script)?.ok().map(drop)
     }
 
     /// Waits until all managers are reachable and there is a leader.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use testhosts::{Host, Report, quantile};
 
+use crate::Options;
 use crate::load::{self, Load};
 use crate::store::{MANAGERS, Store, System};
 
@@ -17,7 +18,7 @@ const CLIENTS: [usize; 4] = [1, 16, 64, 256];
 /// Number of clients that also write through a follower.
 const THROUGH_FOLLOWER: usize = 64;
 /// All rows, with their units.
-const ROWS: [(&str, &str); 7] = [
+const ROWS: [(&str, &str); 9] = [
     ("writes_1", "1/s"),
     ("writes_16", "1/s"),
     ("writes_64", "1/s"),
@@ -25,6 +26,8 @@ const ROWS: [(&str, &str); 7] = [
     ("writes_64_follower", "1/s"),
     ("latency_p50_1", "ms"),
     ("latency_p99_64", "ms"),
+    ("cpu_per_write_1", "µs"),
+    ("cpu_per_write_64", "µs"),
 ];
 /// Pause before each measurement.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
@@ -39,24 +42,30 @@ enum WriteTarget {
     Follower,
 }
 
+/// The result of one period of writing.
+struct Measured {
+    load: Load,
+    /// CPU time of all three managers.
+    micros_per_write: f64,
+}
+
 /// The samples, by row and system.
 type Samples = BTreeMap<(String, System), Vec<f64>>;
 
 /// Adds the write rows, each compared with Docker Swarm and with etcd.
-pub(crate) fn measure(
-    swarmr: &Path,
-    rounds: usize,
-    time: Duration,
-    report: &mut Report,
-) -> Result<()> {
+pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
+    let rounds = options.rounds;
+    let is_measured = |system: &System| options.with_swarm || *system != System::Swarm;
     let mut samples = Samples::new();
     let mut flushes = Vec::new();
     for round in 1..=rounds {
-        for system in System::ALL {
+        for system in System::ALL.into_iter().filter(is_measured) {
             eprintln!("round {round} of {rounds}, {}", system.name());
-            let store = Store::new(system, swarmr)?;
-            flushes.push(flush_ms(store.hosts[0].folder())?);
-            let done = write(&store, system, time, &mut samples);
+            let store = Store::on_disk(system, &options.swarmr, options.disk)?;
+            let first = &store.hosts[0];
+            let state = first.path(&store.state_directory(first).to_string_lossy())?;
+            flushes.push(flush_ms(&state)?);
+            let done = write(&store, system, options.write, &mut samples);
             store
                 .hosts
                 .explain(done)
@@ -70,7 +79,9 @@ pub(crate) fn measure(
         };
         let ours = of(System::Swarmr);
         let peer = |system: System| (system.name(), of(system));
-        report.compare_with(row, unit, ours.clone(), peer(System::Swarm));
+        if options.with_swarm {
+            report.compare_with(row, unit, ours.clone(), peer(System::Swarm));
+        }
         report.compare_with(&format!("{row}_etcd"), unit, ours, peer(System::Etcd));
     }
     report.add("fdatasync_p50", "ms", flushes);
@@ -83,20 +94,29 @@ fn write(store: &Store, system: System, time: Duration, samples: &mut Samples) -
         samples.entry((row, system)).or_default().push(value);
     };
     for clients in CLIENTS {
-        let load = load_with(store, WriteTarget::Leader, clients, time)?;
+        let Measured {
+            load,
+            micros_per_write,
+        } = load_with(store, WriteTarget::Leader, clients, time)?;
+        add(format!("cpu_per_write_{clients}"), micros_per_write);
         add(format!("writes_{clients}"), load.rate());
         for (part, name) in [(0.5, "p50"), (0.99, "p99")] {
             let took = quantile(&load.took, part).context("nothing was written")?;
             add(format!("latency_{name}_{clients}"), ms(took));
         }
     }
-    let load = load_with(store, WriteTarget::Follower, THROUGH_FOLLOWER, time)?;
+    let load = load_with(store, WriteTarget::Follower, THROUGH_FOLLOWER, time)?.load;
     add(format!("writes_{THROUGH_FOLLOWER}_follower"), load.rate());
     Ok(())
 }
 
 /// Runs the clients and prints the CPU usage.
-fn load_with(store: &Store, through: WriteTarget, clients: usize, time: Duration) -> Result<Load> {
+fn load_with(
+    store: &Store,
+    through: WriteTarget,
+    clients: usize,
+    time: Duration,
+) -> Result<Measured> {
     thread::sleep(SETTLE_TIME);
     store.wait_stable()?;
     let leader = store.leader(0)?;
@@ -122,7 +142,10 @@ fn load_with(store: &Store, through: WriteTarget, clients: usize, time: Duration
     if store.leader(0).ok() != Some(leader) {
         eprintln!("  the leader has changed: some writes were forwarded");
     }
-    Ok(load)
+    Ok(Measured {
+        load,
+        micros_per_write: each * 1e6,
+    })
 }
 
 /// Returns the median time in milliseconds to sync a 1 KiB write to the disk of `folder`.
