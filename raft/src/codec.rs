@@ -46,6 +46,15 @@ pub(crate) enum RequestBody {
     ReadIndex,
     /// Measures the round trip. The response does not wait for the disk.
     Probe,
+    /// Asks whether the member understands the next two requests. An older one refuses it.
+    SupportsQuiescence,
+    /// A heartbeat after which the leader may be silent for `next_in`.
+    QuietHeartbeat {
+        heartbeat: AppendEntriesRequest<TypeConfig>,
+        next_in: Duration,
+    },
+    /// Ends a quiet period. The leader sends a heartbeat at once, and followers expect one.
+    Wake,
 }
 
 /// A chunk of a snapshot file. Chunks are sent in order, one at a time.
@@ -79,6 +88,8 @@ pub(crate) enum Response {
     Probe {
         flush: Duration,
     },
+    /// The response to a request that has no result.
+    Done,
 }
 
 /// The reason why a member refused a request.

@@ -40,7 +40,8 @@ pub struct Config<Dir = PathBuf> {
 /// `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval between an idle leader's heartbeats. At most a third of `lease`.
+    /// Interval between a leader's heartbeats. At most a third of `lease`. A leader that has been
+    /// idle for 20 intervals sends only one in 20.
     pub heartbeat: Duration,
     pub lease: Duration,
     /// Maximum election timeout; at least twice `lease`.
@@ -78,6 +79,12 @@ impl Timing {
             lease: self.lease + extra,
             election_max: self.election_max + extra * 2,
         }
+    }
+
+    /// Returns the interval between a quiet leader's heartbeats, which is also how long a leader
+    /// is idle before it becomes quiet.
+    pub(crate) fn quiet_interval(&self) -> Duration {
+        self.heartbeat * 20
     }
 
     /// Returns the timeout for an operation that needs a quorum.

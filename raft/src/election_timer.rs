@@ -8,9 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::VoteRequest;
+use openraft::type_config::TypeConfigExt as _;
 use openraft::vote::RaftVote as _;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -26,7 +28,7 @@ use crate::timing::AdaptiveTiming;
 use crate::transport::CallKind;
 use crate::types::{Consensus, LeaderId, TypeConfig, Vote};
 
-/// The timer task. Runs on the consensus thread until the member stops.
+/// The timer task. Runs until the member stops.
 pub(crate) struct ElectionTimer {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
@@ -34,7 +36,7 @@ pub(crate) struct ElectionTimer {
     pub(crate) timing: AdaptiveTiming,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
-    pub(crate) campaign_requested: Arc<Notify>,
+    pub(crate) deadline_changed: Arc<Notify>,
     /// The last term in which this member was the leader, and when that began.
     pub(crate) elected: Option<(u64, std::time::Instant)>,
 }
@@ -47,35 +49,90 @@ impl ElectionTimer {
     /// Performs the next action for the current role. Returns `None` once the member has stopped.
     async fn step(&mut self) -> Option<()> {
         let status = self.status.borrow_and_update().clone();
+        let must_send_wake = std::mem::take(&mut self.contact().must_send_wake);
+        if must_send_wake {
+            self.wake_voters(&status);
+        }
         match status.role {
             Role::Leader => self.send_heartbeat(&status).await,
-            _ if !self.may_campaign(&status) => self.status.changed().await.ok(),
+            _ if !self.may_campaign(&status) => self.woken().await,
             Role::Candidate => self.await_votes(&status).await,
             Role::Follower | Role::Learner => self.await_election_timeout(&status).await,
         }
     }
 
-    /// Waits for one heartbeat interval, then sends a heartbeat unless they are paused.
+    /// Asks a quiet leader for a heartbeat. The other voters get the request too, so that their
+    /// timeouts run at the same time as this member's.
+    fn wake_voters(&self, status: &Status) {
+        let network = self.network.clone();
+        let deadline = self.timing.current().election_max;
+        let mut voters = status.members.clone();
+        voters.retain(|voter| voter.id != self.id);
+        TypeConfig::spawn(async move {
+            let mut calls = Vec::new();
+            for voter in &voters {
+                calls.push(network.ask(voter, CallKind::Other, RequestBody::Wake, deadline));
+            }
+            // Only the leader's heartbeat counts as an answer.
+            join_all(calls).await;
+        });
+    }
+
+    /// Waits for one heartbeat interval or for the end of a quiet period, then sends a heartbeat
+    /// unless they are paused.
     async fn send_heartbeat(&mut self, status: &Status) -> Option<()> {
+        let quiescence = self.timing.quiescence();
         let elected = match self.elected {
             Some((term, at)) if term == status.term => at,
             _ => {
                 self.network.pause_heartbeats(false);
+                quiescence.wake();
                 self.elected.insert((status.term, clock::now())).1
             }
         };
+        let mut members = status.members.iter().chain(&status.learners);
+        if members.all(|member| member.id == self.id) {
+            return self.status.changed().await.ok();
+        }
         let timing = self.timing.current();
-        if !self.sleep_unless_woken(timing.heartbeat).await? {
-            return Some(());
+        let interval = quiescence.quiet_interval().unwrap_or(timing.heartbeat);
+        tokio::select! {
+            biased;
+            changed = self.status.changed() => {
+                quiescence.wake();
+                return changed.ok();
+            }
+            () = quiescence.resumed() => {}
+            () = tokio::time::sleep(interval) => {}
         }
         let silence = quorum_contact::silence(&self.consensus)
-            .unwrap_or_else(|| clock::now().saturating_duration_since(elected));
+            .unwrap_or_else(|| clock::now().saturating_duration_since(elected))
+            .min(quiescence.since_quiet().unwrap_or(Duration::MAX));
         let is_paused = quorum_contact::pauses_heartbeats(silence, &timing);
         self.network.pause_heartbeats(is_paused);
         if is_paused {
             return Some(());
         }
+        if quiescence.is_idle() && self.is_group_settled() {
+            quiescence.quiesce();
+        }
         self.consensus.trigger().heartbeat().await.ok()
+    }
+
+    /// Returns whether every other member responds, has the whole log and supports quiescence.
+    /// Otherwise the leader keeps the normal rate, so that members in trouble are no special case.
+    fn is_group_settled(&self) -> bool {
+        let status = Status::from_metrics(&self.consensus.metrics().borrow_watched());
+        let now = clock::now();
+        status.is_leader()
+            && !status.changing
+            && status.peers.iter().all(|(id, peer)| {
+                let lease = self.timing.for_peer(*id).lease;
+                let is_recent = |at| now.saturating_duration_since(at) < lease;
+                peer.matched == status.last_log
+                    && peer.last_ack.is_some_and(is_recent)
+                    && self.timing.supports_quiescence(*id)
+            })
     }
 
     /// Returns whether this member is a voter in the latest or the last committed membership. The
@@ -100,18 +157,40 @@ impl ElectionTimer {
         self.campaign(status).await
     }
 
+    /// Waits until the status or the deadline has changed.
+    async fn woken(&mut self) -> Option<()> {
+        tokio::select! {
+            biased;
+            changed = self.status.changed() => changed.ok(),
+            () = self.deadline_changed.notified() => Some(()),
+        }
+    }
+
     /// Sleeps for `time` and returns `true`, or returns `false` if woken early.
     async fn sleep_unless_woken(&mut self, time: Duration) -> Option<bool> {
         tokio::select! {
             biased;
-            changed = self.status.changed() => changed.ok().map(|()| false),
-            () = self.campaign_requested.notified() => Some(false),
+            woken = self.woken() => woken.map(|()| false),
             () = tokio::time::sleep(time) => Some(true),
         }
     }
 
+    /// Waits until a quiet leader's heartbeat is overdue, then checks on the leader.
+    async fn await_quiet_heartbeat(&mut self, check_due: std::time::Instant) -> Option<()> {
+        let now = clock::now();
+        if now < check_due {
+            return self.sleep_unless_woken(check_due - now).await.map(drop);
+        }
+        self.contact().begin_check(now);
+        Some(())
+    }
+
     /// Waits for the election timeout, then starts an election.
     async fn await_election_timeout(&mut self, status: &Status) -> Option<()> {
+        let check_due = self.contact().check_due();
+        if let Some(check_due) = check_due {
+            return self.await_quiet_heartbeat(check_due).await;
+        }
         let leader = status.leader.as_ref().map(|leader| leader.id);
         let others = status.members.iter().map(|member| member.id);
         let before = others.filter(|id| *id > self.id && Some(*id) != leader);

@@ -1,5 +1,6 @@
 //! Tracks contact with the leader: when its last message arrived, how long the gaps between its
 //! messages usually are, and whether its lease may still rely on this member's acknowledgement.
+//! While the leader is quiet, silence counts only from a check, which is a request for a heartbeat.
 //! Performs no I/O, and the caller supplies the time.
 
 use std::time::{Duration, Instant};
@@ -12,6 +13,9 @@ use crate::types::LogId;
 /// current and the previous window count, so a gap is remembered for one to two windows.
 const GAP_WINDOW: Duration = Duration::from_secs(60);
 
+/// Upper limit for the silence that a leader may announce.
+const QUIET_MAX: Duration = Duration::from_secs(60);
+
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     began: Instant,
@@ -22,7 +26,7 @@ pub(crate) struct LeaderContact {
     /// The leader whose message was last accepted, and since when this member has followed it
     /// without interruption.
     leader: Option<(MemberId, Instant)>,
-    /// The previous leader, and when its last message was accepted.
+    /// The previous leader, and when its silence began.
     previous: Option<(MemberId, Instant)>,
     /// The longest gap between messages from a leader that was still alive, in the current and in
     /// the previous window.
@@ -48,6 +52,26 @@ pub(crate) struct LeaderContact {
     /// campaign, and votes only for candidates that have the entry, because a leader without it
     /// could lose a committed write.
     pub(crate) lost: Option<LogId>,
+    /// The silence that the leader's last accepted message announced, if any.
+    quiet: Option<QuietPeriod>,
+    /// Whether a check has begun that the other members have not been told of yet.
+    pub(crate) must_send_wake: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct QuietPeriod {
+    heartbeat_due: Instant,
+    /// When this member checks on the leader if nothing prompts it sooner.
+    check_due: Instant,
+    check_began: Option<Instant>,
+}
+
+impl QuietPeriod {
+    /// Returns the time from which the leader owes this member a message.
+    fn end(&self) -> Instant {
+        let began = self.check_began.unwrap_or(self.heartbeat_due);
+        began.min(self.heartbeat_due)
+    }
 }
 
 impl LeaderContact {
@@ -70,6 +94,8 @@ impl LeaderContact {
             voted_for_itself: None,
             no_campaign_before: now,
             lost: None,
+            quiet: None,
+            must_send_wake: false,
         }
     }
 
@@ -79,7 +105,9 @@ impl LeaderContact {
         if let Some(last_contact) = self.last_contact
             && self.leader.is_some_and(|(known, _)| known == leader)
         {
-            self.record_gap(now - last_contact, now);
+            let quiet_end = self.quiet.map_or(last_contact, |quiet| quiet.end());
+            let gap = now.saturating_duration_since(last_contact.max(quiet_end));
+            self.record_gap(gap, now);
         }
         self.last_contact = Some(now);
         self.is_campaign_requested = false;
@@ -113,14 +141,59 @@ impl LeaderContact {
     }
 
     /// Records that a leader's message was accepted. This can be later than its arrival, because
-    /// accepting it may involve a disk write.
-    pub(crate) fn on_message_accepted(&mut self, leader: MemberId, now: Instant) {
+    /// accepting it may involve a disk write. `quiet_for` is the silence that it announces.
+    pub(crate) fn on_message_accepted(
+        &mut self,
+        leader: MemberId,
+        now: Instant,
+        quiet_for: Option<Duration>,
+    ) {
+        let quiet = self.quiet.take();
         if self.leader.is_none_or(|(known, _)| known != leader) {
-            self.previous = self.leader.map(|(id, _)| id).zip(self.at);
+            let silent_since = self.at.max(quiet.map(|quiet| quiet.end()));
+            self.previous = self.leader.map(|(id, _)| id).zip(silent_since);
             self.leader = Some((leader, now));
         }
         self.at = Some(now);
         self.last_contact = self.last_contact.max(Some(now));
+        // A quiet heartbeat that arrives during a check was sent before the leader was woken, so
+        // normal ones must follow.
+        let is_checking = quiet.is_some_and(|quiet| quiet.check_began.is_some());
+        if let Some(quiet_for) = quiet_for.filter(|_| !is_checking) {
+            let quiet_for = quiet_for.min(QUIET_MAX);
+            self.quiet = Some(QuietPeriod {
+                heartbeat_due: now + quiet_for,
+                check_due: now + quiet_for + quiet_for / 8,
+                check_began: None,
+            });
+        }
+    }
+
+    /// Returns when this member must check on a quiet leader at the latest, or `None` if the leader
+    /// is not quiet or the check has begun.
+    pub(crate) fn check_due(&self) -> Option<Instant> {
+        let quiet = self.quiet.filter(|quiet| quiet.check_began.is_none());
+        quiet.map(|quiet| quiet.check_due)
+    }
+
+    /// Begins a check on a quiet leader, whose silence then counts from `since`. Returns `false` if
+    /// the leader is not quiet or the check has begun already.
+    pub(crate) fn begin_check(&mut self, since: Instant) -> bool {
+        match &mut self.quiet {
+            Some(quiet) if quiet.check_began.is_none() => {
+                quiet.check_began = Some(since);
+                self.must_send_wake = true;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the time from which timeouts count. It is never before the last contact, so a quiet
+    /// period can only delay a vote.
+    fn timeout_start(&self) -> Option<Instant> {
+        let check = |quiet: QuietPeriod| quiet.check_began.unwrap_or(quiet.check_due);
+        self.last_contact.max(self.quiet.map(check))
     }
 
     /// Records a message that was rejected because its sender is no longer the leader. If the
@@ -128,7 +201,7 @@ impl LeaderContact {
     /// accepted message is recorded as a gap.
     pub(crate) fn on_message_rejected(&mut self, leader: MemberId, now: Instant) {
         if let Some((_, at)) = self.previous.take_if(|(previous, _)| *previous == leader) {
-            self.record_gap(now - at, now);
+            self.record_gap(now.saturating_duration_since(at), now);
         }
     }
 
@@ -146,12 +219,13 @@ impl LeaderContact {
         self.longest[0] = self.longest[0].max(silence);
     }
 
-    /// Returns whether every leader lease that could rely on this member has expired.
+    /// Returns whether every leader lease that could rely on this member has expired, and a quiet
+    /// leader has had as long to respond to a check.
     pub(crate) fn is_lease_expired(&self, now: Instant, timing: &Timing) -> bool {
         self.unanswered == 0
-            && self.last_contact.is_none_or(|last_contact| {
-                now.saturating_duration_since(last_contact) >= timing.lease
-            })
+            && self
+                .timeout_start()
+                .is_none_or(|start| now.saturating_duration_since(start) >= timing.lease)
     }
 
     /// Returns when this member starts an election if no leader's message arrives first, or `None`
@@ -167,16 +241,16 @@ impl LeaderContact {
         if self.lost.is_some() || self.unanswered > 0 {
             return None;
         }
-        let last_contact = self.last_contact.unwrap_or(self.began);
+        let start = self.timeout_start().unwrap_or(self.began);
         // Other members received the leader's last message slightly later, and refuse votes for
         // that much longer.
         let at_least = timing.lease + timing.lease / 32;
         if self.is_campaign_requested || is_alone {
             // Still wait for the lease, because a leader's message may have arrived at the same
             // time as the other member's pre-vote request.
-            return Some((last_contact + at_least).max(self.no_campaign_before));
+            return Some((start + at_least).max(self.no_campaign_before));
         }
-        let is_known = |since: Instant| last_contact - since >= timing.election_max;
+        let is_known = |since: Instant| start - since >= timing.election_max;
         let time_limit = match self.leader {
             Some((_, since)) if is_known(since) => {
                 let longest = self.longest[0].max(self.longest[1]);
@@ -184,7 +258,7 @@ impl LeaderContact {
             }
             _ => timing.election_max,
         };
-        let staggered = last_contact + time_limit + timing.lease / 16 * rank;
+        let staggered = start + time_limit + timing.lease / 16 * rank;
         Some(staggered.max(self.no_campaign_before))
     }
 
@@ -245,7 +319,64 @@ mod tests {
 
     fn receive_heartbeat(contact: &mut LeaderContact, leader: MemberId, now: Instant) {
         contact.on_leader_message(leader, now);
-        contact.on_message_accepted(leader, now);
+        contact.on_message_accepted(leader, now, None);
+    }
+
+    fn receive_quiet_heartbeat(contact: &mut LeaderContact, now: Instant) {
+        contact.on_leader_message(1, now);
+        contact.on_message_accepted(1, now, Some(TIMING.quiet_interval()));
+    }
+
+    /// Returns a follower of a quiet leader, and the time of the last heartbeat.
+    fn quiet_follower() -> (LeaderContact, Instant) {
+        let began = Instant::now();
+        let mut contact = LeaderContact::new(began, TIMING.election_max);
+        let now = began + TIMING.quiet_interval();
+        receive_quiet_heartbeat(&mut contact, began);
+        receive_quiet_heartbeat(&mut contact, now);
+        (contact, now)
+    }
+
+    #[test]
+    fn silence_of_a_quiet_leader_counts_from_the_check() {
+        let (mut contact, last) = quiet_follower();
+        let now = last + Duration::from_millis(700);
+        assert!(!contact.is_lease_expired(now, &TIMING));
+        assert!(contact.begin_check(now));
+        assert!(!contact.begin_check(now + TIMING.heartbeat));
+        assert!(!contact.is_lease_expired(now + TIMING.read_lease(), &TIMING));
+        assert!(contact.is_lease_expired(now + TIMING.lease, &TIMING));
+        let soon = now + TIMING.lease + TIMING.lease / 32;
+        assert_eq!(contact.election_deadline(&TIMING, 0, false), Some(soon));
+    }
+
+    #[test]
+    fn backdated_check_does_not_shorten_a_lease() {
+        let (mut contact, last) = quiet_follower();
+        assert!(contact.begin_check(last - TIMING.lease / 2));
+        assert!(!contact.is_lease_expired(last + TIMING.read_lease(), &TIMING));
+    }
+
+    #[test]
+    fn only_the_lateness_of_a_quiet_heartbeat_is_a_gap() {
+        let timeout_after = |silence_ms| {
+            let (mut contact, last) = quiet_follower();
+            let now = last + Duration::from_millis(silence_ms);
+            receive_heartbeat(&mut contact, 1, now);
+            contact.election_deadline(&TIMING, 0, false).unwrap() - now
+        };
+        assert_eq!(timeout_after(400), TIMING.lease + TIMING.lease / 32);
+        assert_eq!(timeout_after(1_120), Duration::from_millis(240));
+    }
+
+    #[test]
+    fn quiet_heartbeat_does_not_answer_a_check() {
+        let (mut contact, last) = quiet_follower();
+        let now = last + TIMING.quiet_interval();
+        contact.begin_check(now);
+        receive_quiet_heartbeat(&mut contact, now);
+        assert_eq!(contact.check_due(), None);
+        assert!(contact.is_lease_expired(now + TIMING.lease, &TIMING));
     }
 
     #[test]

@@ -10,7 +10,8 @@
 //! - [`Machine`], [`Transport`], [`Config`], [`Status`] and the errors: the public interface;
 //! - `raft`: the handle; `runner`: its threads; `propose`, `read`, `members`: its operations;
 //! - `leader_contact` and `election_timer`: leader failure detection and the election timer;
-//!   `quorum_contact`: a leader without a quorum; `timing`: the measurements that timeouts follow;
+//!   `quorum_contact`: a leader without a quorum; `timing`: the measurements that timeouts follow,
+//!   and the slow heartbeats of an idle leader;
 //! - `serve` and `network`: the server and client sides of a call between members; `appends`: the
 //!   replication stream; `codec`: the wire format;
 //! - `driver`: the state machine's thread; `snapshot`: snapshot files; `compaction`: when they are
@@ -20,7 +21,7 @@
 //! - `recovery`: restarting from one member after a permanent loss of quorum;
 //! - [`Seal`]: encryption at rest for the log and snapshots; `sealed_file`: encrypted snapshots;
 //! - `types`: openraft's type configuration;
-//! - `threads` and `clock`: threads and time, which `tests/sim` replaces.
+//! - `tasks`, `threads` and `clock`: tasks, threads and time, which `tests/sim` replaces.
 //!
 //! openraft logs through `tracing` under its own target: one `warn` line for every failed heartbeat
 //! and several `info` lines for every one that is sent. Applications should filter `openraft` to
@@ -61,6 +62,7 @@ mod serve;
 mod snapshot;
 mod status;
 mod store_dir;
+mod tasks;
 mod threads;
 mod timing;
 mod transport;

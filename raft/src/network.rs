@@ -200,6 +200,11 @@ impl Link {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if self.appends == CallKind::Heartbeat
+            && let Some(next_in) = self.network.timing.quiescence().quiet_interval()
+        {
+            return self.quiet_heartbeat(request, next_in).await;
+        }
         let deadline = match self.appends {
             CallKind::Heartbeat => self.timing().lease,
             _ => {
@@ -212,6 +217,33 @@ impl Link {
             .await
             .map_err(unreachable)?;
         match answer {
+            Response::Append(response) => Ok(response),
+            _ => Err(unreachable(CallError::Mismatch)),
+        }
+    }
+
+    /// Sends a heartbeat that announces silence for `next_in`. The leader stays quiet only if it
+    /// succeeds.
+    async fn quiet_heartbeat(
+        &self,
+        heartbeat: AppendEntriesRequest<TypeConfig>,
+        next_in: Duration,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let timing = &self.network.timing;
+        let request = RequestBody::QuietHeartbeat { heartbeat, next_in };
+        let deadline = self.timing().lease;
+        let outcome = self.ask(CallKind::Heartbeat, request, deadline).await;
+        if matches!(outcome, Err(CallError::Refused(codec::Refusal::Malformed))) {
+            // The member has been downgraded.
+            timing.set_supports_quiescence(self.to.id, false);
+        }
+        if !matches!(
+            outcome,
+            Ok(Response::Append(AppendEntriesResponse::Success))
+        ) {
+            timing.quiescence().wake();
+        }
+        match outcome.map_err(unreachable)? {
             Response::Append(response) => Ok(response),
             _ => Err(unreachable(CallError::Mismatch)),
         }

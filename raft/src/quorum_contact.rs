@@ -7,6 +7,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 
 use crate::config::Timing;
+use crate::timing::AdaptiveTiming;
 use crate::types::Consensus;
 
 /// Returns the age of the last message that a quorum acknowledged, or `None` if this member is not
@@ -24,9 +25,35 @@ pub(crate) fn silence(consensus: &Consensus) -> Option<Duration> {
     metrics.last_quorum_acked.as_ref().map(|at| at.elapsed())
 }
 
+/// Wakes a quiet leader, and returns whether it may append a write. If its last acknowledgement is
+/// too old only because it was quiet, this waits for the next one. A leader that was cut off while
+/// quiet therefore appends no more than any other.
+pub(crate) async fn wake_for_write(consensus: &Consensus, timing: &AdaptiveTiming) -> bool {
+    timing.quiescence().wake();
+    let current = timing.current();
+    if !is_lost(consensus, &current) {
+        return true;
+    }
+    let since_quiet = timing.quiescence().since_quiet();
+    let Some(left) = since_quiet.and_then(|since| current.lease.checked_sub(since)) else {
+        return false;
+    };
+    let mut metrics = consensus.metrics();
+    let acknowledged = async {
+        while is_lost(consensus, &current) {
+            if metrics.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    let outcome = tokio::time::timeout(left, acknowledged).await;
+    outcome.unwrap_or(false)
+}
+
 /// Returns whether this member is a leader that must refuse writes. If it appended them, their
 /// proposers could only be told that the outcome is unknown.
-pub(crate) fn is_lost(consensus: &Consensus, timing: &Timing) -> bool {
+fn is_lost(consensus: &Consensus, timing: &Timing) -> bool {
     silence(consensus).is_some_and(|silence| silence >= timing.election_max)
 }
 

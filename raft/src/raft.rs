@@ -1,8 +1,8 @@
 //! The public handle: starting a member, its operations, and shutdown.
 //!
-//! Consensus runs on its own thread and single-threaded runtime at a raised priority, so that other
-//! work in the process cannot delay heartbeats. The log's writer and the state machine have one
-//! thread each. All of them exit on [`Raft::shutdown`], or when the last handle is dropped.
+//! Consensus runs on the transport's runtime if it offers one, and otherwise on a thread of its
+//! own. The log's writer and the state machine have one thread each. All of them exit on
+//! [`Raft::shutdown`], or when the last handle is dropped.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -137,6 +137,16 @@ impl Raft {
         self.inner.parts.reader.network.announce(index);
     }
 
+    /// Ends a quiet period, in which the leader of an idle group sends heartbeats at a twentieth of
+    /// the rate. A follower asks the leader for a heartbeat, and starts an election if none arrives
+    /// within the election timeout. Otherwise this does nothing, and is cheap.
+    ///
+    /// Call it before sending the leader a request of the application's own, and on any sign that a
+    /// member has failed. Proposals, reads and membership changes do not need it.
+    pub fn wake(&self) {
+        self.inner.parts.server.wake();
+    }
+
     /// On the leader: waits until the local state machine reflects every write acknowledged so far.
     /// Uses the leader's lease if it is valid, and a round trip to a quorum otherwise.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
@@ -162,6 +172,7 @@ impl Raft {
         &self,
         barrier: impl Future<Output = Result<u64, ReadError>>,
     ) -> Result<u64, ReadError> {
+        self.wake();
         let reached = self.while_running(barrier).await;
         reached.unwrap_or(Err(ReadError::Stopped))
     }
@@ -210,7 +221,8 @@ impl Raft {
 
     /// Returns when this member was last in contact with the cluster: the last quorum
     /// acknowledgement on the leader, or else the last message from a leader. This member may be
-    /// missing writes that were committed after that time.
+    /// missing writes that were committed after that time. In an idle group, it is up to 20
+    /// heartbeat intervals ago.
     pub fn last_contact(&self) -> Option<Instant> {
         let status = self.status();
         if status.is_leader() && status.members.len() == 1 {
@@ -323,6 +335,12 @@ impl Raft {
     /// Exposes openraft for tests that bypass this crate's checks.
     pub(crate) fn consensus(&self) -> &crate::types::Consensus {
         &self.inner.parts.consensus
+    }
+
+    /// Returns whether this member is a quiet leader.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let quiescence = self.inner.parts.reader.timing.quiescence();
+        quiescence.quiet_interval().is_some()
     }
 }
 

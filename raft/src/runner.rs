@@ -1,4 +1,4 @@
-//! The consensus thread, which assembles a member, runs it until it is stopped, and tears it down.
+//! A member's main thread, which assembles it, waits until it is stopped, and tears it down.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -29,6 +29,7 @@ use crate::serve::Server;
 use crate::snapshot::SnapshotStore;
 use crate::status::Status;
 use crate::store_dir::{StoreDir, at};
+use crate::tasks::TaskGroup;
 use crate::threads::{self, Worker};
 use crate::timing::{self, AdaptiveTiming};
 use crate::transport::Transport;
@@ -94,7 +95,8 @@ pub(crate) fn start(
     thread.map(drop)
 }
 
-/// The body of the consensus thread.
+/// The body of the member's main thread. Its runtime has the helper threads, and runs consensus
+/// unless the transport offers another.
 fn run(
     config: Config<DiskPath>,
     machine: Box<dyn Machine>,
@@ -113,8 +115,12 @@ fn run(
             return;
         }
     };
+    let own = runtime.handle();
+    let tasks = TaskGroup::start(transport.runtime().as_ref().unwrap_or(own), own.clone());
+    let _entered = tasks.enter();
     let threads = runtime.block_on(run_member(config, machine, transport, started, stop));
-    // Dropping the runtime's tasks closes the channels that keep the other threads alive.
+    // Dropping the tasks closes the channels that keep the other threads alive.
+    runtime.block_on(tasks.stop());
     runtime.shutdown_timeout(FILE_WORK_TIMEOUT);
     let Some(threads) = threads else { return };
     for thread in [threads.log, threads.machine] {
@@ -155,7 +161,7 @@ async fn run_member(
     Some(threads)
 }
 
-/// Assembles a member. Runs on the consensus thread.
+/// Assembles a member. Blocks on the disk.
 async fn build(
     config: Config<DiskPath>,
     machine: Box<dyn Machine>,
@@ -221,7 +227,7 @@ async fn build(
         clock::now(),
         config.timing.election_max,
     )));
-    let campaign_requested = Arc::new(Notify::new());
+    let deadline_changed = Arc::new(Notify::new());
     let election_timer = ElectionTimer {
         id: config.id,
         consensus: consensus.clone(),
@@ -229,7 +235,7 @@ async fn build(
         timing: timing.clone(),
         status: status.clone(),
         contact: contact.clone(),
-        campaign_requested: campaign_requested.clone(),
+        deadline_changed: deadline_changed.clone(),
         elected: None,
     };
     TypeConfig::spawn(election_timer.run());
@@ -247,7 +253,7 @@ async fn build(
         no_votes_before,
         incoming: Arc::default(),
         contact,
-        campaign_requested,
+        deadline_changed,
         timing,
     };
     let parts = Parts {

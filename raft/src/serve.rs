@@ -3,12 +3,12 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{Fatal, Infallible, RaftError};
-use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{Instant as _, ServerState};
 use tokio::sync::Notify;
 
@@ -34,8 +34,8 @@ pub(crate) struct Server {
     pub(crate) no_votes_before: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
     pub(crate) contact: Arc<Mutex<LeaderContact>>,
-    /// Wakes the election timer when this member should campaign immediately.
-    pub(crate) campaign_requested: Arc<Notify>,
+    /// Wakes the election timer when its deadline has moved forward.
+    pub(crate) deadline_changed: Arc<Notify>,
     pub(crate) timing: AdaptiveTiming,
 }
 
@@ -81,17 +81,14 @@ impl Server {
     async fn answer(&self, request: Request) -> Result<Response, Refusal> {
         let consensus = &self.consensus;
         match request.ask {
-            RequestBody::Append(append) => {
-                let is_heartbeat = append.entries.is_empty();
-                let last = append.entries.last();
-                let last = last.map(|entry| entry.log_id).or(append.prev_log_id);
-                if !self.contact().on_leader_message(request.from, clock::now()) {
-                    return Err(Refusal::NotNow);
-                }
-                let _unanswered = PendingResponseGuard::new(self);
-                let response = consensus.append_entries(append).await.map_err(refusal)?;
-                self.record_leader_message(request.from, &response, is_heartbeat, last);
-                Ok(Response::Append(response))
+            RequestBody::Append(append) => self.append(request.from, append, None).await,
+            RequestBody::QuietHeartbeat { heartbeat, next_in } => {
+                self.append(request.from, heartbeat, Some(next_in)).await
+            }
+            RequestBody::SupportsQuiescence => Ok(Response::Done),
+            RequestBody::Wake => {
+                self.wake();
+                Ok(Response::Done)
             }
             RequestBody::Vote(vote) => Ok(Response::Vote(self.vote(request.from, vote).await?)),
             RequestBody::PreVote(vote) => Ok(Response::Vote(
@@ -111,13 +108,49 @@ impl Server {
             RequestBody::Probe => Ok(Response::Probe {
                 flush: self.timing.flush_time(),
             }),
-            RequestBody::ReadIndex => match self.reader.confirm().await {
-                Ok(index) => Ok(Response::ReadIndex(index)),
-                Err(ReadError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
-                Err(ReadError::NoQuorum | ReadError::TimedOut) => Err(Refusal::NoQuorum),
-                Err(ReadError::Stopped) => Err(Refusal::Stopped),
-            },
+            RequestBody::ReadIndex => {
+                self.wake();
+                match self.reader.confirm().await {
+                    Ok(index) => Ok(Response::ReadIndex(index)),
+                    Err(ReadError::NotLeader { leader }) => Err(Refusal::NotLeader { leader }),
+                    Err(ReadError::NoQuorum | ReadError::TimedOut) => Err(Refusal::NoQuorum),
+                    Err(ReadError::Stopped) => Err(Refusal::Stopped),
+                }
+            }
         }
+    }
+
+    /// See [`Raft::wake`](crate::Raft::wake).
+    pub(crate) fn wake(&self) {
+        self.wake_since(clock::now());
+    }
+
+    /// Like `wake`, but a follower counts the leader's silence from `since`.
+    fn wake_since(&self, since: Instant) {
+        self.timing.quiescence().wake();
+        if self.contact().begin_check(since) {
+            self.deadline_changed.notify_one();
+        }
+    }
+
+    /// Handles a leader's append request. `quiet_for` is the silence that it announces.
+    async fn append(
+        &self,
+        from: MemberId,
+        append: AppendEntriesRequest<TypeConfig>,
+        quiet_for: Option<Duration>,
+    ) -> Result<Response, Refusal> {
+        let is_heartbeat = append.entries.is_empty();
+        let last = append.entries.last();
+        let last = last.map(|entry| entry.log_id).or(append.prev_log_id);
+        if !self.contact().on_leader_message(from, clock::now()) {
+            return Err(Refusal::NotNow);
+        }
+        let _unanswered = PendingResponseGuard::new(self);
+        let response = self.consensus.append_entries(append).await;
+        let response = response.map_err(refusal)?;
+        self.record_leader_message(from, &response, is_heartbeat, last, quiet_for);
+        Ok(Response::Append(response))
     }
 
     /// Records the outcome of a leader's append request, which ended at `last`.
@@ -127,13 +160,17 @@ impl Server {
         response: &AppendEntriesResponse<TypeConfig>,
         is_heartbeat: bool,
         last: Option<LogId>,
+        quiet_for: Option<Duration>,
     ) {
         let mut contact = self.contact();
         let now = clock::now();
         if matches!(response, AppendEntriesResponse::HigherVote(_)) {
             return contact.on_message_rejected(from, now);
         }
-        contact.on_message_accepted(from, now);
+        if quiet_for.is_none() && contact.check_due().is_some() {
+            self.deadline_changed.notify_one();
+        }
+        contact.on_message_accepted(from, now, quiet_for);
         if !response.is_conflict() {
             if contact.lost.take_if(|lost| last >= Some(*lost)).is_some() {
                 tracing::info!("this member has recovered the entries that its disk had lost");
@@ -160,6 +197,7 @@ impl Server {
     ) -> Result<VoteResponse<TypeConfig>, Refusal> {
         let received_at = clock::now();
         let is_transfer = request.leadership_transfer;
+        self.wake_for_candidate();
         self.check_may_vote(&request)?;
         request.leadership_transfer = true;
         let response = self.consensus.vote(request).await.map_err(refusal)?;
@@ -183,6 +221,7 @@ impl Server {
         from: MemberId,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, Refusal> {
+        self.wake_for_candidate();
         self.check_may_vote(&request)?;
         let last = request.last_log_id;
         let mut response = self.consensus.pre_vote(request).await.map_err(refusal)?;
@@ -192,9 +231,18 @@ impl Server {
             contact.yield_to_candidate(from > self.id, clock::now() + self.timing.current().lease);
         } else {
             contact.request_campaign();
-            self.campaign_requested.notify_one();
+            self.deadline_changed.notify_one();
         }
         Ok(response)
+    }
+
+    /// Ends a quiet period because another member campaigns. A follower then finds out for itself
+    /// whether the leader is gone. It waits only half a lease for that, because the candidate has
+    /// already waited a whole one.
+    fn wake_for_candidate(&self) {
+        let now = clock::now();
+        let since = now.checked_sub(self.timing.current().lease / 2);
+        self.wake_since(since.unwrap_or(now));
     }
 
     fn check_may_vote(&self, request: &VoteRequest<TypeConfig>) -> Result<(), Refusal> {
@@ -213,16 +261,18 @@ impl Server {
         }
     }
 
-    /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
-    /// was only just elected.
+    /// Returns whether this member is the leader and has a recent quorum acknowledgement, or has had
+    /// no time to get one since it was elected or quiet.
     fn is_active_leader(&self, contact: &LeaderContact, now: Instant) -> bool {
         let timing = self.timing.current();
+        let since_quiet = self.timing.quiescence().since_quiet();
+        let was_quiet = since_quiet.is_some_and(|since| since < timing.lease);
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
         let last_ack = metrics.last_quorum_acked.as_ref();
         metrics.state == ServerState::Leader
             && match last_ack {
-                Some(at) => at.elapsed() < timing.lease,
+                Some(at) => was_quiet || at.elapsed() < timing.lease,
                 None => contact.may_be_newly_elected(now, &timing),
             }
     }

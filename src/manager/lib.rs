@@ -63,6 +63,7 @@ use self::authority::Issued;
 use self::join::Grants;
 use self::leader::{LeaderHandle, Liveness};
 use self::loads::{LoadReader, LoadSource};
+use self::session::LeaderCheck;
 use self::state_machine::StateMachine;
 use self::store::Store;
 use self::transport::QuicTransport;
@@ -106,6 +107,7 @@ pub struct Manager {
     store: Store,
     raft: watch::Sender<Option<Raft>>,
     leading: watch::Receiver<Option<LeaderHandle>>,
+    leader_check: LeaderCheck,
     grants: Arc<Grants>,
     history: Arc<history::History>,
     loads: Arc<LoadReader>,
@@ -160,6 +162,7 @@ impl Manager {
         let view = membership.view();
         tracker.spawn_critical(unresponsive::follow(
             view,
+            raft.clone(),
             clock,
             missing_sender,
             stop.clone(),
@@ -179,6 +182,7 @@ impl Manager {
             store,
             raft: watch::Sender::new(Some(raft)),
             leading,
+            leader_check: LeaderCheck::default(),
             grants: Arc::default(),
             history,
             loads,
@@ -248,7 +252,13 @@ impl Manager {
     }
 
     pub async fn serve_session(&self, connection: Connection) {
-        session::serve(connection, self.store.clone(), self.leading.clone()).await;
+        session::serve(
+            connection,
+            self.store.clone(),
+            self.leading.clone(),
+            &self.leader_check,
+        )
+        .await;
     }
 
     pub async fn serve_join(&self, connection: Connection) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use swarmr_io::clock::Clock;
 use swarmr_net::membership::View;
+use swarmr_raft::Raft;
 use swarmr_spec::{NodeId, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -69,9 +70,11 @@ impl Missing {
     }
 }
 
-/// Updates `missing` from gossip until the manager stops.
+/// Updates `missing` from gossip until the manager stops. Each change wakes a quiet Raft group,
+/// because the missing node may be its leader, and otherwise needs a live one.
 pub(crate) async fn follow(
     mut view: watch::Receiver<Arc<View>>,
+    raft: Raft,
     clock: Arc<dyn Clock>,
     missing: watch::Sender<Missing>,
     stop: CancellationToken,
@@ -86,7 +89,9 @@ pub(crate) async fn follow(
             instant: Instant::now(),
             time: clock.now(),
         };
-        missing.send_if_modified(|missing| missing.take(absent.into_iter(), now));
+        if missing.send_if_modified(|missing| missing.take(absent.into_iter(), now)) {
+            raft.wake();
+        }
         tokio::select! {
             () = stop.cancelled() => return,
             changed = view.changed() => if changed.is_err() { return },

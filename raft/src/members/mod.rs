@@ -20,6 +20,7 @@ use crate::clock;
 use crate::config::Timing;
 use crate::error::MembershipError;
 use crate::member::{Member, MemberId};
+use crate::quorum_contact;
 use crate::snapshot::SnapshotStore;
 use crate::status::Status;
 use crate::timing::AdaptiveTiming;
@@ -302,6 +303,8 @@ impl Members {
     }
 
     async fn do_transfer(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
+        // A successor needs a recent acknowledgement. The steps below fail if there is none.
+        quorum_contact::wake_for_write(&self.consensus, &self.timing).await;
         let status = self.check_leader()?;
         let target = match to {
             Some(id) if id == self.id => return Ok(()),

@@ -37,7 +37,7 @@ impl Members {
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
         let deadline = Instant::now() + self.timing().quorum_timeout();
         loop {
-            if quorum_contact::is_lost(&self.consensus, &self.timing()) {
+            if !quorum_contact::wake_for_write(&self.consensus, &self.timing).await {
                 if Instant::now() >= deadline {
                     return Err(MembershipError::NoQuorum);
                 }
@@ -120,6 +120,8 @@ impl Members {
         let mut metrics = self.consensus.metrics();
         let deadline = Instant::now() + limit;
         loop {
+            // Conditions depend on acknowledgements, which a quiet leader rarely gets.
+            self.timing.quiescence().wake();
             let status = Status::from_metrics(&metrics.borrow_watched());
             if condition(&status) {
                 return Ok(Some(status));

@@ -3,10 +3,11 @@
 //!
 //! Members measure independently, so their timing differs. That is safe because only timeouts
 //! adapt, and only upwards from the configured ones. The heartbeat interval and the read lease,
-//! which derives from it, never change.
+//! which derives from it, never adapt. An idle leader skips heartbeats (`quiescence`).
 
 mod flush_times;
 mod probe;
+mod quiescence;
 mod samples;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::flush_times::FlushTimes;
 pub(crate) use self::probe::probe_peers;
+pub(crate) use self::quiescence::Quiescence;
 use self::samples::Samples;
 use crate::clock;
 use crate::config::Timing;
@@ -43,6 +45,7 @@ struct Shared {
     flushes: Arc<FlushTimes>,
     peers: Mutex<BTreeMap<MemberId, PeerLatency>>,
     probe_requested: Notify,
+    quiescence: Quiescence,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +56,7 @@ struct PeerLatency {
     /// The latest probe's result, or `None` if it failed.
     latest: Option<ProbeResult>,
     needs_probe: bool,
+    supports_quiescence: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +73,24 @@ impl AdaptiveTiming {
             flushes,
             peers: Mutex::default(),
             probe_requested: Notify::new(),
+            quiescence: Quiescence::new(configured.quiet_interval()),
         }))
+    }
+
+    pub(crate) fn quiescence(&self) -> &Quiescence {
+        &self.0.quiescence
+    }
+
+    /// Returns whether a peer has confirmed that it understands quiet heartbeats.
+    pub(crate) fn supports_quiescence(&self, id: MemberId) -> bool {
+        let peers = self.peers();
+        peers.get(&id).is_some_and(|peer| peer.supports_quiescence)
+    }
+
+    pub(crate) fn set_supports_quiescence(&self, id: MemberId, is_supported: bool) {
+        if let Some(peer) = self.peers().get_mut(&id) {
+            peer.supports_quiescence = is_supported;
+        }
     }
 
     /// Returns the timing for elections and for operations that need a quorum. It fits the nearest
@@ -126,6 +147,12 @@ impl AdaptiveTiming {
             peer.needs_probe = true;
             self.0.probe_requested.notify_one();
         }
+    }
+
+    /// Returns whether routine probes are useful. A quiet leader with the shortest timing needs
+    /// none, because a heartbeat that times out triggers one.
+    fn needs_routine_probes(&self) -> bool {
+        self.quiescence().quiet_interval().is_none() || self.current() != self.0.configured
     }
 
     /// Updates the peers to match the membership.

@@ -1,4 +1,5 @@
-//! Probes, which measure the round trip to each other member and fetch its flush time.
+//! Probes, which measure the round trip to each other member and fetch its flush time. They also
+//! find out whether it supports quiescence.
 //!
 //! Heartbeats cannot serve as samples: followers send none, there are none without a leader, and
 //! their responses wait for the follower's disk.
@@ -55,7 +56,9 @@ pub(crate) async fn probe_peers(
             () = timing.0.probe_requested.notified() => {}
             () = sleep_until(next_round) => {
                 next_round = Instant::now() + INTERVAL;
-                timing.probe_all();
+                if timing.needs_routine_probes() {
+                    timing.probe_all();
+                }
             }
         }
     }
@@ -63,10 +66,20 @@ pub(crate) async fn probe_peers(
 
 /// Probes a member until the samples agree, and returns its ID.
 async fn measure(timing: &AdaptiveTiming, network: &Network, member: Member) -> MemberId {
+    let mut responds = false;
     for _ in 0..WINDOW {
-        if !timing.record(member.id, probe(network, &member).await) {
+        let result = probe(network, &member).await;
+        responds = result.is_some();
+        if !timing.record(member.id, result) {
             break;
         }
+    }
+    if responds && !timing.supports_quiescence(member.id) {
+        let request = RequestBody::SupportsQuiescence;
+        let deadline = timing.for_peer(member.id).lease;
+        let response = network.call(&member, CallKind::Other, request, deadline);
+        let is_supported = matches!(response.await, Ok(Response::Done));
+        timing.set_supports_quiescence(member.id, is_supported);
     }
     sleep(PAUSE).await;
     member.id

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use history::{Action, Operation};
 use rand::RngExt as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::network::RunningMember;
 use super::observer::Event;
 use super::registers::{Change, hash_of_entry};
-use super::steps::{self, draw, pause};
+use super::schedule::Schedule;
+use super::steps::{self, draw};
 use crate::{MemberId, ProposeError};
 
 /// Number of registers that clients use, numbered from 0.
@@ -56,10 +57,10 @@ impl Client {
         }
     }
 
-    /// Sends requests one at a time until `until`.
-    pub(super) async fn work(mut self, until: Instant) {
-        while Instant::now() < until {
-            pause(1..=80).await;
+    /// Sends requests one at a time until the schedule ends.
+    pub(super) async fn work(mut self, schedule: Schedule) {
+        while schedule.is_running() {
+            schedule.before_request().await;
             let Some(running) = self.choose() else {
                 continue;
             };

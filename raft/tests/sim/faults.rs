@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::cluster::{Cluster, JOIN_TIMEOUT, member};
 use super::network::{NetworkConditions, RunningMember};
 use super::observer::Event;
+use super::schedule::Schedule;
 use super::steps::{self, CONSENSUS, FILES, LOG, WORLD, draw, pause};
 use crate::MemberId;
 use crate::disk;
@@ -31,11 +32,12 @@ pub(super) enum Fault {
     LeaderMoved,
     MemberAdded,
     MemberRemoved,
+    WhileQuiet,
 }
 
 impl Fault {
     /// All faults, with their labels for the summary table.
-    pub(super) const ALL: [(Self, &str); 17] = [
+    pub(super) const ALL: [(Self, &str); 18] = [
         (Self::Lost, "messages lost"),
         (Self::Delayed, "messages delayed"),
         (Self::Reordered, "messages overtaken by later ones"),
@@ -59,16 +61,22 @@ impl Fault {
         (Self::LeaderMoved, "leaders moved"),
         (Self::MemberAdded, "members added"),
         (Self::MemberRemoved, "members removed"),
+        (Self::WhileQuiet, "faults that began under a quiet leader"),
     ];
 }
 
-/// Injects faults until `until`. Faults that are still active end by themselves soon afterwards.
-pub(super) async fn inject_faults(cluster: &Arc<Cluster>, until: Instant) {
-    while Instant::now() < until {
-        pause(50..=450).await;
+/// Injects faults until the schedule ends. Those that are still active end by themselves soon
+/// afterwards.
+pub(super) async fn inject_faults(cluster: &Arc<Cluster>, schedule: Schedule) {
+    while schedule.is_running() {
+        schedule.before_fault().await;
         let Some((id, up)) = choose(cluster) else {
             continue;
         };
+        let running = cluster.network.up();
+        if running.iter().any(|(_, up)| up.raft.is_quiet()) {
+            count(cluster, Fault::WhileQuiet);
+        }
         match draw(|random| random.random_range(0..11)) {
             0 => cut_both_ways(cluster.clone()),
             1 => cut_one_way(cluster.clone(), id),

@@ -27,7 +27,7 @@ const IDLE: Duration = Duration::from_secs(25);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `scenario` with each seed, on hosts that have the timing for a LAN.
-fn simulate<F>(what: &str, scenario: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
+pub(super) fn simulate<F>(what: &str, scenario: impl Fn(Arc<Cluster>) -> F + Copy + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
 {
@@ -74,7 +74,10 @@ async fn check_leader_is_stable(cluster: &Cluster) -> Result<(), String> {
 }
 
 /// Returns the time until one of `members` has accepted a write.
-async fn time_to_write(cluster: &Cluster, members: &[MemberId]) -> Result<Duration, String> {
+pub(super) async fn time_to_write(
+    cluster: &Cluster,
+    members: &[MemberId],
+) -> Result<Duration, String> {
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {
         let mut up = members.iter().filter_map(|id| cluster.network.find(*id));
@@ -97,6 +100,8 @@ fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
             set_latency(&cluster, round_trip, flush);
             cluster.form_within(3, JOIN_TIMEOUT).await?;
             check_leader_is_stable(&cluster).await?;
+            // The failure comes under traffic, when both followers know that the leader is awake.
+            write(&find(&cluster, 1)?).await?;
             cluster.network.cut([(1, 2), (2, 1), (1, 3), (3, 1)]);
             let took = time_to_write(&cluster, &[2, 3]).await?;
             println!("round trip {round_trip} ms, flush {flush} ms: failover in {took:?}");
@@ -193,6 +198,7 @@ fn leader_that_receives_nothing_refuses_writes_and_lets_another_be_elected() {
     simulate("a one-way partition", |cluster| async move {
         cluster.form(3).await?;
         sleep(Duration::from_secs(2)).await;
+        write(&find(&cluster, 1)?).await?;
         cluster.network.cut([(2, 1), (3, 1)]);
         let took = time_to_write(&cluster, &[2, 3]).await?;
         assert!(took < Timing::lan().election_max * 3, "{took:?}");

@@ -6,13 +6,13 @@
 //! ([`SimDisk`](crate::disk::SimDisk)).
 //!
 //! - `scenario` runs one history: `faults` are injected while `clients` work, and then the cluster
-//!   must recover;
+//!   must recover; `schedule` sets their pace;
 //! - `cluster` has the hosts, which crash and restart with what their disks kept; `registers` is
 //!   the replicated state machine;
 //! - `observer` receives all events and checks them against the `invariants`;
 //! - `runner` runs many histories and prints a summary;
-//! - `directed_tests` are scripted histories for cases that rarely occur by chance; `latency` and `disk_space`
-//!   are those for adaptive timing and for compaction.
+//! - `directed_tests` are scripted histories for cases that rarely occur by chance; `latency`,
+//!   `quiescence` and `disk_space` are those for adaptive timing, idle groups and compaction.
 
 mod clients;
 mod cluster;
@@ -23,10 +23,12 @@ mod invariants;
 mod latency;
 mod network;
 mod observer;
+mod quiescence;
 mod registers;
 pub(crate) mod runner;
 pub(crate) mod runtime;
 mod scenario;
+mod schedule;
 pub(crate) mod steps;
 
 use self::observer::TraceLines;

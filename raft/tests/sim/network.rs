@@ -56,7 +56,7 @@ struct State {
     conditions: NetworkConditions,
     /// The delay of every message, in addition to the weather's.
     latency: Duration,
-    /// Members that refuse probes, as those of the last release do.
+    /// Members that refuse probes and quiescence, as those of older releases do.
     outdated: BTreeSet<MemberId>,
     /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(MemberId, MemberId)>,
@@ -64,6 +64,7 @@ struct State {
     /// Number of messages sent. `arrived` holds the highest message number delivered on each link.
     sent: u64,
     arrived: BTreeMap<(MemberId, MemberId), u64>,
+    heartbeats: u64,
 }
 
 /// One member's transport.
@@ -85,6 +86,7 @@ impl Network {
             up: BTreeMap::new(),
             sent: 0,
             arrived: BTreeMap::new(),
+            heartbeats: 0,
         };
         Arc::new(Self {
             state: Mutex::new(state),
@@ -147,14 +149,28 @@ impl Network {
         self.state().latency = round_trip / 2;
     }
 
-    /// Makes a member behave like one of the last release, which neither sends nor decodes probes.
+    /// Makes a member behave like one of an older release, which neither sends nor decodes probes
+    /// and the requests for quiescence.
     pub(super) fn set_outdated(&self, id: MemberId) {
         self.state().outdated.insert(id);
     }
 
-    fn is_outdated_probe(&self, member: MemberId, request: &[u8]) -> bool {
-        self.state().outdated.contains(&member)
-            && codec::decode(request).is_ok_and(|it: Request| matches!(it.ask, RequestBody::Probe))
+    /// Returns the number of heartbeats that have been sent.
+    pub(super) fn heartbeats(&self) -> u64 {
+        self.state().heartbeats
+    }
+
+    fn is_too_new_for(&self, member: MemberId, request: &[u8]) -> bool {
+        let is_new = |request: Request| {
+            matches!(
+                request.ask,
+                RequestBody::Probe
+                    | RequestBody::SupportsQuiescence
+                    | RequestBody::QuietHeartbeat { .. }
+                    | RequestBody::Wake
+            )
+        };
+        self.state().outdated.contains(&member) && codec::decode(request).is_ok_and(is_new)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -239,7 +255,7 @@ impl Network {
             });
             return;
         };
-        let request = if self.is_outdated_probe(to, &request) {
+        let request = if self.is_too_new_for(to, &request) {
             // An unknown variant is as malformed as an empty frame.
             Bytes::new()
         } else {
@@ -258,7 +274,11 @@ impl Network {
     /// Reports the vote with which the sender of an append request claims leadership.
     fn record_leader(&self, member: MemberId, incarnation: u64, request: &[u8]) {
         if let Ok(Request {
-            ask: RequestBody::Append(append),
+            ask:
+                RequestBody::Append(append)
+                | RequestBody::QuietHeartbeat {
+                    heartbeat: append, ..
+                },
             ..
         }) = codec::decode(request)
         {
@@ -319,10 +339,13 @@ impl Transport for SimTransport {
         let from = self.from;
         let incarnation = self.incarnation;
         async move {
-            if network.is_outdated_probe(from, &request) {
-                return Err(TransportError::Unreachable("it sends no probes".into()));
+            if network.is_too_new_for(from, &request) {
+                return Err(TransportError::Unreachable(
+                    "it cannot send this request".into(),
+                ));
             }
             if kind == CallKind::Heartbeat {
+                network.state().heartbeats += 1;
                 network.record_leader(from, incarnation, &request);
             }
             network.observer.record(&Event::Sent {

@@ -15,10 +15,8 @@ use super::faults::{self, Fault};
 use super::network::NetworkConditions;
 use super::observer::{Event, Observer, TraceLines};
 use super::registers::Change;
+use super::schedule::Schedule;
 use super::steps::{self, WORLD, draw, pause};
-
-/// Duration of the fault injection phase.
-const FAULT_PHASE: Duration = Duration::from_secs(4);
 
 /// Deadline for recovery after the faults stop.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(60);
@@ -61,13 +59,13 @@ async fn run_history(lines: Option<TraceLines>) -> Result<Report, String> {
         steps::set_flush_time(Duration::from_millis(flush));
     }
     let histories = RegisterHistories::default();
-    let until = Instant::now() + FAULT_PHASE;
+    let schedule = Schedule::choose();
     let clients = (1..=CLIENTS).map(|number| {
         let client = Client::new(number, cluster.clone(), histories.clone());
-        steps::run_in_process(WORLD, client.work(until))
+        steps::run_in_process(WORLD, client.work(schedule))
     });
     let clients: Vec<_> = clients.collect();
-    faults::inject_faults(&cluster, until).await;
+    faults::inject_faults(&cluster, schedule).await;
     cluster.network.heal();
     cluster.network.set_conditions(NetworkConditions::HEALTHY);
     heal(&cluster).await?;
