@@ -65,6 +65,7 @@ fn is_internal(op: &Op) -> bool {
         Op::ChangeProtection(change) => change.is_internal(),
         Op::FailRollout { .. }
         | Op::NoteBuild { .. }
+        | Op::NoteUpgrade { .. }
         | Op::CreateSession { .. }
         | Op::RemoveSession { .. } => true,
         _ => op.effects().iter().any(is_internal),
@@ -211,6 +212,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::ChangeAlerts { .. }
         | Op::NoteBackup
         | Op::NoteBuild { .. }
+        | Op::NoteUpgrade { .. }
         | Op::ReportTransfer { .. }
         | Op::NoteSilences(_)
         | Op::SetClockOffset(_)

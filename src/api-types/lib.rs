@@ -46,6 +46,7 @@ pub mod task;
 pub mod task_detail;
 pub mod token;
 pub mod trust;
+pub mod upgrade;
 pub mod uri;
 pub mod user;
 pub mod version;

@@ -39,6 +39,7 @@ use crate::commands::status::StatusArgs;
 use crate::commands::system::{InfoArgs, VersionArgs};
 use crate::commands::ui::UiArgs;
 use crate::commands::uninstall::UninstallArgs;
+use crate::commands::upgrade::UpgradeArgs;
 use crate::commands::user::UserCommand;
 use crate::commands::volume::VolumeCommand;
 use crate::commands::webhook::WebhookCommand;
@@ -75,7 +76,7 @@ pub(crate) enum Command {
     /// Carry the connections of a client that has logged in over SSH
     #[command(hide = true)]
     SshRelay,
-    /// Initialize a cluster on this node
+    /// Initialize a cluster on this node, or on hosts over SSH
     Init(Box<InitArgs>),
     /// Join a cluster as a worker or a manager, depending on the token
     Join(JoinArgs),
@@ -101,6 +102,8 @@ pub(crate) enum Command {
     Ca(CaArgs),
     /// Update the cluster's settings
     Update(Box<UpdateArgs>),
+    /// Upgrade swarmr on all nodes, one at a time, while containers keep running
+    Upgrade(UpgradeArgs),
     /// Unlock a locked manager; reads the unlock key from the terminal or standard input
     Unlock,
     /// Show or rotate the unlock key
@@ -261,16 +264,21 @@ impl Command {
     }
 
     /// Returns whether the command acts on the local host, rather than only on the cluster.
-    pub(crate) const fn acts_on_local_host(&self) -> bool {
-        matches!(
-            self,
-            Self::Init(_) | Self::Join(_) | Self::Restore(_) | Self::Check(_) | Self::Uninstall(_)
-        ) || matches!(
-            self,
-            Self::Swarm {
-                command: SwarmCommand::Init(_) | SwarmCommand::Join(_)
-            }
-        )
+    pub(crate) fn acts_on_local_host(&self) -> bool {
+        match self {
+            Self::Init(args)
+            | Self::Swarm {
+                command: SwarmCommand::Init(args),
+            } => args.is_local(),
+            Self::Join(_)
+            | Self::Restore(_)
+            | Self::Check(_)
+            | Self::Uninstall(_)
+            | Self::Swarm {
+                command: SwarmCommand::Join(_),
+            } => true,
+            _ => false,
+        }
     }
 }
 

@@ -28,6 +28,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "node",
             "namespace",
             "update",
+            "upgrade",
             "swarm",
             "import",
         ],

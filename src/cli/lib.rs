@@ -5,7 +5,7 @@
 //!
 //! `args` is the command tree, from which `help`, `man` and `reference` generate documentation.
 //! `connect` finds the daemon, `progress` waits for convergence, `output` formats results and
-//! errors, and `host` checks this host and starts its daemon.
+//! errors, and `host` checks hosts and starts their daemons.
 
 mod args;
 mod commands;
@@ -29,7 +29,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use self::commands::{
     audit, backup, build, client, cluster, events, file, image, import, load, namespace, network,
     node, operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall,
-    user, volume, webhook,
+    upgrade, user, volume, webhook,
 };
 use self::connect::{endpoint, options};
 use self::host::check;
@@ -225,6 +225,7 @@ async fn dispatch(
         Command::Token { command } => cluster::tokens::run(context, command).await,
         Command::Ca(args) => cluster::ca::run(context, args).await,
         Command::Update(args) => cluster::update::run(context, *args).await,
+        Command::Upgrade(args) => upgrade::run(context, args).await,
         Command::Unlock => cluster::lock::unlock(context).await,
         Command::UnlockKey(args) => cluster::lock::key(context, args).await,
         Command::Swarm { command } => cluster::run(context, global, command).await,
@@ -238,7 +239,7 @@ async fn dispatch(
         Command::Op(args) => operation::run(context, &args).await,
         Command::Info(args) => system::info(context, args).await,
         Command::Version(args) => system::version(context, args).await,
-        Command::Node { command } => node::run(context, command).await,
+        Command::Node { command } => node::run(context, global, command).await,
         Command::Run(args) => service::run::run(context, *args).await,
         Command::Build(args) => build::run(context, *args).await,
         Command::Ps(args) => ps::run(context, &args).await,

@@ -57,6 +57,7 @@ pub(crate) struct Daemon {
     runtime: Handle,
     disk: StateDirectory,
     engine: Engine,
+    upgrades: swarmr_upgrade::Host,
     clock: Arc<dyn Clock>,
     /// The shortest timing of a manager on this host.
     raft_timing: Timing,
@@ -145,6 +146,12 @@ async fn serve(
         runtime: Handle::current(),
         disk,
         engine,
+        upgrades: swarmr_upgrade::Host {
+            socket: std::path::absolute(&options.socket)
+                .context("cannot resolve the socket's path")?,
+            state_dir: std::path::absolute(&options.state_dir)
+                .context("cannot resolve the state directory's path")?,
+        },
         clock: Arc::new(SystemClock),
         raft_timing,
         certificate_life: options.certificate_life,

@@ -64,6 +64,8 @@ pub(crate) async fn answer(
         },
         ControlRequest::Ping
         | ControlRequest::PruneImages { .. }
+        | ControlRequest::Upgrade(_)
+        | ControlRequest::StoreArtifact(_)
         | ControlRequest::RetainedLogs(_)
         | ControlRequest::RetainedLogPart { .. }
         | ControlRequest::Examine { .. }

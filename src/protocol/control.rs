@@ -10,6 +10,7 @@ use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 use crate::examination::DriftReport;
 use crate::image::{HeldImage, NeededImages};
 use crate::logs::{LogFilter, RetainedLog};
+use crate::upgrade::{ArtifactChunk, UpgradeReport, UpgradeStep};
 use crate::volume::{DeletionRequest, HeldVolume};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -90,6 +91,10 @@ pub enum ControlRequest {
     RetainedLogs(LogFilter),
     /// From a manager to a node of level 4 or higher: return a part of such a log.
     RetainedLogPart { container: String, number: u32 },
+    /// From a manager to a node of level 4 or higher: perform a step of replacing its program.
+    Upgrade(UpgradeStep),
+    /// From a manager to a node of level 4 or higher: store a part of an artifact for that.
+    StoreArtifact(ArtifactChunk),
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -136,6 +141,7 @@ pub enum ControlResponse {
     NeededImages(NeededImages),
     RetainedLogs(Vec<RetainedLog>),
     RetainedLogPart(Bytes),
+    Upgrade(Box<UpgradeReport>),
 }
 
 /// The result of probing a node at its recorded address.

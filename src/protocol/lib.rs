@@ -25,11 +25,13 @@ pub mod image;
 pub mod join;
 pub mod load;
 pub mod logs;
+pub mod reconnect;
 pub mod replica;
 pub mod session;
 #[doc(hidden)]
 pub mod shared_codecs;
 pub mod status;
+pub mod upgrade;
 pub mod volume;
 
 pub const JOIN: &str = "swarmr/join/1";

@@ -59,6 +59,7 @@ mod tokens;
 mod traefik_labels;
 mod twins;
 pub(crate) mod upgrade;
+mod upgrade_command;
 mod users;
 mod volume_archives;
 mod volume_deletion;

@@ -20,6 +20,7 @@ use swarmr::state::task::TaskState;
 use swarmr::state::{ClusterVersion, Op, Origin, codec};
 use swarmr_net::identity::{NodeIdentity, Role};
 use swarmr_net::quic::{ConnectionLost, RefusalCode};
+use swarmr_protocol::upgrade::{ArtifactChunk, UpgradeStep};
 use testhosts::{LocalNode, eventually};
 
 use super::helpers::{
@@ -165,6 +166,13 @@ impl Attacker {
                 container: "../../etc/shadow".to_owned(),
                 number: 0,
             },
+            Request::Upgrade => ControlRequest::Upgrade(UpgradeStep::Progress),
+            Request::StoreArtifact => ControlRequest::StoreArtifact(ArtifactChunk {
+                digest: swarmr::spec::Digest::from_bytes([0; 32]),
+                offset: 0,
+                bytes: b"not a program".to_vec().into(),
+                is_last: true,
+            }),
             Request::Missing => ControlRequest::Missing {
                 paths: vec!["/etc/shadow".to_owned()],
             },

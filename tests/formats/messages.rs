@@ -31,6 +31,10 @@ use swarmr::state::node::NodeDescription;
 use swarmr::state::task::TaskState;
 use swarmr::state::{Op, Reply};
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
+use swarmr_protocol::upgrade::{
+    ArtifactChunk, ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact,
+    UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport, UpgradeStep,
+};
 
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
@@ -77,6 +81,10 @@ fn unhealthy_description() -> NodeDescription {
 fn call_format_is_compatible_with_releases() {
     let mut group = Group::open("calls", Form::Named);
     let level = ClusterVersion::SECOND;
+    let artifact = UpgradeArtifact {
+        digest: Digest::from_bytes([7; 32]),
+        format: ArtifactFormat::Deb,
+    };
     let requests = [
         ControlRequest::Ping,
         ControlRequest::Propose(Box::new(Op::RemoveNode {
@@ -128,6 +136,21 @@ fn call_format_is_compatible_with_releases() {
             container: text("ab"),
             number: 2,
         },
+        ControlRequest::Upgrade(UpgradeStep::Inspect),
+        ControlRequest::Upgrade(UpgradeStep::Prepare(artifact)),
+        ControlRequest::Upgrade(UpgradeStep::Start(UpgradeOrder {
+            attempt: 5,
+            artifact,
+            is_rollback: true,
+            timeout_seconds: 40,
+        })),
+        ControlRequest::Upgrade(UpgradeStep::Progress),
+        ControlRequest::StoreArtifact(ArtifactChunk {
+            digest: artifact.digest,
+            offset: 2,
+            bytes: b"ab".to_vec().into(),
+            is_last: true,
+        }),
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -215,6 +238,22 @@ fn call_format_is_compatible_with_releases() {
             }],
         }]),
         ControlResponse::RetainedLogPart(b"ab".to_vec().into()),
+        ControlResponse::Upgrade(Box::new(UpgradeReport::Installation(NodeInstallation {
+            package: Some(ArtifactFormat::Deb),
+            level: 4,
+            previous: Some(artifact),
+            opt_out_file: Some(text("/refuse-upgrades")),
+            progress: Some(UpgradeProgress {
+                attempt: 5,
+                phase: UpgradePhase::Reverted,
+                message: text("the daemon exited"),
+            }),
+        }))),
+        ControlResponse::Upgrade(Box::new(UpgradeReport::Prepared(PreparedProgram {
+            version: text("swarmr 0.2.0"),
+            level: Some(4),
+            is_current: true,
+        }))),
     ];
     check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
     check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);
@@ -282,6 +321,17 @@ fn session_format_is_compatible_with_releases() {
         &to_manager,
     );
     check_all_variants(&mut group, ("protocol/session.rs", "ToAgent"), &to_agent);
+    let opening = swarmr_protocol::session::Opening::Hello {
+        addr: text("192.0.2.1:2377"),
+        description: description("n1"),
+        applied: STAMP,
+        is_twin: false,
+        tables: vec![swarmr_state::assignment::TableVersion {
+            network: Some(swarmr_spec::NetworkId::from_bits(1)),
+            digest: [7; 32],
+        }],
+    };
+    check_sample(&mut group, "opening", &opening);
     group.finish();
 }
 

@@ -39,6 +39,12 @@ fn operation_format_is_compatible_with_releases() {
             stage: swarmr_state::command::BuildStage::Started,
         }],
         super::releases::operations(),
+        vec![Op::NoteUpgrade {
+            node: swarmr::spec::NodeId::from_bits(1),
+            artifact: swarmr::spec::Digest::from_bytes([7; 32]),
+            stage: swarmr_state::command::UpgradeStage::Rollback,
+        }],
+        super::pod_settings::idle_pause(),
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

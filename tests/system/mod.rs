@@ -4,6 +4,7 @@
 mod builds;
 mod cluster;
 mod engine;
+mod idle;
 mod invariants;
 mod model;
 mod protection;
@@ -11,6 +12,7 @@ mod release;
 mod run;
 mod shrink;
 mod step;
+mod upgrades;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -81,6 +83,18 @@ fn extended_built_stack_serves_what_its_history_says() {
     check_builds(Engine::Fake);
 }
 
+#[test]
+fn extended_upgrades_and_their_rollback_keep_data_that_is_being_copied() {
+    let harness = Harness::new(Engine::Fake);
+    let script = "InstallPrograms; Deploy Service; Deploy Claim; SyncReplica Claim; Grow Service; Grow Claim; \
+                  MoveDetached Service h2; Upgrade; Settle; Grow Claim; BackUpSlowly Claim; \
+                  MoveDetached Service h3; RollBackUpgrade";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    assert_eq!(successes.get(&Action::Upgrade), Some(&1));
+    assert_eq!(successes.get(&Action::RollBackUpgrade), Some(&1));
+}
+
 /// Rolls back past failures, and to an image that has outlived a newer build, a prune and its builder's drain.
 fn check_builds(engine: Engine) {
     let harness = Harness::new(engine);
@@ -115,6 +129,28 @@ fn check_restores(engine: Engine) {
     assert_eq!(successes.get(&Action::RestoreFirstBackup), Some(&1));
 }
 
+/// Each step after `Idle` meets a paused task, which a connection must wake afterwards.
+fn check_idle_pauses(engine: Engine) {
+    let harness = Harness::new(engine);
+    let script = "Deploy Service; Idle Service; Move Service h2; Idle Service; SyncReplica Service; \
+                  Idle Service; BackUpPaused Service; Idle Service; Restore Service; Idle Service; \
+                  Update Service; Idle Service; Restart h2; Settle; Idle Service; Drain h2; Settle; \
+                  Idle Service; Stop Service; Deploy Service";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
+    let successes = harness.successes.into_inner().unwrap();
+    for action in [
+        Action::Move,
+        Action::SyncReplica,
+        Action::BackUpPaused,
+        Action::Restore,
+        Action::Update,
+        Action::Drain,
+        Action::Stop,
+    ] {
+        assert_eq!(successes.get(&action), Some(&1), "{action:?}");
+    }
+}
+
 mod real {
     use super::{Engine, Harness, check_builds, check_failovers, check_restores};
 
@@ -131,6 +167,11 @@ mod real {
     #[test]
     fn extended_restored_backups_hold_the_rows_of_postgresql() {
         check_restores(Engine::Docker);
+    }
+
+    #[test]
+    fn extended_a_paused_postgresql_keeps_its_rows() {
+        super::check_idle_pauses(Engine::Docker);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(super) struct Run {
     pub(super) last_row: u32,
     pub(super) last_release: u32,
     pub(super) builds: BuildModel,
+    /// The workload whose task is paused when it is idle.
+    pub(super) idle: Option<Workload>,
     pub(super) slow_backups: Vec<SlowBackup>,
     archives: BTreeMap<Workload, Archive>,
     pub(super) finished_backups: BTreeMap<Workload, Vec<FinishedBackup>>,
@@ -77,6 +79,7 @@ impl Run {
             last_row: 0,
             last_release: 0,
             builds: BuildModel::default(),
+            idle: None,
             slow_backups: Vec::new(),
             archives: BTreeMap::new(),
             finished_backups: BTreeMap::new(),
@@ -96,7 +99,9 @@ impl Run {
             if self.has_succeeded {
                 self.effective.push(step.action);
             }
-            self.write_to_all()?;
+            if step.action != Action::Idle {
+                self.write_to_all()?;
+            }
         }
         self.note("the final checks");
         self.settle()?;
@@ -173,6 +178,7 @@ impl Run {
             Stop => self.request(workload, &workload.stop(), Desired::Stopped),
             Remove => self.request(workload, &workload.remove(), Desired::Absent),
             Grow => self.write(workload, GROWTH).map(drop),
+            Idle => self.let_idle(workload),
 
             Move => self.move_volume(workload, "-q", &node),
             MoveDetached => self.move_volume(workload, "-d", &node),
@@ -257,6 +263,10 @@ impl Run {
             BackUpCluster => self.back_up_cluster(),
             RestoreCluster => self.restore_cluster(),
             Recover => self.recover(),
+
+            InstallPrograms => self.install_programs(),
+            Upgrade => self.upgrade("./next"),
+            RollBackUpgrade => self.upgrade("--rollback"),
 
             Kill => self.inject(Fault::DaemonKilled, host),
             Partition => self.inject(Fault::Partitioned, host),

@@ -31,6 +31,8 @@ actions! {
     Remove: Workload, 6;
     /// Writes several megabytes, so that copies and backups take a while.
     Grow: Workload, 8;
+    /// Turns on `idle=pause`, and leaves the task paused for the next step. Needs a real engine.
+    Idle: Workload, 0;
 
     Move: Copy, 8;
     MoveDetached: Copy, 6;
@@ -101,6 +103,11 @@ actions! {
     BackUpCluster: Cluster, 6;
     RestoreCluster: Cluster, 6;
     Recover: Cluster, 1;
+
+    /// Only scripts have these, and this one before the others.
+    InstallPrograms: Cluster, 0;
+    Upgrade: Cluster, 0;
+    RollBackUpgrade: Cluster, 0;
 
     /// Kills the daemon until the next [`Action::Settle`], as the following faults last until then.
     Kill: Host, 1;
@@ -199,6 +206,8 @@ impl Action {
             BuildGood | BuildTwice | BuildFailing | BuildCrashing | RollBackStack | PruneImages => {
                 seed.is_multiple_of(3)
             }
+            InstallPrograms | Upgrade | RollBackUpgrade => false,
+            Idle => false,
             _ => true,
         }
     }

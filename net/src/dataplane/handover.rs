@@ -1,5 +1,5 @@
 //! Passes listening sockets from a process to its successor, so that no connection is refused in
-//! between.
+//! between, and likewise the tunnel.
 //!
 //! Each socket is sent with a fixed-length record that describes it. A record of zeros ends the
 //! list.
@@ -15,8 +15,9 @@ use swarmr_os::subprocess::{receive_with_descriptors, send_with_descriptors};
 
 use socket2::SockRef;
 
-use super::message::{PlaneRequest, encode};
+use super::message::{PlaneRequest, PlaneResponse, decode, encode};
 use crate::balance::{HeldSocket, PortBinding, Protocol};
+use crate::tunnel::{DesiredTunnel, Handover};
 
 /// Deadline for transferring one socket.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -46,10 +47,7 @@ pub(super) fn send_sockets(
 
 /// Requests the sockets of the process that listens at `path`. Blocks.
 pub(super) fn request_sockets(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
-    let mut stream = UnixStream::connect(path)?;
-    stream.set_read_timeout(Some(DEADLINE))?;
-    stream.set_write_timeout(Some(DEADLINE))?;
-    stream.write_all(&encode(&PlaneRequest::HandOver)?)?;
+    let stream = send_request(path, &PlaneRequest::HandOver)?;
     let mut sockets = Vec::new();
     while sockets.len() < MAX_SOCKETS {
         match receive_socket(&stream)? {
@@ -60,6 +58,44 @@ pub(super) fn request_sockets(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedF
         }
     }
     Err(io::ErrorKind::InvalidData.into())
+}
+
+/// Responds to [`request_tunnel`]. The response is small, so this does not block.
+pub(super) fn send_tunnel(stream: impl AsFd, handover: &Handover) -> io::Result<()> {
+    let frame = encode(&PlaneResponse::TunnelHandedOver(handover.settings))?;
+    let descriptors = handover.descriptors.each_ref().map(AsFd::as_fd);
+    if send_with_descriptors(stream, &frame, &descriptors)? != frame.len() {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
+    Ok(())
+}
+
+/// Requests the tunnel of the process that listens at `path`. Returns `None` if that has no
+/// suitable one, or is too old to hand it over. Blocks.
+pub(super) fn request_tunnel(path: &Path, desired: DesiredTunnel) -> io::Result<Option<Handover>> {
+    let stream = send_request(path, &PlaneRequest::HandOverTunnel(Box::new(desired)))?;
+    // Bytes that are sent with descriptors arrive in one piece.
+    let mut frame = [0; 1024];
+    let mut descriptors = Vec::new();
+    let length = receive_with_descriptors(&stream, &mut frame, &mut descriptors)?;
+    let Ok(descriptors) = <[OwnedFd; 3]>::try_from(descriptors) else {
+        return Ok(None);
+    };
+    match decode(frame.get(size_of::<u32>()..length).unwrap_or_default())? {
+        PlaneResponse::TunnelHandedOver(settings) => Ok(Some(Handover {
+            settings,
+            descriptors,
+        })),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+fn send_request(path: &Path, request: &PlaneRequest) -> io::Result<UnixStream> {
+    let mut stream = UnixStream::connect(path)?;
+    stream.set_read_timeout(Some(DEADLINE))?;
+    stream.set_write_timeout(Some(DEADLINE))?;
+    stream.write_all(&encode(request)?)?;
+    Ok(stream)
 }
 
 fn receive_socket(stream: &UnixStream) -> io::Result<(Option<HeldSocket>, Option<OwnedFd>)> {

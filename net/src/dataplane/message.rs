@@ -13,7 +13,7 @@ use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{Answered, ListenProblem, Table};
 use crate::fence::DesiredFence;
 use crate::thaw::DesiredThaw;
-use crate::tunnel::{DesiredTunnel, Traffic};
+use crate::tunnel::{DesiredTunnel, HandoverSettings, Traffic};
 
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
@@ -58,6 +58,8 @@ pub(super) enum PlaneRequest {
     Callers,
     /// Thaws these containers after a time. An empty list cancels that.
     Thaw(DesiredThaw),
+    /// Ends this process's tunnel, and requests its descriptors if it can become the successor's.
+    HandOverTunnel(Box<DesiredTunnel>),
 }
 
 /// Metrics of the data plane process. A component that is not running is `None`.
@@ -90,6 +92,8 @@ pub(super) enum PlaneResponse {
     Called(BTreeSet<Ipv4Addr>),
     /// The request failed.
     Failed(String),
+    /// Comes with the tunnel's descriptors.
+    TunnelHandedOver(HandoverSettings),
 }
 
 pub(super) fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {

@@ -29,3 +29,5 @@ pub(crate) use services::PlaneHandle;
 mod resolver_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tunnel_tests;

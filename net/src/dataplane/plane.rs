@@ -1,9 +1,11 @@
 //! The services of the data plane, independent of the process that runs them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
+use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::message::PlaneStats;
@@ -14,7 +16,7 @@ use crate::balance::{
 use crate::dns::{DnsError, DnsServer, ListenProblem, Table};
 use crate::fence::{DesiredFence, Fence};
 use crate::thaw::{self, DesiredThaw};
-use crate::tunnel::{DesiredTunnel, Tunnel, TunnelError};
+use crate::tunnel::{DesiredTunnel, Handover, Tunnel, TunnelError};
 
 /// DNS, held ports, the encrypted tunnel and the fence. Dropping it closes its sockets.
 #[derive(Debug, Default)]
@@ -22,6 +24,8 @@ pub struct Plane {
     holds: Holds,
     names: Option<DnsServer>,
     tunnel: Option<Tunnel>,
+    /// Decrypts the last messages of a tunnel that a successor has taken over.
+    lingering_tunnel: Option<JoinHandle<()>>,
     fence: Option<Fence>,
     thaw: Option<AbortOnDropHandle<()>>,
     /// The addresses on which `names` listens.
@@ -101,6 +105,32 @@ impl Plane {
         Ok(())
     }
 
+    pub(super) const fn has_tunnel(&self) -> bool {
+        self.tunnel.is_some()
+    }
+
+    /// Ends the tunnel. If it can become `desired`, returns what a successor needs to continue it.
+    pub(super) fn hand_over_tunnel(
+        &mut self,
+        desired: &DesiredTunnel,
+    ) -> io::Result<Option<Handover>> {
+        let Some(tunnel) = self.tunnel.take().filter(|it| it.can_become(desired)) else {
+            return Ok(None);
+        };
+        let (handover, lingering) = tunnel.hand_over()?;
+        self.lingering_tunnel = Some(lingering);
+        Ok(Some(handover))
+    }
+
+    pub(super) fn take_over_tunnel(
+        &mut self,
+        desired: &DesiredTunnel,
+        handover: Handover,
+    ) -> Result<(), TunnelError> {
+        self.tunnel = Some(Tunnel::take_over(desired, handover)?);
+        Ok(())
+    }
+
     /// Replaces the set of containers to kill when the lease expires, and the expiry time. An empty
     /// set removes the fence.
     pub(super) fn fence(&mut self, desired: DesiredFence) {
@@ -174,5 +204,9 @@ impl Plane {
         // connections, so that they try to connect immediately.
         self.holds.sleep(&DesiredActivation::default());
         tokio::join!(retire_dns, self.holds.idle());
+        if let Some(lingering) = self.lingering_tunnel.take() {
+            // The task reports its own errors.
+            let _ = lingering.await;
+        }
     }
 }

@@ -13,10 +13,12 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
 use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
+use crate::tunnel::{DesiredTunnel, Handover, TunnelError};
 
 /// Maximum number of concurrent connections to the control socket, from daemons and from new data
 /// plane processes.
@@ -96,6 +98,25 @@ async fn take_over(path: PathBuf) -> Vec<(HeldSocket, OwnedFd)> {
             Vec::new()
         }
     }
+}
+
+/// Ends the tunnel of the process at `path`, and returns it if this process can continue it.
+async fn take_tunnel(path: &Path, desired: &DesiredTunnel) -> Option<Handover> {
+    let socket = path.to_owned();
+    let desired = desired.clone();
+    let taken = tokio::task::spawn_blocking(move || handover::request_tunnel(&socket, desired));
+    match taken
+        .await
+        .unwrap_or_else(|error| Err(io::Error::other(error)))
+    {
+        Ok(Some(handover)) => return Some(handover),
+        // A process that does not know the request still has its tunnel.
+        Ok(None) => send_one(path, &PlaneRequest::Tunnel(None)).await,
+        Err(error) => {
+            tracing::info!(%error, socket = %path.display(), "no tunnel taken over from a previous data plane");
+        }
+    }
+    None
 }
 
 fn listen(folder: &Path, path: &Path) -> io::Result<UnixListener> {
@@ -198,10 +219,19 @@ impl Server {
                 }
             }
             PlaneRequest::Tunnel(desired) => {
-                let tunneled = self.plane.lock().await.tunnel(desired.as_deref()).await;
+                let tunneled = self.set_tunnel(desired.as_deref()).await;
                 PlaneResponse::Tunneled {
                     problem: tunneled.err().map(|error| in_words(&error)),
                 }
+            }
+            PlaneRequest::HandOverTunnel(desired) => {
+                let handover = self.plane.lock().await.hand_over_tunnel(&desired)?;
+                if let Some(handover) = handover {
+                    handover::send_tunnel(&*stream, &handover)?;
+                    tracing::info!("handed the tunnel over to the new data plane");
+                    return Ok(Next::Close);
+                }
+                PlaneResponse::Done
             }
             PlaneRequest::Fence(desired) => {
                 self.plane.lock().await.fence(desired);
@@ -238,6 +268,25 @@ impl Server {
         Ok(Next::Listen)
     }
 
+    /// Applies the tunnel's configuration. A host has only one tunnel, so that of another
+    /// generation's process is taken over or ended first.
+    async fn set_tunnel(&self, desired: Option<&DesiredTunnel>) -> Result<(), TunnelError> {
+        let mut plane = self.plane.lock().await;
+        if let Some(desired) = desired.filter(|_| !plane.has_tunnel()) {
+            for other in self.other_sockets() {
+                if let Some(handover) = take_tunnel(&other, desired).await {
+                    plane.take_over_tunnel(desired, handover)?;
+                }
+            }
+        }
+        plane.tunnel(desired).await
+    }
+
+    fn other_sockets(&self) -> Vec<PathBuf> {
+        let folder = self.path.parent();
+        folder.map_or_else(Vec::new, |it| other_generation_sockets(it, self.generation))
+    }
+
     async fn hand_over(&self, stream: UnixStream) {
         let sockets = {
             let mut plane = self.plane.lock().await;
@@ -260,11 +309,7 @@ impl Server {
 
     async fn retire(&self) {
         self.unlink_socket();
-        let successors = self
-            .path
-            .parent()
-            .map(|folder| other_generation_sockets(folder, self.generation));
-        let binds_port_53 = port_53::is_bound_by_any(&successors.unwrap_or_default());
+        let binds_port_53 = port_53::is_bound_by_any(&self.other_sockets());
         let mut plane = self.plane.lock().await;
         if tokio::time::timeout(DRAIN_TIMEOUT, plane.retire(binds_port_53))
             .await

@@ -1,5 +1,6 @@
 //! The network device through which packets enter the tunnel.
 
+use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::AsFd;
@@ -9,7 +10,7 @@ use nix::errno::Errno;
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessage};
 use rtnetlink::{Handle, LinkUnspec, LinkWireguard};
 use tokio_util::task::AbortOnDropHandle;
-use tun_rs::{DeviceBuilder, SyncDevice};
+use tun_rs::DeviceBuilder;
 
 use super::DesiredTunnel;
 use super::ioctl::enable_tunnel_offload;
@@ -23,17 +24,18 @@ pub const DEVICE: &str = "swr-tunnel";
 /// all at once, and drops what does not fit.
 const QUEUE_PACKETS: u32 = 4096;
 
-/// Creates the TUN device, which is removed when it is dropped, with the best offload that the
-/// kernel has.
-pub(super) fn create(mtu: u16) -> io::Result<(SyncDevice, Offload)> {
+/// Creates the TUN device, which is removed when its last descriptor is closed, with the best
+/// offload that the kernel has.
+pub(super) fn create(mtu: u16) -> io::Result<(File, Offload)> {
     let device = DeviceBuilder::new()
         .name(DEVICE)
         .mtu(mtu)
         .offload(true)
         .build_sync()?;
     device.set_nonblocking(true)?;
+    let file = File::from(device.as_fd().try_clone_to_owned()?);
     if enable_tunnel_offload(device.as_fd())? {
-        return Ok((device, Offload::Tunnel));
+        return Ok((file, Offload::Tunnel));
     }
     device.set_tx_queue_len(QUEUE_PACKETS)?;
     let offload = if device.udp_gso() {
@@ -41,7 +43,7 @@ pub(super) fn create(mtu: u16) -> io::Result<(SyncDevice, Offload)> {
     } else {
         Offload::Tcp
     };
-    Ok((device, offload))
+    Ok((file, offload))
 }
 
 /// Assigns the device's address and brings it up.

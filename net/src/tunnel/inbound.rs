@@ -1,12 +1,13 @@
 //! The path of packets from other hosts: received, decrypted, coalesced and written to the device.
 
-use std::io::{self, IoSliceMut};
+use std::io::{self, IoSliceMut, Write as _};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef};
 
 use super::gso::GsoPacket;
+use super::handover::Predecessor;
 use super::headers::{MAX_PACKET_BYTES, source};
 use super::pair::Received;
 use super::peers::{Demuxed, Peers};
@@ -21,16 +22,12 @@ pub(super) struct Inbound<'a> {
 }
 
 impl<'a> Inbound<'a> {
-    pub(super) fn new(shared: &'a Shared) -> Self {
+    pub(super) fn new(shared: &'a Shared, predecessor: Predecessor) -> Self {
         Self {
             shared,
             buffers: std::array::from_fn(|_| vec![0; MAX_PACKET_BYTES]),
             metas: [RecvMeta::default(); BATCH_SIZE],
-            receiver: Receiver {
-                shared,
-                plain: vec![0; MAX_PACKET_BYTES],
-                gso_packet: GsoPacket::new(shared.offload),
-            },
+            receiver: Receiver::new(shared, predecessor),
         }
     }
 
@@ -56,19 +53,29 @@ impl<'a> Inbound<'a> {
     }
 }
 
-struct Receiver<'a> {
+pub(super) struct Receiver<'a> {
     shared: &'a Shared,
     plain: Vec<u8>,
     gso_packet: GsoPacket,
+    predecessor: Predecessor,
 }
 
-impl Receiver<'_> {
-    fn receive(&mut self, peers: &Peers, message: &[u8], from: SocketAddr) {
+impl<'a> Receiver<'a> {
+    pub(super) fn new(shared: &'a Shared, predecessor: Predecessor) -> Self {
+        Self {
+            shared,
+            plain: vec![0; MAX_PACKET_BYTES],
+            gso_packet: GsoPacket::new(shared.offload),
+            predecessor,
+        }
+    }
+
+    pub(super) fn receive(&mut self, peers: &Peers, message: &[u8], from: SocketAddr) {
         let socket = &self.shared.socket;
         let (peer, pair) = match peers.demux(message, from.ip(), &mut self.plain) {
             Demuxed::Session(peer, pair) => (peer, pair),
             Demuxed::CookieReply(length) => return socket.send(from, &self.plain[..length], None),
-            Demuxed::Unknown => return,
+            Demuxed::Unknown => return self.predecessor.forward(message),
         };
         let reply = |reply: &[u8]| socket.send(from, reply, None);
         match pair.open(message, from, &mut self.plain, reply) {
@@ -93,11 +100,11 @@ impl Receiver<'_> {
         }
     }
 
-    fn flush(&mut self) {
+    pub(super) fn flush(&mut self) {
         if self.gso_packet.is_empty() {
             return;
         }
-        if let Err(error) = self.shared.device.send(self.gso_packet.finish()) {
+        if let Err(error) = (&self.shared.device).write(self.gso_packet.finish()) {
             tracing::trace!(%error, "cannot write a packet to the tunnel device");
             if error.kind() == io::ErrorKind::InvalidInput {
                 self.gso_packet.fall_back();

@@ -8,11 +8,13 @@
 //!
 //! `key`, `desired` and `peers` are plain data, and `pair` is one `boringtun` session. `pump` moves
 //! packets through `inbound` and `outbound`. `segment` and `gso` split and coalesce them.
+//! `handover` passes a running tunnel to another process.
 
 mod desired;
 mod device;
 pub(crate) mod fuzzing;
 mod gso;
+mod handover;
 mod headers;
 mod inbound;
 mod ioctl;
@@ -36,6 +38,7 @@ mod tests;
 
 pub use desired::{DesiredTunnel, TunnelPeer};
 pub use device::DEVICE;
+pub(crate) use handover::{Handover, HandoverSettings};
 pub use kernel::KernelTunnel;
 pub use key::{KeyError, PrivateKey, PublicKey};
 pub use traffic::Traffic;

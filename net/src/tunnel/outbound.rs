@@ -1,6 +1,6 @@
 //! The path of packets from local containers: read from the device, segmented, encrypted and sent.
 
-use std::io;
+use std::io::{self, Read as _};
 use std::sync::atomic::Ordering::Relaxed;
 
 use nix::errno::Errno;
@@ -36,7 +36,7 @@ impl<'a> Outbound<'a> {
         let peers = self.shared.peers.load();
         let mut packets = 0;
         while packets < PACKETS_PER_TURN {
-            match self.shared.device.recv(&mut self.buffer) {
+            match (&self.shared.device).read(&mut self.buffer) {
                 // A dropped packet counts too, so that the turn ends.
                 Ok(length) => packets += self.send(&peers, length).unwrap_or(1),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

@@ -99,6 +99,18 @@ impl Peers {
         peers
     }
 
+    /// Returns an empty table whose successors use the indexes after `last_index`.
+    pub(super) fn after(last_index: u32) -> Self {
+        Self {
+            next_index: last_index % INDEXES,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn last_index(&self) -> u32 {
+        self.next_index
+    }
+
     fn insert(&mut self, peer: Peer) {
         let peer = Arc::new(peer);
         for pair in &peer.pairs {

@@ -4,6 +4,7 @@
 //! written, and that reply then leaves without waking another thread. A second thread joins while
 //! both directions have a backlog.
 
+use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::AtomicU64;
 use std::thread;
@@ -12,8 +13,8 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use quinn_udp::BATCH_SIZE;
 use rustix::event::{PollFd, PollFlags, poll};
-use tun_rs::SyncDevice;
 
+use super::handover::Predecessor;
 use super::inbound::Inbound;
 use super::outbound::Outbound;
 use super::peers::Peers;
@@ -28,7 +29,7 @@ const PARALLEL_DURATION: Duration = Duration::from_millis(200);
 
 /// State shared by the tunnel's threads.
 pub(super) struct Shared {
-    pub(super) device: SyncDevice,
+    pub(super) device: File,
     pub(super) offload: Offload,
     pub(super) socket: Socket,
     pub(super) peers: ArcSwap<Peers>,
@@ -93,8 +94,8 @@ impl Shared {
 }
 
 /// Carries packets until the tunnel is stopped or its device is deleted.
-pub(super) fn run(shared: &Shared) {
-    let mut inbound = Inbound::new(shared);
+pub(super) fn run(shared: &Shared, predecessor: Predecessor) {
+    let mut inbound = Inbound::new(shared, predecessor);
     let mut outbound = Outbound::new(shared);
     let sources = [shared.socket.udp.as_fd(), shared.device.as_fd()];
     let mut polling = Polling::default();

@@ -1,8 +1,10 @@
 //! The user-space tunnel of one host: its device, socket and threads.
 
 use std::fmt;
+use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,10 +19,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::device;
+use super::handover::{self, Handover, HandoverSettings, Predecessor};
 use super::pair::MAX_CONTROL_BYTES;
 use super::peers::Peers;
 use super::pump::{self, Shared};
 use super::send_batch::Socket;
+use super::virtio::Offload;
 use super::{DEVICE, DesiredTunnel, Traffic};
 use crate::critical::{exit_after_panic, exit_on_panic};
 use crate::overlay::NetlinkError;
@@ -57,6 +61,15 @@ pub struct Tunnel {
     _timer: AbortOnDropHandle<()>,
 }
 
+/// What a tunnel starts with.
+struct Parts {
+    device: File,
+    offload: Offload,
+    socket: Socket,
+    peers: Peers,
+    predecessor: Predecessor,
+}
+
 impl Tunnel {
     /// Starts the tunnel in the network namespace of the calling thread, which must be in a tokio
     /// runtime.
@@ -67,34 +80,89 @@ impl Tunnel {
             port: desired.port,
             source,
         })?;
-        let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
-            .map_err(|error| TunnelError::Threads(error.into()))?;
-        let shared = Arc::new(Shared {
+        let parts = Parts {
             device,
             offload,
             socket,
-            peers: ArcSwap::default(),
+            peers: Peers::default(),
+            predecessor: Predecessor::default(),
+        };
+        Self::run(desired, parts)
+    }
+
+    /// Continues the tunnel of another process, which [`can_become`](Self::can_become) `desired`.
+    pub(crate) fn take_over(
+        desired: &DesiredTunnel,
+        handover: Handover,
+    ) -> Result<Self, TunnelError> {
+        let [device, udp, link] = handover.descriptors;
+        let parts = Parts {
+            device: File::from(device),
+            offload: handover.settings.offload,
+            socket: Socket::new(UdpSocket::from(udp)).map_err(|source| TunnelError::Port {
+                port: desired.port,
+                source,
+            })?,
+            peers: Peers::after(handover.settings.last_index),
+            predecessor: Predecessor::new(link).map_err(TunnelError::Threads)?,
+        };
+        Self::run(desired, parts)
+    }
+
+    /// Stops the tunnel, except for a task that decrypts the last messages of its sessions.
+    pub(crate) fn hand_over(self) -> io::Result<(Handover, tokio::task::JoinHandle<()>)> {
+        let shared = Arc::clone(&self.shared);
+        drop(self);
+        let (ours, theirs) = handover::link()?;
+        let handover = Handover {
+            settings: HandoverSettings {
+                offload: shared.offload,
+                last_index: shared.peers.load().last_index(),
+            },
+            descriptors: [
+                OwnedFd::from(shared.device.try_clone()?),
+                OwnedFd::from(shared.socket.udp.try_clone()?),
+                theirs,
+            ],
+        };
+        let lingering = tokio::task::spawn_blocking(move || {
+            if let Err(error) = handover::linger(&shared, ours) {
+                tracing::warn!(%error, "cannot receive tunnel messages from the new data plane");
+            }
+        });
+        Ok((handover, lingering))
+    }
+
+    fn run(desired: &DesiredTunnel, parts: Parts) -> Result<Self, TunnelError> {
+        let stop = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
+            .map_err(|error| TunnelError::Threads(error.into()))?;
+        let shared = Arc::new(Shared {
+            device: parts.device,
+            offload: parts.offload,
+            socket: parts.socket,
+            peers: ArcSwap::from_pointee(parts.peers),
             stop,
             mtu: desired.mtu,
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
         });
+        // Before the first packet is read, because a packet without a peer is dropped.
+        set_peers(&shared, desired);
+        let predecessor = parts.predecessor;
         let pumped = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("tunnel".to_owned());
         let thread = thread.spawn(move || {
-            let result = catch_unwind(AssertUnwindSafe(|| pump::run(&pumped)));
+            let result = catch_unwind(AssertUnwindSafe(|| pump::run(&pumped, predecessor)));
             result.unwrap_or_else(|_| exit_after_panic())
         });
-        let tunnel = Self {
+        Ok(Self {
             thread: Some(thread.map_err(TunnelError::Threads)?),
             _timer: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(run_timers(Arc::clone(
                 &shared,
             ))))),
             shared,
             desired: desired.clone(),
-        };
-        tunnel.set_peers(desired);
-        Ok(tunnel)
+        })
     }
 
     /// Returns whether `desired` can be applied without a new device or socket.
@@ -108,7 +176,7 @@ impl Tunnel {
     pub async fn change(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
         device::set_up(desired).await.map_err(TunnelError::SetUp)?;
         if self.desired != *desired {
-            self.set_peers(desired);
+            set_peers(&self.shared, desired);
             self.desired = desired.clone();
         }
         Ok(())
@@ -122,19 +190,18 @@ impl Tunnel {
             sent_bytes: self.shared.sent_bytes.load(Relaxed),
         }
     }
+}
 
-    fn set_peers(&self, desired: &DesiredTunnel) {
-        let before = self.shared.peers.load();
-        let peers = Arc::new(Peers::new(desired, &before));
-        self.shared.peers.store(Arc::clone(&peers));
-        // Handshake now instead of at the first packet. Otherwise a peer would keep using its
-        // session with this host's previous process.
-        for (peer, pair) in peers.pairs().filter(|(_, pair)| !before.has(pair)) {
-            let mut buffer = [0; MAX_CONTROL_BYTES];
-            let length = pair.initiate_handshake(&mut buffer);
-            let socket = &self.shared.socket;
-            socket.send(peer.endpoint(), &buffer[..length], None);
-        }
+fn set_peers(shared: &Shared, desired: &DesiredTunnel) {
+    let before = shared.peers.load();
+    let peers = Arc::new(Peers::new(desired, &before));
+    shared.peers.store(Arc::clone(&peers));
+    // Handshake now instead of at the first packet. Otherwise a peer would keep using its
+    // session with this host's previous process.
+    for (peer, pair) in peers.pairs().filter(|(_, pair)| !before.has(pair)) {
+        let mut buffer = [0; MAX_CONTROL_BYTES];
+        let length = pair.initiate_handshake(&mut buffer);
+        shared.socket.send(peer.endpoint(), &buffer[..length], None);
     }
 }
 

@@ -16,7 +16,9 @@ pub(super) const SHORT_HEADER: usize = 10;
 pub(super) const TUNNEL_HEADER: usize = 24;
 
 /// The segmentation offload that the TUN device supports. Each level includes the previous one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub(super) enum Offload {
     /// TCP outside of VXLAN, which is of no use to overlays.
     Tcp,

@@ -93,6 +93,8 @@ table! {
         PruneImages      Manager   Any
         RetainedLogs     Manager   Any
         RetainedLogPart  Manager   Any
+        Upgrade          Manager   Any
+        StoreArtifact    Manager   Any
         Missing          Manager   Any
         HasTwin          Manager   Any
         SteadyTime       Manager   Any
@@ -212,6 +214,8 @@ impl From<&ControlRequest> for Request {
             ControlRequest::PruneImages { .. } => Self::PruneImages,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
+            ControlRequest::Upgrade(_) => Self::Upgrade,
+            ControlRequest::StoreArtifact(_) => Self::StoreArtifact,
             ControlRequest::Missing { .. } => Self::Missing,
             ControlRequest::Start => Self::Start,
             ControlRequest::FindMe { .. } => Self::FindMe,
@@ -327,6 +331,8 @@ mod tests {
                 PruneImages,
                 RetainedLogs,
                 RetainedLogPart,
+                Upgrade,
+                StoreArtifact,
                 BackUpVolume,
                 RestoreVolume,
                 Missing,

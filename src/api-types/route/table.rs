@@ -31,6 +31,7 @@ use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
 use crate::revision::Revision;
 use crate::selector::SelectorService;
 use crate::token::{Token, TokenCreate};
+use crate::upgrade::{DaemonHealth, UpgradeReport, UpgradeStep};
 use crate::user::{UserCreate, UserInfo, UserUpdate};
 use crate::volume::{Volume, VolumeList};
 use crate::volume_archive::{ARCHIVE_TYPE, VolumeRestored};
@@ -213,6 +214,16 @@ fn nodes() -> Vec<Endpoint> {
             || summary("Removes a node.").flag("force", "Remove the node even if it is not down.")),
         post("/swarmr/v1/nodes/{}/lead", Admin).to(|it| Route::NodeLead(it.name()),
             || summary("Transfers the leadership to a manager.")),
+        post("/swarmr/v1/nodes/{}/upgrade", Admin).to(|it| Route::NodeUpgrade(it.name()),
+            || summary("Performs one step of replacing a node's swarmr program.")
+                .accepts::<UpgradeStep>()
+                .returns::<UpgradeReport>()),
+        post("/swarmr/v1/upgrade/artifacts/{}", Admin).to(|it| Route::UpgradeArtifact(it.name()),
+            || summary("Stores a file with this digest, such as sha256:…, on this manager, which sends it to the nodes that prepare it.")
+                .accepts_file()
+                .returns::<Created>()),
+        get("/swarmr/v1/upgrade/health", Admin).to(|_| Route::UpgradeHealth,
+            || summary("Returns whether this node's daemon has started completely.").returns::<DaemonHealth>()),
     ]
 }
 

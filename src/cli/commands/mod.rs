@@ -29,6 +29,7 @@ pub(crate) mod system;
 mod task_table;
 pub(crate) mod ui;
 pub(crate) mod uninstall;
+pub(crate) mod upgrade;
 pub(crate) mod user;
 mod values;
 pub(crate) mod volume;

@@ -16,11 +16,11 @@ pub(crate) mod visibility;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_protocol::status::{LocalNodeState, ProposeError, Unavailable};
+use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_spec::remote::ClientRole;
-use swarmr_spec::{NodeId, OperationId};
-use swarmr_state::command::BuildStage;
+use swarmr_spec::{Digest, NodeId, OperationId};
 use swarmr_state::command::origin::Refusal;
+use swarmr_state::command::{BuildStage, UpgradeStage};
 use swarmr_state::{Op, Origin, Rejected, Reply, State};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -191,15 +191,32 @@ impl RequestContext {
         self.commit(op, origin, &write).await.map(drop)
     }
 
+    /// Records in the audit log that the caller, an admin, has a node run another program. Below the
+    /// level that has such records, only this manager's log shows it.
+    pub async fn record_upgrade(
+        &self,
+        node: NodeId,
+        artifact: Digest,
+        stage: UpgradeStage,
+    ) -> Result<(), WriteError> {
+        let op = Op::NoteUpgrade {
+            node,
+            artifact,
+            stage,
+        };
+        let write = self.new_write(None);
+        let origin = self.origin(&op, &write);
+        if op.needs() > self.control.local_state().level() {
+            let by = origin.map(|it| it.by).unwrap_or_default();
+            tracing::info!(target: "swarmr::audit", by, %node, %artifact, "{}", stage.action());
+            return Ok(());
+        }
+        self.commit(op, origin, &write).await.map(drop)
+    }
+
     /// Returns this node's ID, if it is a member of a cluster.
     pub fn here(&self) -> Option<NodeId> {
-        match self.control.standing() {
-            LocalNodeState::Member { node, .. } => Some(node),
-            LocalNodeState::Inactive
-            | LocalNodeState::Pending
-            | LocalNodeState::Locked
-            | LocalNodeState::Twin { .. } => None,
-        }
+        self.control.member().map(|(node, _)| node)
     }
 }
 

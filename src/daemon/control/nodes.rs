@@ -203,7 +203,7 @@ pub(super) async fn retained_log_part(
     }
 }
 
-async fn request(
+pub(super) async fn request(
     local_node: &Node,
     node: &ClusterNode,
     control_request: &ControlRequest,
@@ -335,6 +335,6 @@ async fn ask(
     }
 }
 
-fn unexpected(response: &ControlResponse) -> String {
+pub(super) fn unexpected(response: &ControlResponse) -> String {
     format!("unexpected response: {response:?}")
 }

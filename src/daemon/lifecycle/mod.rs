@@ -100,6 +100,7 @@ impl Daemon {
             settings,
             disk: &self.disk,
             engine: &self.engine,
+            upgrades: self.upgrades.clone(),
             clock: self.clock.clone(),
             raft_timing: self.raft_timing,
             states: self.states.clone(),

@@ -275,6 +275,13 @@ impl Node {
                 let part = self.agent.retained_log_part(container, number).await;
                 respond(part, ControlResponse::RetainedLogPart)
             }
+            (_, ControlRequest::Upgrade(step)) => match self.upgrades.serve(step).await {
+                Ok(report) => ControlResponse::Upgrade(Box::new(report)),
+                Err(error) => to_response(Err(error)),
+            },
+            (_, ControlRequest::StoreArtifact(chunk)) => {
+                to_response(self.upgrades.store_chunk(chunk).await)
+            }
             (_, ControlRequest::Volumes) => {
                 respond(self.agent.volumes().await, ControlResponse::Volumes)
             }

@@ -14,6 +14,7 @@ mod restart;
 mod role;
 mod superseded;
 
+use crate::peers::engines::AgentWaker;
 use crate::peers::loads::AgentUsage;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ use swarmr_net::quic::{Endpoint, Pool, PoolOptions};
 use swarmr_raft::Timing;
 use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::State;
-use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::assignment::{Assignment, ManagerAddr};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -59,6 +60,7 @@ pub(crate) struct NodeParts<'a> {
     pub(crate) settings: Settings,
     pub(crate) disk: &'a StateDirectory,
     pub(crate) engine: &'a Engine,
+    pub(crate) upgrades: swarmr_upgrade::Host,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) raft_timing: Timing,
     /// Where the manager's states are published.
@@ -74,6 +76,9 @@ pub(crate) struct Node {
     pub(crate) endpoint: Endpoint,
     pub(crate) pool: Pool,
     pub(crate) disk: StateDirectory,
+    pub(crate) upgrades: swarmr_upgrade::Host,
+    /// The latest assignment that a leader has sent to this daemon.
+    pub(crate) assigned: watch::Receiver<Option<Arc<Assignment>>>,
     clock: Arc<dyn Clock>,
     /// The shortest timing of this node's manager.
     raft_timing: Timing,
@@ -111,6 +116,7 @@ impl Node {
             settings,
             disk,
             engine,
+            upgrades,
             clock,
             raft_timing,
             states,
@@ -130,12 +136,15 @@ impl Node {
         let tracker = TaskTracker::new();
         let stopping = CancellationToken::new();
         let membership = gossip::start(&agent, &pool, &tracker, &stopping);
+        let assigned = watch::Sender::new(None);
         let node = Arc::new(Self {
             id,
             cluster,
             endpoint: endpoint.clone(),
             pool: pool.clone(),
             disk: disk.clone(),
+            upgrades,
+            assigned: assigned.subscribe(),
             clock: clock.clone(),
             raft_timing,
             agent: agent.clone(),
@@ -165,6 +174,7 @@ impl Node {
             node.stopping.clone(),
         );
         let proxy = proxy.with_loads(Arc::new(AgentUsage(agent.clone())));
+        let proxy = proxy.with_waker(Arc::new(AgentWaker(agent.clone())));
         node.serve_endpoint(proxy)?;
         node.tracker.spawn_critical(paths::follow(
             agent.clone(),
@@ -195,7 +205,6 @@ impl Node {
         let managers = node.manager_client();
         node.tracker
             .spawn_critical(async move { standalone.run(&managers, stopping).await });
-        let assigned = watch::Sender::new(None);
         let config = SessionConfig {
             agent,
             pool,

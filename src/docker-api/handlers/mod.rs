@@ -24,6 +24,7 @@ pub(crate) mod services;
 pub(crate) mod swarm;
 pub(crate) mod tasks;
 pub(crate) mod tokens;
+pub(crate) mod upgrades;
 pub(crate) mod users;
 pub mod volumes;
 pub mod webhooks;

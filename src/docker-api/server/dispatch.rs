@@ -25,7 +25,7 @@ use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, events, files, images, info,
     loads, logs, metrics, networks, nodes, objects, registries, releases, routes, swarm, tasks,
-    tokens, users, volumes, webhooks,
+    tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -73,6 +73,9 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
             return Box::pin(volumes::archive::restore(api, request, name)).await;
         }
         Route::Build => return Box::pin(builds::create(api, request)).await,
+        Route::UpgradeArtifact(digest) => {
+            return Box::pin(upgrades::store_artifact(api, request, digest)).await;
+        }
         Route::BackupCheck => return Box::pin(backup::check(request)).await,
         Route::Restore => return Box::pin(backup::restore(api, request)).await,
         _ => {}
@@ -142,6 +145,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeUpdate(name) => nodes::update(api, req, &name).await,
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
         Route::NodeLead(name) => nodes::transfer_leadership(api, &name).await,
+        Route::NodeUpgrade(name) => upgrades::step(api, req, &name).await,
+        Route::UpgradeHealth => reply::ok(&api.control.health()),
         Route::Backup => backup::create(api, req).await,
         Route::RestoreFromLocation => backup::restore_from_location(api, req).await,
         Route::DestinationList => destinations::list(api).await,
@@ -244,6 +249,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         | Route::BackupCheck
         | Route::Build
         | Route::Restore
+        | Route::UpgradeArtifact(_)
         | Route::ContainerConnect(_)
         | Route::VolumeBackup(_)
         | Route::VolumeRestore(_) => Err(ApiError::page_not_found()),

@@ -312,7 +312,7 @@ impl State {
             }
             Op::ChangeProtection(change) => self.change_protection(index, at, *change),
             Op::ChangeRelease(change) => self.change_release(index, at, *change),
-            Op::NoteBuild { .. } => Ok(Reply::Done),
+            Op::NoteBuild { .. } | Op::NoteUpgrade { .. } => Ok(Reply::Done),
         };
         match applied {
             Ok(reply) => {

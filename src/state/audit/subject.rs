@@ -245,6 +245,17 @@ impl State {
             Op::ChangeProtection(change) => Subject::of_protection(change),
             Op::ChangeRelease(change) => Subject::of_release(change),
             Op::NoteBuild { node, image, stage } => Subject::new(stage.action(), node, &**image),
+            Op::NoteUpgrade {
+                node,
+                artifact,
+                stage,
+            } => {
+                let subject = self.node_subject(stage.action(), *node);
+                Subject {
+                    name: format!("{} to {artifact}", subject.name),
+                    ..subject
+                }
+            }
 
             // Internal operations, which no client requests.
             Op::ObserveNodes(_)

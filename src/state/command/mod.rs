@@ -7,6 +7,7 @@ mod build;
 mod change;
 mod documents;
 pub mod origin;
+mod upgrade;
 
 use std::net::Ipv4Addr;
 
@@ -49,6 +50,7 @@ use crate::objects::webhook::{Delivered, WebhookSpec};
 pub use build::BuildStage;
 pub use change::{Change, NewTask};
 pub use documents::{DocumentChange, DocumentWrite};
+pub use upgrade::UpgradeStage;
 
 /// One replicated log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -412,6 +414,12 @@ pub enum Op {
         node: NodeId,
         image: String,
         stage: BuildStage,
+    },
+    /// Changes nothing, but leaves an audit record that `node` is ordered to run another program.
+    NoteUpgrade {
+        node: NodeId,
+        artifact: swarmr_spec::Digest,
+        stage: UpgradeStage,
     },
 }
 

@@ -157,6 +157,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
             | Self::ChangeAlerts { .. }
             | Self::NoteBackup
             | Self::NoteBuild { .. }
+            | Self::NoteUpgrade { .. }
             | Self::RemoveWebhook { .. }
             | Self::NoteDeliveries(_) => false,
         }

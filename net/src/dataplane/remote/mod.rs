@@ -166,7 +166,10 @@ impl Remote {
         if self.stream.is_some() && self.is_tunnel_synced {
             return Ok(());
         }
-        remove_all_tunnels(&self.previous_sockets).await;
+        // Otherwise the process takes the tunnel over itself.
+        if desired.is_none() {
+            remove_all_tunnels(&self.previous_sockets).await;
+        }
         match self.request(PlaneRequest::Tunnel(desired)).await? {
             PlaneResponse::Tunneled { problem: None } => {
                 self.is_tunnel_synced = true;

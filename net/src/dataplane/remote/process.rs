@@ -50,7 +50,7 @@ impl Remote {
             Err(_) => self.start(&path).await?,
         };
         self.previous_sockets = other_generation_sockets(&self.launch.folder, GENERATION);
-        if self.desired_state.tunnel.is_some() {
+        if self.desired_state.tunnel == Some(None) {
             remove_all_tunnels(&self.previous_sockets).await;
         }
         for request in self.desired_state.requests(&self.upstreams) {

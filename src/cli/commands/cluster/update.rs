@@ -2,9 +2,11 @@
 
 use clap::Args;
 use swarmr_client::target;
+use swarmr_spec::ClusterSpec;
 
 use super::settings::SettingFlags;
 use super::{get_swarm, lock};
+use crate::commands::upgrade::level::HELD_FOR_UPGRADE;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::output::safe_format;
@@ -45,22 +47,36 @@ pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     }
     if let Some(hold) = args.hold_level {
         spec.swarmr.get_or_insert_default().hold_level = hold;
+        spec.labels.remove(HELD_FOR_UPGRADE);
     }
     if let Some(access) = args.task_host_access {
         spec.swarmr.get_or_insert_default().deny_task_host_access = !access;
     }
-    let version = swarm.meta.version.index.to_string();
-    context
-        .client
-        .post_bytes(
-            &target(&["swarm", "update"], &[("version", &version)]),
-            &spec,
-        )
-        .await?;
+    store(context, swarm.meta.version.index, &spec).await?;
     context.print("Swarm updated.\n")?;
     if spec.locks_managers() && !was_locked {
         let key = lock::current(context).await?;
         context.print(&safe_format!("\n").then(&lock::instructions(&key)))?;
     }
+    Ok(())
+}
+
+/// Changes the cluster only if the settings differ from its own.
+pub(super) async fn apply_settings(
+    context: &Context,
+    settings: &SettingFlags,
+) -> Result<(), Failure> {
+    let swarm = get_swarm(context).await?;
+    let mut spec = swarm.spec.clone();
+    settings.apply(&mut spec)?;
+    if spec == swarm.spec {
+        return Ok(());
+    }
+    store(context, swarm.meta.version.index, &spec).await
+}
+
+async fn store(context: &Context, version: u64, spec: &ClusterSpec) -> Result<(), Failure> {
+    let target = target(&["swarm", "update"], &[("version", &version.to_string())]);
+    context.client.post_bytes(&target, spec).await?;
     Ok(())
 }

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
 
+use swarmr_os::systemd::quote;
+
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
 use crate::output::failure::{Exit, Failure};
@@ -139,22 +141,6 @@ impl Units {
                 && file.extension().is_some_and(|it| it == "conf")
                 && fs::read_to_string(file).is_ok_and(sets_start)
         })
-    }
-}
-
-/// Quotes one word of `ExecStart`, so that systemd neither splits it nor expands `%` and `$` in it.
-fn quote(word: &str) -> String {
-    let escaped = word
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n")
-        .replace('%', "%%")
-        .replace('$', "$$");
-    let is_special = |it: char| it.is_whitespace() || "\"'\\;".contains(it);
-    if word.is_empty() || word.contains(is_special) {
-        format!("\"{escaped}\"")
-    } else {
-        escaped
     }
 }
 

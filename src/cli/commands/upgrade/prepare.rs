@@ -1,0 +1,333 @@
+//! Chooses each node's artifact and tries it there, before any node is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_api_types::Node;
+use swarmr_api_types::upgrade::{
+    ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact, UpgradePhase,
+};
+use swarmr_spec::NodeId;
+
+use super::access::{Access, format_of, identify};
+use super::{UpgradeArgs, rollout};
+use crate::connect::context::Context;
+use crate::host::artifact::{Architecture, Artifact};
+use crate::host::remote::Shell;
+use crate::output::failure::{Exit, Failure};
+
+/// The format level of the first release that can be upgraded through the cluster.
+const FIRST_LEVEL: u32 = 4;
+const UNCHANGED: &str = "No program has been replaced.";
+
+/// A node that can run its new program.
+pub(super) struct Target<'a> {
+    pub(super) node: Node,
+    pub(super) access: Access<'a>,
+    pub(super) artifact: UpgradeArtifact,
+    pub(super) program: PreparedProgram,
+    /// The format level of the node's data.
+    pub(super) level: u32,
+}
+
+/// A node that has been reached, with its artifact.
+struct Candidate<'a> {
+    node: Node,
+    access: Access<'a>,
+    artifact: UpgradeArtifact,
+    /// `None` in a rollback, whose artifact the node has kept.
+    file: Option<&'a Artifact>,
+    level: u32,
+}
+
+struct Survey<'a> {
+    context: &'a Context,
+    args: &'a UpgradeArgs,
+    artifacts: &'a [Artifact],
+    shells: BTreeMap<String, &'a Shell>,
+    /// The ID of the node that this client talks to, and whether that can relay the steps.
+    manager: String,
+    can_relay: bool,
+}
+
+pub(super) async fn all<'a>(
+    context: &'a Context,
+    args: &'a UpgradeArgs,
+    artifacts: &'a [Artifact],
+    shells: &'a [Shell],
+) -> Result<Vec<Target<'a>>, Failure> {
+    let mut nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+    let manager = context.swarm_info().await?.node_id;
+    let survey = Survey {
+        context,
+        args,
+        artifacts,
+        shells: by_node(shells, &nodes).await?,
+        can_relay: nodes
+            .iter()
+            .any(|it| it.id.to_string() == manager && has_upgrades(it)),
+        manager,
+    };
+    let mut skipped = BTreeSet::<NodeId>::new();
+    for name in &args.skip {
+        let name = context.node_name(name).await?;
+        skipped.insert(context.get::<Node>(&["nodes", &name], &[]).await?.id);
+    }
+    nodes.retain(|node| !skipped.contains(&node.id));
+    // The manager comes last, because it then deletes the artifacts of other nodes.
+    nodes.sort_by_key(|node| {
+        (
+            node.id.to_string() == survey.manager,
+            node.name().to_owned(),
+        )
+    });
+
+    let mut candidates = Vec::new();
+    let mut failures = Vec::new();
+    for node in nodes {
+        let name = node.name().to_owned();
+        match survey.candidate(node).await {
+            Ok(candidate) => candidates.extend(candidate),
+            Err(failure) => failures.push(failure.about(&name)),
+        }
+    }
+    let advice = format!("{UNCHANGED} --skip NODE leaves a node out.");
+    Failure::join(failures).map_err(|failure| failure.next(advice))?;
+    let mut targets = Vec::new();
+    for candidate in candidates {
+        let name = candidate.node.name().to_owned();
+        let target = candidate.prepare(context).await;
+        targets.push(target.map_err(|failure| failure.about(&name).next(UNCHANGED))?);
+    }
+    Ok(targets)
+}
+
+async fn by_node<'a>(
+    shells: &'a [Shell],
+    nodes: &[Node],
+) -> Result<BTreeMap<String, &'a Shell>, Failure> {
+    let mut by_node = BTreeMap::new();
+    for shell in shells {
+        let id = shell.node_id().await?;
+        let Some(id) = id.filter(|id| nodes.iter().any(|node| node.id.to_string() == *id)) else {
+            let message = format!("{}: no daemon of this cluster runs there", shell.address);
+            return Err(Failure::new(Exit::NotFound, message));
+        };
+        by_node.insert(id, shell);
+    }
+    Ok(by_node)
+}
+
+/// Returns the newest format level that a node's daemon supports.
+pub(super) fn release_level(node: &Node) -> Option<u32> {
+    Some(node.swarmr.as_ref()?.release.as_ref()?.level)
+}
+
+fn has_upgrades(node: &Node) -> bool {
+    release_level(node) >= Some(FIRST_LEVEL)
+}
+
+fn needs_ssh(reason: &str) -> Failure {
+    Failure::new(
+        Exit::Conflict,
+        format!("{reason}: name its host with --ssh"),
+    )
+}
+
+impl<'a> Survey<'a> {
+    /// Returns `None` if the node has nothing to roll back.
+    async fn candidate(&self, node: Node) -> Result<Option<Candidate<'a>>, Failure> {
+        let shell = self.shells.get(&node.id.to_string()).copied();
+        if self.args.rollback && shell.is_none() && !has_upgrades(&node) {
+            return Ok(None);
+        }
+        if node.is_down() {
+            return Err(Failure::new(Exit::Unreachable, "the node is down"));
+        }
+        let architecture = &node.description.platform.architecture;
+        let mut access = match shell {
+            Some(shell) => self.over_ssh(shell, architecture).await?,
+            None if !has_upgrades(&node) => {
+                return Err(needs_ssh("its release has no upgrade command"));
+            }
+            None if !self.can_relay => {
+                return Err(needs_ssh(
+                    "the manager that this client uses is too old to upgrade it",
+                ));
+            }
+            None => Access::Api(node.id),
+        };
+        let installation = self.inspect_when_idle(&node, &access).await?;
+        if self.args.rollback && installation.previous.is_none() {
+            return Ok(None);
+        }
+        if let Some(file) = installation
+            .opt_out_file
+            .as_ref()
+            .filter(|_| shell.is_none())
+        {
+            let message =
+                format!("the host refuses upgrades through the cluster, because {file} exists");
+            return Err(Failure::new(Exit::Denied, needs_ssh(&message).message));
+        }
+        let mut file = None;
+        let artifact = match installation.previous.filter(|_| self.args.rollback) {
+            Some(previous) => previous,
+            None => {
+                identify(file.insert(choose(self.artifacts, architecture, installation.package)?))?
+            }
+        };
+        if let (Access::Ssh { shell, staged }, Some(file)) = (&mut access, file)
+            && self.artifacts.len() > 1
+            && installation.package.is_some()
+        {
+            *staged = shell.upload(file).await?;
+        }
+        Ok(Some(Candidate {
+            node,
+            access,
+            artifact,
+            file,
+            level: installation.level,
+        }))
+    }
+
+    /// Copies a program that can perform the steps to the host. Whether the host uses a package is
+    /// not known yet, and it may lack the tools to unpack one.
+    async fn over_ssh(&self, shell: &'a Shell, architecture: &str) -> Result<Access<'a>, Failure> {
+        let this_program;
+        let mut files = suitable(self.artifacts, architecture);
+        if self.args.rollback {
+            this_program = [Artifact::this_program()?];
+            files = suitable(&this_program, architecture);
+        }
+        let mut failure = no_artifact(architecture);
+        for file in files {
+            self.context.say(&format!(
+                "Copying {} to {}",
+                file.path.display(),
+                shell.address
+            ));
+            match shell.upload(file).await {
+                Ok(staged) => return Ok(Access::Ssh { shell, staged }),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// First waits for a switch that an earlier run has left in progress.
+    async fn inspect_when_idle(
+        &self,
+        node: &Node,
+        access: &Access<'_>,
+    ) -> Result<NodeInstallation, Failure> {
+        let installation = access.inspect(self.context).await?;
+        match &installation.progress {
+            Some(progress) if progress.phase == UpgradePhase::Running => {
+                rollout::follow(self.context, self.args, node, access, progress.attempt).await?;
+                access.inspect(self.context).await
+            }
+            _ => Ok(installation),
+        }
+    }
+}
+
+impl<'a> Candidate<'a> {
+    async fn prepare(self, context: &Context) -> Result<Target<'a>, Failure> {
+        let program = self
+            .access
+            .prepare(context, self.artifact, self.file)
+            .await?;
+        if program.level.is_none() && !program.is_current && matches!(self.access, Access::Api(_)) {
+            let version = &program.version;
+            return Err(needs_ssh(&format!(
+                "{version} is too old to report the outcome through the cluster"
+            )));
+        }
+        let verb = if program.is_current {
+            "already runs"
+        } else {
+            "can run"
+        };
+        context.say(&format!("{}: {verb} {}", self.node.name(), program.version));
+        Ok(Target {
+            node: self.node,
+            access: self.access,
+            artifact: self.artifact,
+            program,
+            level: self.level,
+        })
+    }
+}
+
+/// Returns the artifacts for an architecture, packages last.
+fn suitable<'a>(artifacts: &'a [Artifact], architecture: &str) -> Vec<&'a Artifact> {
+    let architecture = Architecture::parse(architecture);
+    let mut suitable = Vec::from_iter(
+        artifacts
+            .iter()
+            .filter(|it| Some(it.architecture) == architecture),
+    );
+    suitable.sort_by_key(|it| format_of(it).is_package());
+    suitable
+}
+
+/// Chooses the artifact for a node whose program belongs to a `package` of some format, or to none.
+fn choose<'a>(
+    artifacts: &'a [Artifact],
+    architecture: &str,
+    package: Option<ArtifactFormat>,
+) -> Result<&'a Artifact, Failure> {
+    let mut suitable = suitable(artifacts, architecture).into_iter();
+    let Some(format) = package else {
+        return suitable.next().ok_or_else(|| no_artifact(architecture));
+    };
+    suitable.find(|it| format_of(it) == format).ok_or_else(|| {
+        Failure::usage(format!(
+            "swarmr is installed there as a package: add the {format} for {architecture}"
+        ))
+    })
+}
+
+fn no_artifact(architecture: &str) -> Failure {
+    Failure::usage(format!(
+        "there is no program for its architecture, {architecture}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::artifact::Kind;
+
+    #[test]
+    fn a_node_gets_its_architecture_and_its_package_format() {
+        let artifacts = [
+            (Kind::Deb, Architecture::Amd64),
+            (Kind::Archive, Architecture::Amd64),
+            (Kind::Rpm, Architecture::Arm64),
+        ]
+        .map(|(kind, architecture)| Artifact {
+            path: Default::default(),
+            kind,
+            architecture,
+            sha256: String::new(),
+            size: 0,
+        });
+        let deb = Some(ArtifactFormat::Deb);
+        for (architecture, package, expected) in [
+            ("x86_64", None, Some(Kind::Archive)),
+            ("x86_64", deb, Some(Kind::Deb)),
+            ("aarch64", None, Some(Kind::Rpm)),
+            ("aarch64", deb, None),
+            ("riscv64", None, None),
+        ] {
+            let chosen = choose(&artifacts, architecture, package).ok();
+            assert_eq!(
+                chosen.map(|it| it.kind),
+                expected,
+                "{architecture} {package:?}"
+            );
+        }
+    }
+}
