@@ -84,6 +84,10 @@ async fn delete_stale(
     let states = || before.into_iter().chain([desired]);
     let networks = states().flat_map(|desired| &desired.overlay.networks);
     let ranges: BTreeSet<Range> = networks.map(|network| network.range()).collect();
+    if ranges.is_empty() {
+        // There are no backends, and a dump takes milliseconds even if the table is empty.
+        return Ok(Unanswered::default());
+    }
     let ports = states()
         .flat_map(|desired| desired.balance.ports())
         .collect();

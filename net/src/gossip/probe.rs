@@ -204,9 +204,8 @@ impl Gossip {
                 link.adjacent = neighbour.adjacent;
                 self.links.push(link);
             } else {
-                let beat = self.timing.beat.as_micros() as u64;
-                let first = Duration::from_micros(self.rng.below(beat));
-                let mut link = Link::new(neighbour, now, now + first);
+                let first = self.staggered_slot(self.links.len());
+                let mut link = Link::new(neighbour, now, first);
                 let number = link.ping(now);
                 self.links.push(link);
                 self.enqueue(neighbour.index, &Message::Ping { number });
@@ -215,22 +214,39 @@ impl Gossip {
     }
 
     fn beat(&mut self, at: usize, now: Time) {
-        let view = self.table.view().to_le_bytes();
-        let half = self.timing.beat / 2;
-        let link = &mut self.links[at];
-        if now < link.beat {
+        let due = self.links[at].beat;
+        if now < due {
             return;
         }
-        link.beat += self.timing.beat;
-        if link.beat <= now {
-            // This heartbeat is a whole period late, and so are those to the other neighbours. Add
-            // jitter so that they stay staggered. One neighbour then always has an older heartbeat
-            // than the others, and notices a failure of this node sooner.
-            let sooner = self.rng.below(half.as_micros() as u64);
-            link.beat = now + half + Duration::from_micros(sooner);
+        let mut next = self.slot_before(due + self.timing.beat);
+        if next <= now {
+            // This heartbeat is far too late, and so are those to the other neighbours.
+            next = self.staggered_slot(at);
         }
-        let to = link.index;
-        self.enqueue(to, &Message::Heartbeat { view });
+        self.links[at].beat = next;
+        let view = self.table.view().to_le_bytes();
+        self.enqueue(self.links[at].index, &Message::Heartbeat { view });
+    }
+
+    /// Returns one of the next two slots for the link at this position. With heartbeats in both,
+    /// one neighbour always has an older heartbeat than the others, and notices a failure of this
+    /// node sooner.
+    fn staggered_slot(&self, at: usize) -> Time {
+        let ahead = if at.is_multiple_of(2) {
+            self.timing.beat
+        } else {
+            self.timing.beat / 2
+        };
+        self.slot_before(self.clock.now() + ahead)
+    }
+
+    /// Returns the latest slot that is not after `time`. Unprompted heartbeats are sent in two
+    /// slots per period, so that a node wakes twice for them instead of once for each neighbour.
+    fn slot_before(&self, time: Time) -> Time {
+        let step = ((self.timing.beat / 2).as_micros() as u64).max(1);
+        let phase = self.clock.to_real(time).as_micros() % step;
+        let since_slot = (phase + step - self.slot_origin.as_micros() % step) % step;
+        time - Duration::from_micros(since_slot)
     }
 
     /// Answers a neighbour's heartbeat with this node's own, if that is due within half a period.

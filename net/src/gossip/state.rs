@@ -26,6 +26,8 @@ pub struct Gossip {
     pub(super) timing: Timing,
     pub(super) clock: AwakeClock,
     pub(super) rng: SeededRng,
+    /// An instant on the caller's clock at which heartbeats are sent. See `slot_before`.
+    pub(super) slot_origin: Time,
     pub(super) id: NodeId,
     /// The start time of this process on two clocks: as the incarnation's `Life::start` in
     /// milliseconds, and as the state machine's `Time`.
@@ -73,10 +75,13 @@ impl Gossip {
         let alone = Arc::new(MemberRings::new([id]));
         let mut table = Table::new(alone);
         table.change(0, |own| own.advance_incarnation(Life::of_start(start)));
+        let mut rng = SeededRng::new(seed);
+        let slot_origin = Time::from_micros(rng.below(timing.beat.as_micros() as u64));
         Self {
             timing,
             clock: AwakeClock::new(now),
-            rng: SeededRng::new(seed),
+            rng,
+            slot_origin,
             id,
             started_at: (start, now),
             me: Some(0),
@@ -96,6 +101,12 @@ impl Gossip {
             outputs: VecDeque::new(),
             wake_at: Time::NEVER,
         }
+    }
+
+    /// Sends heartbeats a whole number of half periods from `origin`, so that they share their
+    /// wake-ups with the caller's other timers. By default the origin is random.
+    pub(crate) const fn align_heartbeats(&mut self, origin: Time) {
+        self.slot_origin = origin;
     }
 
     /// Replaces the list of members.

@@ -92,9 +92,14 @@ impl AwakeClock {
         stopped
     }
 
+    /// Converts a time on this clock to the caller's clock.
+    pub(super) fn to_real(&self, time: Time) -> Time {
+        time + self.paused
+    }
+
     /// Records a wake-up at `wake` on this clock, and returns that time on the caller's clock.
     pub(super) fn schedule_wakeup(&mut self, wake: Time) -> Time {
-        self.requested_wakeup = wake.max(self.now) + self.paused;
+        self.requested_wakeup = self.to_real(wake.max(self.now));
         self.requested_wakeup
     }
 }

@@ -16,6 +16,7 @@ use super::links::Links;
 use super::{LocalFacts, Members, Settings, View};
 use crate::gossip::{Fact, FactKey, Gossip, NodeId, Output, Time};
 use crate::quic::{Connection, Peer, Pool, Sent};
+use crate::tick;
 
 #[derive(Debug)]
 pub(super) enum Input {
@@ -66,8 +67,11 @@ impl Driver {
             alpn,
             timing,
         } = settings;
+        let started_at = Instant::now();
+        let mut gossip = Gossip::new(me, start, seed, timing, Time::ZERO);
+        gossip.align_heartbeats(Time::ZERO + (tick::following(started_at) - started_at));
         Self {
-            gossip: Gossip::new(me, start, seed, timing, Time::ZERO),
+            gossip,
             members: Arc::default(),
             local_facts: Arc::default(),
             kernels: KernelProber::new(inputs.clone(), tracker.clone()),
@@ -77,7 +81,7 @@ impl Driver {
             pool,
             view: View::default(),
             published,
-            started_at: Instant::now(),
+            started_at,
             traffic_logged_at: Instant::now(),
             stop,
         }

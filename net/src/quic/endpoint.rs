@@ -27,6 +27,7 @@ use super::refusal::{Refusal, RefusalCode};
 use super::reset;
 use super::router::{Access, Admission, Router, check_access};
 use super::socket;
+use super::timer::QuietRuntime;
 use super::tls;
 use super::verify::Expect;
 use crate::critical::SpawnCritical as _;
@@ -129,7 +130,7 @@ impl Endpoint {
             reset::endpoint_config(credentials.clone()),
             None,
             udp,
-            Arc::new(quinn::TokioRuntime),
+            Arc::new(QuietRuntime),
         )
         .map_err(bind_error)?;
         let shared = Shared {

@@ -26,7 +26,8 @@ pub struct Limits {
     pub anonymous_lifetime: Duration,
     /// Maximum number of connections with one peer node, checked when that node opens a connection.
     pub max_connections_per_node: usize,
-    /// Idle time after which a keepalive packet is sent.
+    /// Idle time after which a keepalive packet is sent. The default waits for the next
+    /// [tick](crate::tick), which makes it two seconds.
     pub keep_alive: Duration,
     /// A connection is considered lost if no packet arrives for this long. Must be longer than
     /// `keep_alive`.
@@ -65,7 +66,7 @@ impl Default for Limits {
             max_anonymous_per_address: 32,
             anonymous_lifetime: Duration::from_secs(60),
             max_connections_per_node: 64,
-            keep_alive: Duration::from_secs(1),
+            keep_alive: Duration::from_millis(1_750),
             idle_timeout: Duration::from_secs(5),
             ack_delay: Duration::from_millis(175),
             initial_rtt: Duration::from_millis(50),

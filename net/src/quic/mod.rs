@@ -28,6 +28,7 @@ mod reset;
 mod router;
 mod rpc;
 mod socket;
+mod timer;
 mod tls;
 mod verify;
 

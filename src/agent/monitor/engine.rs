@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_runtime::Runtime;
 use swarmr_spec::TaskId;
 use swarmr_state::objects::condition::EngineOutage;
@@ -50,7 +51,7 @@ impl EngineMonitor {
                 }
             };
             tokio::select! {
-                () = tokio::time::sleep(delay) => {}
+                () = tick::sleep(delay) => {}
                 Ok(()) = self.engine.changed() => {}
             }
         }

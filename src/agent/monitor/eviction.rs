@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_runtime::Runtime;
 use swarmr_spec::{ServiceSpec, TaskId};
 use swarmr_state::assignment::Assignment;
@@ -13,7 +14,7 @@ use swarmr_state::objects::task::EVICTED;
 use swarmr_volume::TreeUsage;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::node::disk::Disk;
 use crate::task::pod::record::PodRecord;
@@ -72,7 +73,7 @@ impl Evictor {
     pub(crate) async fn run(self) {
         let mut delay = CHECK_INTERVAL;
         loop {
-            sleep(delay).await;
+            tick::sleep(delay).await;
             let started_at = Instant::now();
             let reasons = self.check().await;
             delay = CHECK_INTERVAL

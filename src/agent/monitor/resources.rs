@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_runtime::Runtime;
 use swarmr_runtime::counters::kernel::{HostMemory, Kernel};
 use swarmr_state::objects::condition::{LowDisk, Scarce};
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 
 use crate::node::disk::Disk;
 use crate::node::engine::EngineState;
@@ -62,7 +62,7 @@ impl ResourceMonitor {
 
     async fn measure(&self, directories: &watch::Sender<Vec<PathBuf>>) {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            tick::sleep(CHECK_INTERVAL).await;
             let directories = directories.borrow().clone();
             let before = self.description.borrow().condition.low_disks.clone();
             let measured = spawn_blocking(move || {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_protocol::load::{RouteLoad, WINDOW_S};
 use swarmr_spec::ServiceId;
 use swarmr_state::objects::condition::FailingRoute;
@@ -24,7 +25,7 @@ const ROUTES_MAX: usize = 10;
 pub(crate) async fn run(meter: Arc<Meter>, description: watch::Sender<NodeDescription>) {
     let mut window = ErrorWindow::default();
     loop {
-        tokio::time::sleep(Duration::from_secs(WINDOW_S)).await;
+        tick::sleep(Duration::from_secs(WINDOW_S)).await;
         window.add(meter.routes());
         super::update(&description, |it| {
             it.failing_routes = window.failing(&it.failing_routes)

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use swarmr_net::fence::{DesiredFence, Moment};
+use swarmr_net::tick;
 use swarmr_spec::TaskId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::fence::{ENDED_AFTER, PATIENCE};
@@ -134,7 +135,7 @@ impl Fence {
                 () = stop.cancelled() => return,
                 Ok(()) = grants.changed() => self.sync().await,
                 () = self.released.notified() => self.sync().await,
-                () = tokio::time::sleep(CHECK_INTERVAL), if permitted => Ok(()),
+                () = tokio::time::sleep_until(tick::next(CHECK_INTERVAL)), if permitted => Ok(()),
             };
             if let Err(error) = synced {
                 tracing::warn!(%error, "cannot update fencing in the data plane: only the daemon enforces it");

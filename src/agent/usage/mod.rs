@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use swarmr_io::clock::Clock;
+use swarmr_net::tick;
 use swarmr_protocol::load::{
     DiskLoad, HistoryQuery, LoadHistory, NodeLoad, RouteLoad, Subject, TaskLoad, Usage, WINDOW_S,
 };
@@ -100,7 +101,9 @@ impl Meter {
             statuses,
             assignment,
             state_dir,
-            start: Instant::now() + WINDOW.mul_f64(rand::random::<f64>()),
+            start: tick::after(
+                tick::PERIOD + (WINDOW - tick::PERIOD).mul_f64(rand::random::<f64>()),
+            ),
             readings: Mutex::default(),
         }
     }

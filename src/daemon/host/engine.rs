@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use super::monitor::{self, Host};
 use super::{dataplane, proxy};
 use crate::process::options::DaemonOptions;
+use crate::process::runtimes;
 use crate::storage::disk::StateDirectory;
 
 const VOLUMES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,16 +59,21 @@ impl Engine {
         options: &DaemonOptions,
         disk: &StateDirectory,
     ) -> anyhow::Result<Self> {
-        let host = monitor::watch().await?;
+        let netlink = runtimes::netlink().context("cannot start the data path's thread")?;
+        let host = monitor::watch(netlink).await?;
         let mut images: Option<Arc<dyn ImageEngine>> = None;
         let mut proxy = None;
         let (runtime, driver): (Arc<dyn Runtime>, Arc<dyn NetworkDriver>) = match &options.engine {
             Some(socket) => {
                 let launch =
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
-                // No upstream name servers are given here, because the agent passes them with each
-                // DNS table.
-                let path = DataPath::start_beside(&[], launch).context(
+                let path = {
+                    let _runtime = netlink.enter();
+                    // No upstream name servers are given here, because the agent passes them with
+                    // each DNS table.
+                    DataPath::start_beside(&[], launch)
+                };
+                let path = path.context(
                     "cannot access the kernel's network configuration: swarmr must run as root",
                 )?;
                 let launch = proxy::launch(disk.root(), &options.log_level, options.log_format)?;

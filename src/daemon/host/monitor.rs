@@ -8,7 +8,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use swarmr_net::critical::exit_on_panic;
 use swarmr_net::host::{HostMonitor, HostTables};
+use swarmr_net::tick;
 use swarmr_state::objects::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -41,10 +43,14 @@ pub(crate) struct Host {
     pub(crate) network: HostNetwork,
 }
 
-/// Reads the host now, and keeps the result current for as long as a receiver exists.
-pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
+/// Reads the host now, and keeps the result current for as long as a receiver exists. Requests to
+/// the kernel run on `netlink`.
+pub(crate) async fn watch(netlink: &Handle) -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     let unreadable = "cannot read the host's addresses and routes";
-    let mut monitor = HostMonitor::open().context(unreadable)?;
+    let mut monitor = {
+        let _runtime = netlink.enter();
+        HostMonitor::open().context(unreadable)?
+    };
     let mut tables = monitor.read().await.unwrap_or_else(|error| {
         tracing::warn!(%error, "{unreadable}; new subnets may overlap them");
         HostTables::default()
@@ -59,7 +65,7 @@ pub(crate) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
                     sleep(DEBOUNCE_DELAY).await;
                     reread_at = Instant::now();
                 }
-                () = sleep(POLL_INTERVAL) => {}
+                () = tick::sleep(POLL_INTERVAL) => {}
             }
             if Instant::now() >= reread_at {
                 match monitor.read().await {

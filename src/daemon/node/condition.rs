@@ -10,6 +10,7 @@ use std::{fs, io};
 use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
 use swarmr_manager::SEGMENT_BYTES;
+use swarmr_net::tick;
 use swarmr_spec::UnlockKey;
 use swarmr_state::backup::BackupKey;
 use swarmr_state::objects::condition::{Condition, DiskSpace, Shortage};
@@ -80,7 +81,7 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
         }
         tokio::select! {
             () = stopping.cancelled() => return,
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = tick::sleep(CHECK_INTERVAL) => {}
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use anyhow::bail;
+use swarmr_net::tick;
 use swarmr_spec::Role;
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
@@ -74,7 +75,7 @@ pub(crate) async fn follow(
             () = stopping.cancelled() => return,
             changed = managers.changed() => if changed.is_err() { return },
             changed = assigned.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(wait) => {}
+            () = tick::sleep(wait) => {}
         }
     }
 }

@@ -1,16 +1,21 @@
-//! The daemon's two async runtimes. The node's runtime carries Raft's traffic, gossip and sessions.
-//! The API has its own, so that no request can delay a heartbeat. The proxy process has one too.
+//! The daemon's async runtimes. The node's runtime carries Raft, gossip and sessions.
+//! The API has its own, so that no request can delay a heartbeat, and so has the data path. The
+//! proxy process has one too.
 
 use std::io;
 use std::num::NonZero;
+use std::sync::LazyLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Nice value of the node's threads: above ordinary work, below real time.
 const NICE: i32 = -5;
 /// Maximum number of the API's threads for blocking work, such as backups and long computations.
 const API_BLOCKING_THREADS: usize = 32;
+/// Number of polls after which a busy API thread looks for I/O. That also ends a burst of
+/// proposals, so tokio's default of 61 would limit Raft's batches to about 20 writes.
+const API_EVENT_INTERVAL: u32 = 512;
 
 pub(crate) fn node() -> io::Result<Runtime> {
     Builder::new_multi_thread()
@@ -26,8 +31,23 @@ pub(crate) fn api() -> io::Result<Runtime> {
         .thread_name("api")
         .worker_threads(worker_threads())
         .max_blocking_threads(API_BLOCKING_THREADS)
+        .event_interval(API_EVENT_INTERVAL)
         .enable_all()
         .build()
+}
+
+/// Returns the runtime that configures the kernel's networking. A netlink request blocks its thread
+/// while the kernel's routing lock is held, which takes long when containers are removed.
+pub(crate) fn netlink() -> Result<&'static Handle, &'static io::Error> {
+    static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_multi_thread()
+            .thread_name("netlink")
+            .worker_threads(1)
+            .enable_all()
+            .on_thread_start(raise_priority)
+            .build()
+    });
+    RUNTIME.as_ref().map(Runtime::handle)
 }
 
 pub(crate) fn proxy() -> io::Result<Runtime> {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_plan::{check_error_rate, error_rate_limit};
 use swarmr_spec::ServiceId;
 use swarmr_state::Reply;
@@ -25,8 +26,8 @@ pub(super) async fn run(
     failures: Failures,
     term_ended: CancellationToken,
 ) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = tokio::time::interval_at(tick::next(tick::PERIOD), CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let work = async {
         loop {
             ticks.tick().await;

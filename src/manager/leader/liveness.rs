@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_net::gossip;
 use swarmr_net::membership::{Absence, View};
+use swarmr_net::{gossip, tick};
 use swarmr_spec::{ClusterSpec, Nanos, NodeId};
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::fence::FENCED_AFTER;
@@ -19,9 +19,15 @@ use swarmr_state::{ClusterVersion, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+/// Interval between checks while any node is in doubt, and the minimum interval otherwise.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks while no node is in doubt. Gossip's reports are checked at once, and
+/// without one a node must be silent for `NO_SESSION_TIMEOUT`, so this delays no verdict.
+const SETTLED_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node's session must be silent before the leader believes gossip's report that the
-/// node has failed. Agents send a heartbeat every 250 ms, or every 700 ms on the leader's own node.
-const MISSED_AFTER: Duration = Duration::from_millis(750);
+/// node has failed. Agents send a heartbeat every 500 ms, or after 600 ms if the leader's is late.
+/// Gossip needs longer than this to report a failure by itself.
+const MISSED_AFTER: Duration = Duration::from_millis(850);
 /// The time that live agents need to connect to a new leader. Replaces `MISSED_AFTER` for a node
 /// that has sent no message in this term.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
@@ -37,6 +43,11 @@ const DOWN_AFTER: Duration = Duration::from_secs(5);
 const UNRESPONSIVE_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
 /// A node without a session is down after this long, even if its neighbours still reach it.
 const NO_SESSION_TIMEOUT: Duration = Duration::from_secs(20);
+/// A new leader counts as admitting nodes for this long after a node's first message. Until then, a
+/// node that its neighbours still reach may just be waiting for its turn.
+const ADMISSION_PAUSE: Duration = Duration::from_secs(10);
+/// First messages that come this late in a term no longer count for that.
+const ADMISSION_MAX: Duration = Duration::from_secs(120);
 
 /// The liveness of each node, as observed in this term.
 #[derive(Debug)]
@@ -46,6 +57,11 @@ pub(crate) struct Liveness {
     /// The time of the last check, or the start of the term. A node that is not in `nodes` yet has
     /// joined since then.
     last_check: Instant,
+    next_check: Instant,
+    /// Whether the last check found every node either healthy, or down and fenced.
+    is_settled: bool,
+    started: Instant,
+    admitting_until: Instant,
     nodes: BTreeMap<NodeId, NodeLiveness>,
 }
 
@@ -86,8 +102,22 @@ impl Liveness {
         Self {
             view,
             last_check: started,
+            started,
+            admitting_until: started,
+            next_check: started,
+            is_settled: false,
             nodes: previous.into_iter().map(silent).collect(),
         }
+    }
+
+    /// Returns when `check` is due, unless the gossip view changes first.
+    pub(super) const fn next_check(&self) -> Instant {
+        self.next_check
+    }
+
+    /// Brings the next check forward, because the state or a session has changed.
+    pub(super) fn check_soon(&mut self) {
+        self.next_check = self.next_check.min(self.last_check + CHECK_INTERVAL);
     }
 
     /// Waits until the gossip view changes.
@@ -105,7 +135,10 @@ impl Liveness {
     pub(super) fn record_contact_at(&mut self, node: NodeId, at: Instant) {
         let known = self.known(node);
         known.heard = known.heard.max(at);
-        known.has_contact = true;
+        let is_first = !std::mem::replace(&mut known.has_contact, true);
+        if is_first && at < self.started + ADMISSION_MAX {
+            self.admitting_until = self.admitting_until.max(at + ADMISSION_PAUSE);
+        }
     }
 
     pub(super) fn record_description(
@@ -203,7 +236,7 @@ impl Liveness {
         let daemon_timeout = state
             .cluster()
             .map_or(ClusterSpec::DAEMON_TIMEOUT, |it| it.spec.daemon_timeout());
-        let updates = state
+        let updates: Vec<NodeObservation> = state
             .nodes()
             .filter_map(|node| {
                 let id = gossip::NodeId(node.id.bits());
@@ -219,7 +252,28 @@ impl Liveness {
             })
             .collect();
         self.last_check = Instant::now();
+        self.is_settled =
+            updates.is_empty() && state.nodes().all(|node| self.is_node_settled(node));
+        self.next_check = if self.is_settled {
+            tick::after(SETTLED_CHECK_INTERVAL)
+        } else {
+            self.last_check + CHECK_INTERVAL
+        };
         updates
+    }
+
+    /// Returns whether no timeout is about to change the node's status.
+    fn is_node_settled(&self, node: &Node) -> bool {
+        if node.status.state == NodeState::Down {
+            // It comes back by opening a session.
+            return node.status.fenced;
+        }
+        let is_healthy = |known: &NodeLiveness| {
+            known.has_contact
+                && known.missed_since.is_none()
+                && known.heard.elapsed() < UNRESPONSIVE_AFTER
+        };
+        node.status.state == NodeState::Ready && self.nodes.get(&node.id).is_some_and(is_healthy)
     }
 
     fn check_node(
@@ -230,6 +284,7 @@ impl Liveness {
         tolerated: Duration,
         status_message: String,
     ) -> Option<NodeObservation> {
+        let is_admitting = Instant::now() < self.admitting_until;
         let known = self.known(node.id);
         let mut observation = NodeObservation {
             node: node.id,
@@ -253,6 +308,7 @@ impl Liveness {
         );
         let current_state = node.status.state;
         observation.state = match verdict {
+            _ if is_admitting && !known.has_contact && absence.is_none() => None,
             Verdict::Down(why) if current_state != NodeState::Down && silence >= tolerated => {
                 known.is_down_proposed = true;
                 Some((NodeState::Down, why.to_owned()))
@@ -280,9 +336,10 @@ impl Liveness {
     }
 
     fn known(&mut self, node: NodeId) -> &mut NodeLiveness {
-        let last_check = self.last_check;
+        // The last check may be seconds old, but a new node brings the next one forward.
+        let last_check = (!self.is_settled).then_some(self.last_check);
         self.nodes.entry(node).or_insert_with(|| NodeLiveness {
-            heard: last_check,
+            heard: last_check.unwrap_or_else(Instant::now),
             has_contact: false,
             missed_since: None,
             updates: None,
@@ -374,6 +431,10 @@ const HEARTBEAT_FAILURE: &str = "heartbeat failure";
 
 #[cfg(test)]
 mod tests {
+    use swarmr_spec::{Role, Timestamp};
+    use swarmr_state::Command;
+    use swarmr_state::testing::{add_node, begun_by};
+
     use super::*;
 
     fn verdict(milliseconds: u64, has_contact: bool, absence: Option<Absence>) -> Verdict {
@@ -388,6 +449,62 @@ mod tests {
         let without_it = Instant::now();
         liveness.check(&State::default(), |_| String::new());
         assert!(liveness.known(NodeId::from_bits(1)).heard >= without_it);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn checks_are_frequent_only_while_a_node_is_in_doubt() {
+        let node = NodeId::from_bits(1);
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let (gossip, view) = watch::channel(Arc::default());
+        let mut liveness = Liveness::new(view, None);
+        liveness.heard(node);
+        let observations = liveness.check(&state, |_| String::new());
+        state.apply(
+            2,
+            Command::new(Timestamp(2), Op::ObserveNodes(observations)),
+        );
+        let pause_after_check = |liveness: &mut Liveness| {
+            assert_eq!(liveness.check(&state, |_| String::new()), []);
+            liveness.next_check() - Instant::now()
+        };
+
+        assert!(pause_after_check(&mut liveness) > SETTLED_CHECK_INTERVAL - tick::PERIOD);
+        liveness.check_soon();
+        assert_eq!(liveness.next_check(), Instant::now() + CHECK_INTERVAL);
+
+        let mut suspected = View::default();
+        let id = gossip::NodeId(node.bits());
+        suspected.absent.insert(id, Absence::Suspected);
+        gossip.send_replace(Arc::new(suspected));
+        assert_eq!(pause_after_check(&mut liveness), CHECK_INTERVAL);
+
+        gossip.send_replace(Arc::default());
+        tokio::time::advance(UNRESPONSIVE_AFTER).await;
+        assert_eq!(pause_after_check(&mut liveness), CHECK_INTERVAL);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_not_down_while_a_new_leader_still_admits_others() {
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let add = Op::AddNode(Box::new(add_node(2, Role::Worker)));
+        state.apply(2, Command::new(Timestamp(2), add));
+        let mut liveness = Liveness::new(watch::channel(Arc::default()).1, None);
+        let declared_down = |liveness: &mut Liveness| -> Vec<NodeId> {
+            let observations = liveness.check(&state, |_| String::new()).into_iter();
+            let down = observations.filter(|it| matches!(it.state, Some((NodeState::Down, _))));
+            down.map(|it| it.node).collect()
+        };
+        assert_eq!(declared_down(&mut liveness), []);
+        tokio::time::advance(NO_SESSION_TIMEOUT).await;
+        liveness.heard(NodeId::from_bits(1));
+        assert_eq!(declared_down(&mut liveness), []);
+        tokio::time::advance(ADMISSION_PAUSE).await;
+        liveness.heard(NodeId::from_bits(1));
+        assert_eq!(declared_down(&mut liveness), [NodeId::from_bits(2)]);
     }
 
     #[test]
@@ -420,7 +537,9 @@ mod tests {
     #[test]
     fn powered_off_node_is_down_once_gossip_confirms_it() {
         let silent = Some(Absence::Silent);
-        assert!(matches!(verdict(800, true, silent), Verdict::Down(_)));
+        assert_eq!(verdict(700, true, silent), Verdict::Ready);
+        // Gossip's fastest report: 1,050 ms of silence and 320 ms of probes, less one heartbeat.
+        assert!(matches!(verdict(870, true, silent), Verdict::Down(_)));
         assert!(matches!(verdict(600, false, silent), Verdict::Down(_)));
     }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_plan::{autoscale, wake};
 use swarmr_spec::ServiceId;
 use swarmr_state::command::{Op, ServiceScaling};
@@ -54,8 +55,8 @@ pub(super) async fn run(
 }
 
 async fn autoscale_loop(store: &Store, loads: &LoadReader, failures: &Failures) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = tokio::time::interval_at(tick::next(tick::PERIOD), CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
         let state = store.state();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_io::clock::Clock;
+use swarmr_net::tick;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_runtime::images::ImageView;
 use swarmr_runtime::{ListedContainer, RuntimeError};
@@ -75,7 +76,7 @@ impl ImageCollector {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let collecting = async {
             loop {
-                sleep(CHECK_INTERVAL).await;
+                tick::sleep(CHECK_INTERVAL).await;
                 if !self.free_space(0).await {
                     sleep(DELAY_AFTER_FAILURE).await;
                 }

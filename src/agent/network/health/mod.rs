@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_net::tick;
 use swarmr_protocol::load::ProxyStatus;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
@@ -50,7 +51,7 @@ impl HealthCheck {
         let mut first_seen_in_proxy: BTreeMap<String, Instant> = BTreeMap::new();
         let mut firewalls = FirewallCheck::default();
         for round in 0_usize.. {
-            tokio::time::sleep(INTERVAL).await;
+            tick::sleep(INTERVAL).await;
             let targets = sample(self.prober.peer_targets(), &failing, round);
             let (failures, ()) = tokio::join!(
                 self.prober.probe_peers(targets),

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use swarmr_net::tick;
+use tokio::time::{MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use swarmr_api_types::alert_kind::*;
@@ -60,8 +61,8 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
     let mut debouncer = Debouncer::default();
     let mut full_disks = Vec::new();
     let mut count = 0_u32;
-    let mut ticks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval_at(tick::after(CHECK_INTERVAL), CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use swarmr_net::tick;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_raft::Member;
 use swarmr_spec::NodeId;
@@ -66,7 +67,7 @@ pub(super) async fn run(
         tokio::select! {
             () = term_ended.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(Duration::from_secs(2)) => {}
+            () = tick::sleep(Duration::from_secs(2)) => {}
         }
     }
 }
