@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use rtnetlink::packet_core::NetlinkPayload;
+use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
@@ -63,8 +65,10 @@ impl HostMonitor {
         let (events, _, mut messages) = events.map_err(NetlinkError::Socket)?;
         let (changed, changes) = watch::channel(());
         let reader = async move {
-            while messages.next().await.is_some() {
-                changed.send_replace(());
+            while let Some((message, _)) = messages.next().await {
+                if !is_left_out(&message.payload) {
+                    changed.send_replace(());
+                }
             }
         };
         let tasks = [
@@ -91,6 +95,26 @@ impl HostMonitor {
         let read = tokio::time::timeout(DEADLINE, read_tables(&self.handle)).await;
         read.map_err(|_| NetlinkError::TimedOut)?
     }
+}
+
+/// Returns whether an event is about something that [`HostTables`] leaves out, such as the VIP of a
+/// new service and its local route.
+fn is_left_out(event: &NetlinkPayload<RouteNetlinkMessage>) -> bool {
+    use RouteNetlinkMessage::{DelAddress, DelRoute, NewAddress, NewRoute};
+    match event {
+        NetlinkPayload::InnerMessage(NewAddress(address) | DelAddress(address)) => {
+            let mut attributes = address.attributes.iter();
+            attributes.any(|it| matches!(it, AddressAttribute::Label(name) if is_overlay(name)))
+        }
+        NetlinkPayload::InnerMessage(NewRoute(route) | DelRoute(route)) => {
+            route.header.kind == RouteType::Local
+        }
+        _ => false,
+    }
+}
+
+fn is_overlay(device: &str) -> bool {
+    OVERLAY_DEVICES.iter().any(|it| device.starts_with(it))
 }
 
 async fn read_tables(handle: &Handle) -> Result<HostTables, NetlinkError> {
@@ -129,8 +153,7 @@ fn name_of(link: &LinkMessage) -> Option<(u32, &str)> {
 /// device that appeared after the links were read.
 fn host_device(index: u32, names: &BTreeMap<u32, &str>) -> Option<String> {
     let name = names.get(&index)?;
-    let is_overlay = OVERLAY_DEVICES.iter().any(|it| name.starts_with(it));
-    (!is_overlay).then(|| (*name).to_owned())
+    (!is_overlay(name)).then(|| (*name).to_owned())
 }
 
 fn address(message: &AddressMessage, names: &BTreeMap<u32, &str>) -> Option<Address> {

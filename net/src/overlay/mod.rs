@@ -10,6 +10,7 @@
 //! steps between them (pure), and [`Overlay`] executes them through netlink.
 
 mod address;
+mod cache;
 mod desired;
 mod diff;
 mod kernel;

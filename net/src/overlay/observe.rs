@@ -92,14 +92,14 @@ fn collect(tables: &Tables, bridges: &BTreeSet<String>) -> ObservedOverlay {
     observed
 }
 
-fn name_of(link: &LinkMessage) -> Option<&str> {
+pub(super) fn name_of(link: &LinkMessage) -> Option<&str> {
     link.attributes.iter().find_map(|it| match it {
         LinkAttribute::IfName(name) => Some(name.as_str()),
         _ => None,
     })
 }
 
-fn controller_of(link: &LinkMessage) -> Option<u32> {
+pub(super) fn controller_of(link: &LinkMessage) -> Option<u32> {
     link.attributes.iter().find_map(|it| match it {
         LinkAttribute::Controller(index) => Some(*index),
         _ => None,
@@ -114,7 +114,7 @@ fn mtu_of(link: &LinkMessage) -> u32 {
     mtu.unwrap_or(0)
 }
 
-fn infos_of(link: &LinkMessage) -> &[LinkInfo] {
+pub(super) fn infos_of(link: &LinkMessage) -> &[LinkInfo] {
     let infos = link.attributes.iter().find_map(|it| match it {
         LinkAttribute::LinkInfo(infos) => Some(infos.as_slice()),
         _ => None,
@@ -130,7 +130,12 @@ fn port_of(link: &LinkMessage) -> &[InfoBridgePort] {
     port.unwrap_or(&[])
 }
 
-fn read_bridge(link: &LinkMessage) -> ObservedBridge {
+pub(super) fn is_hairpin(link: &LinkMessage) -> bool {
+    port_of(link).contains(&InfoBridgePort::HairpinMode(true))
+}
+
+/// Reads a bridge's own settings, without its addresses, ports and neighbours.
+pub(super) fn read_bridge(link: &LinkMessage) -> ObservedBridge {
     let mac = link.attributes.iter().find_map(|it| match it {
         LinkAttribute::Address(bytes) => mac_from(bytes),
         _ => None,
@@ -194,8 +199,7 @@ fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut Obser
             continue;
         }
         if let Some(bridge) = observed.bridges.get_mut(*bridge) {
-            let hairpin = port_of(link).contains(&InfoBridgePort::HairpinMode(true));
-            bridge.ports.insert(port.to_owned(), hairpin);
+            bridge.ports.insert(port.to_owned(), is_hairpin(link));
         }
     }
 }
@@ -205,16 +209,21 @@ fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut O
         let Some(bridge) = bridge_at(message.header.index, names, observed) else {
             continue;
         };
-        for attribute in &message.attributes {
-            // The kernel reports an IPv4 address as `Local`, and an IPv6 address only as `Address`.
-            if let AddressAttribute::Local(address)
-            | AddressAttribute::Address(address @ IpAddr::V6(_)) = attribute
-            {
-                let prefix = message.header.prefix_len;
-                bridge.addresses.insert((*address, prefix));
-            }
+        if let Some(address) = address_of(message) {
+            let prefix = message.header.prefix_len;
+            bridge.addresses.insert((address, prefix));
         }
     }
+}
+
+pub(super) fn address_of(message: &AddressMessage) -> Option<IpAddr> {
+    // The kernel reports an IPv4 address as `Local`, and an IPv6 address only as `Address`.
+    message.attributes.iter().find_map(|it| match it {
+        AddressAttribute::Local(address) | AddressAttribute::Address(address @ IpAddr::V6(_)) => {
+            Some(*address)
+        }
+        _ => None,
+    })
 }
 
 fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, observed: &mut ObservedOverlay) {

@@ -6,10 +6,12 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use super::cache;
 use super::diff::is_bridge_ready;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
 use super::sysctl::{self, Sysctl};
+use super::watch::{CONTAINER_PORT_PREFIX, LinkEvent};
 use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
 
 /// A problem that keeps an overlay from reaching its desired state.
@@ -80,6 +82,30 @@ impl Overlay {
     /// Returns whether `desired` is known to have been applied completely.
     pub(crate) fn is_applied(&self, desired: &DesiredOverlay) -> bool {
         self.applied.as_ref() == Some(desired)
+    }
+
+    /// Follows `events` without reading the kernel's tables, and configures the ports of new
+    /// containers. Returns `false` if the tables must be read after all.
+    pub(crate) async fn follow(&mut self, events: Vec<LinkEvent>) -> bool {
+        // Only then are the cached bridges exactly the desired ones.
+        let is_complete = self.applied.is_some();
+        let Some(observed) = self.observed.as_mut().filter(|_| is_complete) else {
+            return false;
+        };
+        match cache::update(observed, &mut self.kernel.indexes, events) {
+            Some(steps) => self.execute(&steps).await.is_empty(),
+            None => false,
+        }
+    }
+
+    /// Returns the bridges to which the engine is known to have attached a container.
+    pub(crate) fn bridges_in_use(&self) -> BTreeSet<String> {
+        let bridges = self.observed.iter().flat_map(|it| &it.bridges);
+        let in_use = bridges.filter(|(_, bridge)| {
+            let mut ports = bridge.ports.keys();
+            ports.any(|port| port.starts_with(CONTAINER_PORT_PREFIX))
+        });
+        in_use.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns whether `plan` has written a sysctl since the last call.

@@ -183,6 +183,22 @@ fn new_container_port_gets_hairpin_automatically() {
 }
 
 #[test]
+fn ports_with_an_engines_names_get_hairpin_from_their_events() {
+    let (lab, overlay, ..) = pair(false);
+    let bridge = overlay.bridge();
+    let netns = &lab.hosts[0].netns;
+    // The second port has the name of the first, and another index.
+    for _ in 0..2 {
+        ip(netns, "link add veth1 type veth peer name veth2");
+        ip(netns, &format!("link set veth1 master {bridge} up"));
+        WAIT.block_until("hairpin at the new port", || {
+            exec(netns, "bridge", "-d link show dev veth1").contains("hairpin on")
+        });
+        ip(netns, "link del veth1");
+    }
+}
+
+#[test]
 fn tunnel_packets_from_unknown_hosts_are_dropped() {
     let (lab, overlay, first, _) = pair(false);
     let _server = Server::start(&first, 8080, "a");

@@ -107,7 +107,10 @@ impl Images {
         let image = request.image;
         let contents = match known {
             Some(known) => known.clone(),
-            None => read_store(root, move |root| store::describe(root, image)).await?,
+            None => {
+                let sizes = self.layer_sizes.clone();
+                read_store(root, move |root| store::describe(root, image, &sizes)).await?
+            }
         };
         for (index, layer) in contents.layers.iter().enumerate() {
             if !request.includes(layer.digest) || self.cache.get_complete(layer.digest).is_some() {

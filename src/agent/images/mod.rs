@@ -84,6 +84,7 @@ pub(crate) struct Images {
     records: Records,
     platform: OnceCell<ImagePlatform>,
     known: Mutex<ContentsCache>,
+    layer_sizes: Arc<store::LayerSizes>,
     digest_locks: KeyedLock<Digest>,
     /// Tasks of a service that start together share one attempt to get their image.
     attempts: KeyedLock<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
@@ -111,6 +112,7 @@ impl Images {
             platform: OnceCell::new(),
             attempts: KeyedLock::default(),
             known: Mutex::default(),
+            layer_sizes: Arc::default(),
             digest_locks: KeyedLock::default(),
             polls: arrival::Polls::default(),
         }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
+use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -30,6 +31,35 @@ use super::manifest::{MANIFESTS_MAX, Manifest, TEXT_BYTES_MAX};
 /// The `type` of a [`TarSplitEntry`] that refers to a file's content.
 const FILE_CONTENT: u8 = 1;
 const BUFFER_BYTES: usize = 256 << 10;
+/// Maximum number of layers whose size is remembered.
+const SIZES_MAX: usize = 4_096;
+
+/// The sizes of layers' archives, by digest. Finding one takes time for each file of the layer, and
+/// successive builds share their large layers.
+#[derive(Debug, Default)]
+pub(super) struct LayerSizes(Mutex<BTreeMap<Digest, u64>>);
+
+impl LayerSizes {
+    /// Returns the size of `layer`, which the classic store describes in the directory `record`.
+    fn size_of(&self, layer: Digest, record: &Path) -> io::Result<u64> {
+        if let Some(bytes) = self.0.lock().get(&layer) {
+            return Ok(*bytes);
+        }
+        let mut bytes = 0_u64;
+        for segment in segments(open_tar_split(record)?) {
+            bytes = bytes.saturating_add(match segment? {
+                Segment::Raw(raw) => raw.len() as u64,
+                Segment::File { bytes, .. } => bytes,
+            });
+        }
+        let mut sizes = self.0.lock();
+        if sizes.len() >= SIZES_MAX {
+            sizes.clear();
+        }
+        sizes.insert(layer, bytes);
+        Ok(bytes)
+    }
+}
 
 /// A line of `tar-split.json.gz`, which the classic store keeps for each layer. The lines list the
 /// bytes of the layer's archive in order, and refer to the unpacked files for their content.
@@ -95,7 +125,11 @@ pub(super) fn open_blobs(blobs: &Path, image: Digest) -> io::Result<BTreeMap<Dig
 }
 
 /// Describes an image of the classic store, without reading the files of its layers.
-pub(super) fn describe(root: &Path, image: Digest) -> io::Result<ImageContents> {
+pub(super) fn describe(
+    root: &Path,
+    image: Digest,
+    sizes: &LayerSizes,
+) -> io::Result<ImageContents> {
     let configs = root.join("image/overlay2/imagedb/content/sha256");
     let config = fs::read(configs.join(image.hex()))?;
     if digest_of(&config) != image {
@@ -104,13 +138,7 @@ pub(super) fn describe(root: &Path, image: Digest) -> io::Result<ImageContents> 
     let digests = layers_of(&config).map_err(io::Error::other)?;
     let mut layers = Vec::new();
     for (record, digest) in layer_records(root, &digests).iter().zip(digests) {
-        let mut bytes = 0_u64;
-        for segment in segments(open_tar_split(record)?) {
-            bytes = bytes.saturating_add(match segment? {
-                Segment::Raw(raw) => raw.len() as u64,
-                Segment::File { bytes, .. } => bytes,
-            });
-        }
+        let bytes = sizes.size_of(digest, record)?;
         layers.push(ImageLayer { digest, bytes });
     }
     Ok(ImageContents {

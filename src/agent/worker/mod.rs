@@ -30,7 +30,7 @@ use swarmr_runtime::{
     ContainerView, LABEL_CLUSTER, LABEL_TASK, ListedContainer, Runtime, RuntimeError,
 };
 use swarmr_spec::{ClusterId, TaskId};
-use swarmr_state::assignment::{Assignment, Stamp};
+use swarmr_state::assignment::{Assignment, DesiredPhase, Stamp};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
@@ -60,6 +60,9 @@ use crate::volumes::Volumes;
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Interval between checks of a volume that a task waits for.
 const VOLUME_RETRY: Duration = Duration::from_secs(1);
+/// Delay before a state on the way to a start is reported. Each report is a replicated write, and
+/// the next state usually comes sooner.
+const PASSING_STATE_DELAY: Duration = Duration::from_millis(250);
 /// How many times a create or start may time out before the task fails.
 const TIMEOUTS_MAX: u32 = 3;
 /// The state that all workers of a node share.
@@ -219,7 +222,14 @@ impl Worker {
         {
             tracing::warn!(task = %self.task, "{error}");
         }
-        self.shared.statuses.put(self.task, &self.record);
+        // The planner acts on these states only if the task is held back. `Starting` must not wait,
+        // because it tells the planner that the task may have run.
+        let is_passing = self.record.state < TaskState::Starting
+            && self.desired.borrow().want() == Some(DesiredPhase::Running);
+        let at = is_passing.then(|| Instant::now() + PASSING_STATE_DELAY);
+        self.shared
+            .statuses
+            .put_deferred(self.task, &self.record, at);
     }
 
     fn release_mount_sources(&self) -> Result<(), RuntimeError> {

@@ -36,6 +36,8 @@ pub struct Setup {
     pub copy_programs: bool,
     /// `None` leaves the choice to `SWARMR_TEST_TOPOLOGY`.
     pub topology: Option<Topology>,
+    /// Whether other sets of hosts with this setting may exist at the same time.
+    pub side_by_side: bool,
 }
 
 impl Setup {
@@ -57,6 +59,7 @@ impl Setup {
             live_restore: true,
             copy_programs: false,
             topology: None,
+            side_by_side: false,
         }
     }
 }
@@ -96,7 +99,7 @@ impl Hosts {
             );
         }
         let topology = setup.topology.map_or_else(Topology::from_environment, Ok)?;
-        let host_lock = leftovers::host_lock()?;
+        let host_lock = leftovers::host_lock(setup.side_by_side)?;
         leftovers::sweep()?;
         let mut random = [0; 1];
         File::open("/dev/urandom")?.read_exact(&mut random)?;

@@ -95,14 +95,14 @@ fn is_abandoned(folder: &Path) -> bool {
 }
 
 /// Takes the lock that serializes the processes that run from one target directory, such as
-/// parallel tests. It is shared with `SWARMR_TEST_SIDE_BY_SIDE`, and under nextest, whose
+/// parallel tests. It is also shared with `SWARMR_TEST_SIDE_BY_SIDE`, and under nextest, whose
 /// configuration decides which tests run together. Dropping the file releases it.
-pub(crate) fn host_lock() -> Result<File> {
+pub(crate) fn host_lock(is_shared: bool) -> Result<File> {
     let program = std::env::current_exe()?;
     let folder = program.parent().context("folder of this program")?;
     let host_lock = File::create(folder.join("testhosts.lock"))?;
     let is_set = |name| std::env::var_os(name).is_some();
-    let locked = if is_set("NEXTEST") || is_set("SWARMR_TEST_SIDE_BY_SIDE") {
+    let locked = if is_shared || is_set("NEXTEST") || is_set("SWARMR_TEST_SIDE_BY_SIDE") {
         host_lock.lock_shared()
     } else {
         host_lock.lock()

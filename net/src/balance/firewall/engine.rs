@@ -21,7 +21,7 @@ use crate::overlay::DesiredOverlay;
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
 /// Time after a bridge appears during which every apply copies the engine's rules again, because
 /// the engine creates a bridge before it writes the bridge's rules. The periodic drift check finds
-/// rules that are written later.
+/// rules that are written later. The bridge's first container ends this time early.
 const NEW_BRIDGE_WINDOW: Duration = Duration::from_secs(10);
 
 /// The saved copies of the engine's IPv4 and IPv6 iptables rules.
@@ -31,6 +31,8 @@ pub(crate) struct EngineRules {
     bridges: Option<Bridges>,
     /// When the bridges last changed.
     changed_at: Option<Instant>,
+    /// The bridges that came or went in the current window, and have had no container since.
+    changed: Bridges,
     /// The nftables generation at which the rules were last copied. `None` if they have not been
     /// copied since the bridges changed.
     copied: Option<u32>,
@@ -51,12 +53,32 @@ impl EngineRules {
             *self = Self::default();
             return;
         }
-        let bridges = Some(bridges(Family::V4, overlay));
-        if self.bridges != bridges {
-            self.changed_at = Some(Instant::now());
-            self.copied = None;
+        self.set_bridges(bridges(Family::V4, overlay));
+    }
+
+    fn set_bridges(&mut self, bridges: Bridges) {
+        if self.bridges.as_ref() == Some(&bridges) {
+            return;
         }
-        self.bridges = bridges;
+        if !self.expects_rules() {
+            self.changed.clear();
+        }
+        let before = self.bridges.take().unwrap_or_default();
+        let changed = before.symmetric_difference(&bridges);
+        self.changed.extend(changed.cloned());
+        self.changed_at = Some(Instant::now());
+        self.copied = None;
+        self.bridges = Some(bridges);
+    }
+
+    /// Records that the rules were checked after the bridges `in_use` had got a container. The engine
+    /// attaches none before it has written a bridge's rules. It goes on changing the ruleset for each
+    /// container, and checking after each change would take four processes.
+    pub(crate) fn checked_with_containers(&mut self, in_use: &Bridges) {
+        if !self.changed.is_empty() && self.changed.is_subset(in_use) {
+            self.changed_at = None;
+        }
+        self.changed.retain(|bridge| !in_use.contains(bridge));
     }
 
     /// Whether the engine may still be writing the rules of a new bridge.
@@ -150,5 +172,28 @@ async fn save(family: Family) -> Result<Option<String>, FirewallError> {
         // A kernel without IPv6.
         Err(CommandError::Failed { .. }) if family == Family::V6 => Ok(None),
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(names: &[&str]) -> Bridges {
+        names.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[test]
+    fn rules_are_expected_until_every_new_bridge_has_a_container() {
+        let mut rules = EngineRules::default();
+        rules.set_bridges(named(&["a", "b"]));
+        rules.checked_with_containers(&named(&["a"]));
+        assert!(rules.changed_at.is_some());
+        rules.checked_with_containers(&named(&["b"]));
+        assert!(!rules.expects_rules());
+        // Nothing shows when the engine has removed a bridge's rules.
+        rules.set_bridges(named(&["a"]));
+        rules.checked_with_containers(&named(&["a"]));
+        assert!(rules.changed_at.is_some());
     }
 }

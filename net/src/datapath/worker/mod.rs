@@ -126,10 +126,10 @@ impl Worker {
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
-        let mut compare = interval_at(Instant::now() + COMPARE_EVERY, COMPARE_EVERY);
+        let mut compare = interval_at(crate::tick::after(COMPARE_EVERY), COMPARE_EVERY);
         compare.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut poll = interval_at(Instant::now() + POLL_RULESET_EVERY, POLL_RULESET_EVERY);
-        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll = interval_at(crate::tick::after(POLL_RULESET_EVERY), POLL_RULESET_EVERY);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut poll_activations = interval(ACTIVATION_POLL_INTERVAL);
         poll_activations.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut idle_at = Instant::now() + IDLE_BEFORE_LISTING;
@@ -184,13 +184,7 @@ impl Worker {
                     }
                     None => return,
                 },
-                () = self.events.changed() => {
-                    tokio::time::sleep(EVENT_DEBOUNCE).await;
-                    self.events.settle();
-                    self.tunnel_backend.doubt(&mut self.services);
-                    self.record_overlay_drift().await;
-                    self.on_devices_changed().await;
-                }
+                () = self.events.changed() => self.handle_link_events().await,
                 _ = compare.tick() => {
                     self.reconcile().await;
                 }
@@ -234,6 +228,24 @@ impl Worker {
             }
             has_changed
         });
+    }
+
+    /// Reads the kernel's tables only after an unexpected event. Doing so takes longer with every
+    /// task of the cluster, and holds a lock that the engine needs to start a container.
+    async fn handle_link_events(&mut self) {
+        let are_expected = self.overlay.follow(self.events.take()).await;
+        if are_expected && !self.engine_rules.expects_rules() {
+            return;
+        }
+        tokio::time::sleep(EVENT_DEBOUNCE).await;
+        let later = self.events.take();
+        if !(are_expected && self.overlay.follow(later).await) {
+            self.tunnel_backend.doubt(&mut self.services);
+            self.record_overlay_drift().await;
+        }
+        let in_use = self.overlay.bridges_in_use();
+        self.on_devices_changed().await;
+        self.engine_rules.checked_with_containers(&in_use);
     }
 
     /// Checks everything for drift and repairs it.

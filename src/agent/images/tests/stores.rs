@@ -11,7 +11,7 @@ use serde_json::json;
 use swarmr_runtime::images::ImageStore;
 
 use super::*;
-use crate::images::store::layer_records;
+use crate::images::store::{LayerSizes, describe, layer_records};
 
 /// The bytes at each end of a layer that represent the headers and padding of its archive.
 const RAW_BYTES: usize = 512;
@@ -74,6 +74,23 @@ fn chain_ids_are_those_of_a_real_engine() {
     assert!(
         records[1].ends_with("76bd1b436a43b16838cc3ed38ce95487c9c9b95da975e979b5208be5520fc000")
     );
+}
+
+#[test]
+fn the_next_build_is_described_without_reading_its_base_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    let sizes = LayerSizes::default();
+    write_overlay2(root, &version(2));
+    describe(root, version(2).id(), &sizes).unwrap();
+    let next = version(3);
+    write_overlay2(root, &next);
+    let records = layer_records(root, &next.digests());
+    fs::remove_file(records[0].join("tar-split.json.gz")).unwrap();
+    let described = describe(root, next.id(), &sizes).unwrap();
+    let found: Vec<u64> = described.layers.iter().map(|it| it.bytes).collect();
+    let expected: Vec<u64> = next.layers.iter().map(|it| it.len() as u64).collect();
+    assert_eq!(found, expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -66,6 +66,7 @@ fn main() -> ExitCode {
 
 fn run(options: &Options) -> Result<()> {
     let mut samples: BTreeMap<(Row, System), Vec<f64>> = BTreeMap::new();
+    let mut floors = Vec::new();
     for round in 1..=options.rounds {
         for system in [System::Swarmr, System::Swarm] {
             eprintln!("round {round} of {}, {system:?}", options.rounds);
@@ -76,15 +77,82 @@ fn run(options: &Options) -> Result<()> {
                 samples.entry((row, system)).or_default().push(seconds);
             }
         }
+        eprintln!("round {round} of {}, the engines alone", options.rounds);
+        let hosts = Hosts::new(&Setup::engines(HOSTS))?;
+        floors.extend(hosts.explain(floor(&hosts, options.changes))?);
     }
+    let equal_settings = samples.get(&(Row::EqualSettings, System::Swarmr));
+    let equal_settings = equal_settings.cloned().unwrap_or_default();
     let mut report = Report::default();
     for row in Row::ALL.into_iter().rev() {
         let swarmr = samples.remove(&(row, System::Swarmr)).unwrap_or_default();
         let swarm = samples.remove(&(row, System::Swarm)).unwrap_or_default();
         report.compare_with(row.name(), "s", swarmr, ("docker swarm", swarm));
     }
+    report.compare_with(
+        "ship_engine",
+        "s",
+        equal_settings,
+        ("engines alone", floors),
+    );
     print!("{}", report.text(options.json));
     Ok(())
+}
+
+/// Returns the seconds that each change takes to build on one host and to start on all. The other
+/// hosts build their own copies, which is not timed.
+fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<f64>> {
+    hosts.each(|host| {
+        host.start_engine()?;
+        host.import_postgres()?;
+        host.engine()?
+            .post("/networks/create", &json!({"Name": "app"}))
+    })?;
+    let source = hosts[0].folder().join("app");
+    write_dockerfile(&source)?;
+    let context = source.display().to_string();
+    let build = |host: &Host| host.docker(&["build", "-t", "app", &context])?.ok();
+    let apps = Apps::new(hosts.iter(), PORT);
+    let mut times = Vec::new();
+    for version in 0..=changes {
+        let page = format!("version {version}");
+        fs::write(source.join("index.html"), &page)?;
+        for host in hosts.iter().skip(1) {
+            build(host)?;
+        }
+        let begin = Instant::now();
+        build(&hosts[0])?;
+        let built_after = begin.elapsed();
+        hosts.each(start_container)?;
+        while !apps.all_serve(&page) {
+            ensure!(begin.elapsed() < WAIT_LIMIT, "{page:?} is not served");
+            thread::sleep(POLL_INTERVAL);
+        }
+        let time = begin.elapsed();
+        eprintln!("  floor: {time:.2?}, of which the build took {built_after:.2?}");
+        // As in the other rows, the first deployment is not measured.
+        if version > 0 {
+            times.push(time.as_secs_f64());
+        }
+    }
+    Ok(times)
+}
+
+fn start_container(host: &Host) -> Result<()> {
+    let engine = host.engine()?.within(WAIT_LIMIT);
+    let container = json!({"Image": "app", "HostConfig": {"NetworkMode": "app"}});
+    let created = engine.post("/containers/create", &container)?;
+    let id = created["Id"].as_str().context("the engine gave no id")?;
+    engine.post(&format!("/containers/{id}/start"), &json!({}))?;
+    Ok(())
+}
+
+fn write_dockerfile(source: &Path) -> Result<()> {
+    fs::create_dir_all(source)?;
+    let server = format!("trap exit TERM; busybox httpd -f -p {PORT} -h /www & wait");
+    let command = json!(["/bin/sh", "-c", server]);
+    let dockerfile = format!("FROM {IMAGE_POSTGRES}\nCMD {command}\nCOPY index.html /www/\n");
+    Ok(fs::write(source.join("Dockerfile"), dockerfile)?)
 }
 
 impl Testbed {
@@ -149,11 +217,7 @@ impl Testbed {
     }
 
     fn measure(&self, changes: usize) -> Result<Vec<(Row, Duration)>> {
-        fs::create_dir_all(&self.source)?;
-        let server = format!("trap exit TERM; busybox httpd -f -p {PORT} -h /www & wait");
-        let command = json!(["/bin/sh", "-c", server]);
-        let dockerfile = format!("FROM {IMAGE_POSTGRES}\nCMD {command}\nCOPY index.html /www/\n");
-        fs::write(self.source.join("Dockerfile"), dockerfile)?;
+        write_dockerfile(&self.source)?;
         let first = self.ship(Row::Defaults, "version 0")?;
         eprintln!("  first deployment: {first:.2?}");
         let mut times = Vec::new();

@@ -45,10 +45,9 @@ impl System {
         }
     }
 
-    /// Creates fresh hosts with running engines and the test images.
-    pub(crate) fn hosts(self, swarmr: Option<&Path>) -> Result<Hosts> {
+    pub(crate) fn setup(self, swarmr: Option<&Path>) -> Result<Setup> {
         let hosts = u8::try_from(MANAGERS + 1)?;
-        let setup = match self {
+        Ok(match self {
             Self::Swarmr => Setup::swarmr(hosts, swarmr.context("no swarmr to measure")?),
             // Docker's swarm mode refuses live-restore.
             Self::Swarm => Setup {
@@ -56,10 +55,6 @@ impl System {
                 ..Setup::engines(hosts)
             },
             Self::Nomad => Setup::engines(hosts),
-        };
-        Hosts::with_engines(&Setup {
-            copy_programs: true,
-            ..setup
         })
     }
 }

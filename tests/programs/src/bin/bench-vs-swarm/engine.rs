@@ -10,40 +10,53 @@ use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1};
 use crate::cluster::{MANAGERS, System};
 use crate::measure::{PORT, WAIT_LIMIT, join_thread, ms};
 use crate::report::Report;
-use crate::rows::{Floor, Row};
+use crate::rows::Floor;
 
 /// Samples of the engine's own start time on each manager.
 const STARTS: usize = 2;
 const DEFAULT_BRIDGE: &str = "bridge";
 /// As on an overlay, the engine also sets up its resolver in each container on this network.
-const USER_BRIDGE: &str = "app";
+const USER_BRIDGE: &str = "floor";
 
 /// Measures starts on the default bridge.
 pub(crate) fn starts(hosts: &Hosts) -> Result<Vec<Duration>> {
     starts_on(hosts, DEFAULT_BRIDGE)
 }
 
-/// Measures the lower bounds of the selected rows on a user-defined bridge. It uses hosts of its
-/// own, because an engine keeps the memory that 60 containers took.
-pub(crate) fn floors(rows: &[Row], report: &mut Report) -> Result<()> {
-    if !rows.contains(&Row::TaskStart) && !rows.contains(&Row::Converge60) {
-        return Ok(());
-    }
-    let hosts = System::Nomad.hosts(None)?;
-    let network = json!({"Name": USER_BRIDGE});
-    hosts.each(|host| host.engine()?.post("/networks/create", &network))?;
-    for time in starts_on(&hosts, USER_BRIDGE)? {
-        report.add_floor(Floor::OneContainer, ms(time));
-    }
-    if rows.contains(&Row::Converge60) {
-        let time = start_many(&hosts, 60)?;
-        report.add_floor(Floor::SixtyContainers, ms(time));
-    }
+/// Runs one container on every host.
+pub(crate) fn warm_up(hosts: &Hosts) -> Result<()> {
+    hosts.each(|host| run_container(host, DEFAULT_BRIDGE))?;
     Ok(())
 }
 
-/// Measures single starts, after one that is not measured. It uses every manager, so that their
-/// engines are in the same state whichever becomes the leader.
+/// Measures the lower bound of one task's start, on hosts that are not a cluster yet.
+pub(crate) fn floor_of_one(hosts: &Hosts, report: &mut Report) -> Result<()> {
+    create_bridge(hosts)?;
+    for time in starts_on(hosts, USER_BRIDGE)? {
+        report.add_floor(Floor::OneContainer, ms(time));
+    }
+    hosts.each(|host| host.engine()?.delete(&format!("/networks/{USER_BRIDGE}")))?;
+    Ok(())
+}
+
+/// Measures the lower bound of 60 tasks' start, on hosts of its own.
+pub(crate) fn floor_of_sixty(report: &mut Report) -> Result<()> {
+    let hosts = Hosts::with_engines(&System::Nomad.setup(None)?)?;
+    create_bridge(&hosts)?;
+    hosts.each(|host| run_container(host, USER_BRIDGE))?;
+    let time = ms(start_many(&hosts, 60)?);
+    eprintln!("  the engines alone: {time:.0} ms");
+    report.add_floor(Floor::SixtyContainers, time);
+    Ok(())
+}
+
+fn create_bridge(hosts: &Hosts) -> Result<()> {
+    let network = json!({"Name": USER_BRIDGE});
+    hosts.each(|host| host.engine()?.post("/networks/create", &network))?;
+    Ok(())
+}
+
+/// Measures single starts on every manager, after one that is not measured.
 fn starts_on(hosts: &Hosts, network: &str) -> Result<Vec<Duration>> {
     hosts.each(|host| run_container(host, network))?;
     let managers = hosts.iter().take(MANAGERS);

@@ -1,11 +1,12 @@
 //! Compares swarmr with Docker Swarm and Nomad, in turn on the same kind of hosts.
 //!
 //! Each round creates four fresh hosts (three managers, one worker) for swarmr, measures the
-//! selected rows, and does the same for each peer with the same code. A row's value is the median of
-//! all its samples. Progress goes to standard error.
+//! selected rows, and does the same for each peer with the same code. The idle rows have hosts of
+//! their own. A row's value is the median of all its samples. Progress goes to standard error.
 
 mod cluster;
 mod engine;
+mod idle;
 mod measure;
 mod nomad;
 mod report;
@@ -39,16 +40,23 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<()> {
     let mut report = Report::new(&options.rows);
     for round in 1..=options.rounds {
+        if options.rows.iter().any(|row| row.is_idle()) {
+            eprintln!("round {round} of {}, idle", options.rounds);
+            idle::round(options, &mut report).with_context(|| format!("round {round}, idle"))?;
+        }
         for &system in &options.systems {
-            if !options.rows.iter().any(|row| row.applies_to(system)) {
+            let is_measured = |row: &Row| !row.is_idle() && row.applies_to(system);
+            if !options.rows.iter().any(is_measured) {
                 continue;
             }
             eprintln!("round {round} of {}, {}", options.rounds, system.name());
             measure::round(system, options, &mut report)
                 .with_context(|| format!("round {round}, {}", system.name()))?;
         }
-        engine::floors(&options.rows, &mut report)
-            .with_context(|| format!("round {round}, the engine alone"))?;
+        if options.rows.contains(&Row::Converge60) {
+            engine::floor_of_sixty(&mut report)
+                .with_context(|| format!("round {round}, the engines alone"))?;
+        }
     }
     if options.json {
         print!("{}", report.json());

@@ -1,4 +1,4 @@
-//! One round for one system, which measures every selected row at least once.
+//! One round for one system, which measures every selected row but the idle ones.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -23,9 +23,6 @@ use crate::{Options, engine};
 pub(crate) const PORT: u16 = 80;
 /// Timeout for anything to converge.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(180);
-/// The pause before an idle manager is measured, and the length of that measurement.
-const SETTLE: Duration = Duration::from_secs(5);
-const IDLE: Duration = Duration::from_secs(30);
 /// Duration of a write benchmark.
 const WRITE_DURATION: Duration = Duration::from_secs(5);
 /// Samples of the task start time per round.
@@ -36,8 +33,11 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Measures the selected rows on fresh hosts.
 pub(crate) fn round(system: System, options: &Options, report: &mut Report) -> Result<()> {
-    let hosts = system.hosts(options.swarmr.as_deref())?;
+    let hosts = Hosts::with_engines(&system.setup(options.swarmr.as_deref())?)?;
     disk_floor(&hosts[0], report)?;
+    if options.rows.contains(&Row::TaskStart) && options.systems.first() == Some(&system) {
+        hosts.explain(engine::floor_of_one(&hosts, report))?;
+    }
     let mut add = |row, value| report.add(row, system, value);
     hosts.explain(rows(system, &hosts, options, &mut add))
 }
@@ -48,9 +48,10 @@ fn rows(
     options: &Options,
     add: &mut impl FnMut(Row, f64),
 ) -> Result<()> {
-    // Runs with any selection, because an engine that has run containers uses more memory.
-    for time in engine::starts(hosts)? {
-        add(Row::EngineStart, ms(time));
+    if options.rows.contains(&Row::EngineStart) {
+        for time in engine::starts(hosts)? {
+            add(Row::EngineStart, ms(time));
+        }
     }
     if system == System::Nomad {
         let program = options.nomad.as_deref().context("no Nomad to measure")?;
@@ -79,9 +80,6 @@ fn common_rows(
     add: &mut impl FnMut(Row, f64),
 ) -> Result<()> {
     let any = |rows: &[Row]| rows.iter().any(|row| options.rows.contains(row));
-    if any(&[Row::ManagerCpu, Row::ManagerRss]) {
-        idle(cluster, add)?;
-    }
     if any(&[Row::TaskStart, Row::Converge60, Row::NodeFailover]) {
         warm_up(cluster)?;
     }
@@ -89,7 +87,17 @@ fn common_rows(
         task_start(cluster, add)?;
     }
     if any(&[Row::Converge60]) {
-        converge(cluster, add)?;
+        let mut apps = converge(cluster, add)?;
+        // Removing the tasks takes longer than starting them.
+        let later = [
+            Row::NodeFailover,
+            Row::LeaderFailover,
+            Row::Writes1,
+            Row::Writes64,
+        ];
+        if any(&later) {
+            remove(cluster, &mut apps, "sixty")?;
+        }
     }
     if any(&[Row::NodeFailover]) {
         node_failover(cluster, add)?;
@@ -97,27 +105,6 @@ fn common_rows(
     if any(&[Row::LeaderFailover]) {
         leader_failover(cluster, add)?;
     }
-    Ok(())
-}
-
-/// Measures the CPU and memory of the leader's host when idle.
-fn idle(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
-    let host = &cluster.hosts()[cluster.leader()?];
-    eprintln!("  idle leader: {}", host.name());
-    thread::sleep(SETTLE);
-    let before = host.cpu();
-    let begin = Instant::now();
-    thread::sleep(IDLE);
-    let used = host.cpu().saturating_sub(before);
-    add(
-        Row::ManagerCpu,
-        used.as_secs_f64() / begin.elapsed().as_secs_f64() * 100.0,
-    );
-    for process in host.processes() {
-        let name = process.command().into_iter().next().unwrap_or_default();
-        eprintln!("    {name}: {:.1} MB", mb(process.pss_bytes()));
-    }
-    add(Row::ManagerRss, mb(host.pss_bytes()));
     Ok(())
 }
 
@@ -143,12 +130,12 @@ fn task_start(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
     Ok(())
 }
 
-fn converge(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
+fn converge<'a>(cluster: &'a impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<Apps<'a>> {
     let mut apps = Apps::new(cluster.hosts().iter(), PORT);
     let begin = Instant::now();
     cluster.create_service("sixty", 60)?;
     add(Row::Converge60, ms(apps.wait(60, WAIT_LIMIT)? - begin));
-    remove(cluster, &mut apps, "sixty")
+    Ok(apps)
 }
 
 fn node_failover(cluster: &impl Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
@@ -288,8 +275,4 @@ pub(crate) fn join_thread<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<
 
 pub(crate) fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
-}
-
-fn mb(bytes: u64) -> f64 {
-    bytes as f64 / 1e6
 }

@@ -42,7 +42,8 @@ impl Report {
 
     /// Formats one JSON object per line, with `name`, `value`, `range`, `unit`, `peer`, `peer_value`
     /// and `peer_range`. The values of a system that was not measured are null. The comparisons with
-    /// Nomad follow, and their names end in `_nomad`. The lower bounds come last, without a peer.
+    /// Nomad follow, and their names end in `_nomad`. Those with the engines alone end in `_engine`.
+    /// The lower bounds come last, without a peer.
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
         for peer in self.peers() {
@@ -56,6 +57,20 @@ impl Report {
                     "peer": peer.name(),
                     "peer_value": self.median(row, peer),
                     "peer_range": self.range(row, peer),
+                });
+                let _ = writeln!(text, "{line}");
+            }
+        }
+        for &row in &self.rows {
+            if let Some(floor) = self.floor_samples(row) {
+                let line = json!({
+                    "name": format!("{}_engine", row.name()),
+                    "value": self.median(row, System::Swarmr),
+                    "range": self.range(row, System::Swarmr),
+                    "unit": row.unit(),
+                    "peer": "engine alone",
+                    "peer_value": median(floor),
+                    "peer_range": range(floor),
                 });
                 let _ = writeln!(text, "{line}");
             }
@@ -94,10 +109,21 @@ impl Report {
             }
             let _ = writeln!(text, "  {}", row.description());
         }
+        for &row in &self.rows {
+            let floor = self.floor_samples(row).and_then(median);
+            if let Some((own, floor)) = self.median(row, System::Swarmr).zip(floor) {
+                let ratio = number(own / floor);
+                let _ = writeln!(text, "{} takes {ratio} of its floor", row.name());
+            }
+        }
         for (floor, values) in &self.floors {
             let _ = writeln!(text, "floor: {} {} ms", floor.description(), cell(values));
         }
         text
+    }
+
+    fn floor_samples(&self, row: Row) -> Option<&[f64]> {
+        self.floors.get(&row.floor()?).map(Vec::as_slice)
     }
 
     /// Returns Docker Swarm, and Nomad if it was measured.
@@ -240,6 +266,10 @@ mod tests {
             })
         );
         assert!(report.table().ends_with("bridge 320 (300-500) ms\n"));
+        report.add(Row::TaskStart, System::Swarmr, 352.0);
+        let table = report.table();
+        assert!(table.contains("task_start takes 1.10 of its floor"));
+        assert!(report.json().contains("task_start_engine"));
     }
 
     #[test]

@@ -13,8 +13,8 @@ pub(crate) enum Row {
     Join,
     /// Time from creating a one-task service until its application accepts a connection.
     TaskStart,
-    /// The reference of [`Self::TaskStart`]: the same container on the default bridge, started through
-    /// the engine's API before the hosts form a cluster.
+    /// The same container on the default bridge, started through the engine's API before the hosts
+    /// form a cluster.
     EngineStart,
     /// Time from creating a service of 60 tasks until all of them accept connections.
     Converge60,
@@ -47,17 +47,13 @@ impl Row {
         Self::ManagerCpu,
     ];
 
-    /// Parses a comma-separated list of names into rows in the order of [`Self::ALL`]. `task_start`
-    /// includes its reference.
+    /// Parses a comma-separated list of names into rows in the order of [`Self::ALL`].
     pub(crate) fn select(names: &str) -> Result<Vec<Self>> {
         let named = |name: &str| {
             let found = Self::ALL.into_iter().find(|row| row.name() == name);
             found.with_context(|| format!("unknown row {name:?}; --help lists the rows"))
         };
         let mut rows = names.split(',').map(named).collect::<Result<Vec<_>>>()?;
-        if rows.contains(&Self::TaskStart) {
-            rows.push(Self::EngineStart);
-        }
         rows.sort();
         rows.dedup();
         Ok(rows)
@@ -86,6 +82,19 @@ impl Row {
                 self,
                 Self::Init | Self::Join | Self::Writes1 | Self::Writes64
             )
+    }
+
+    pub(crate) fn is_idle(self) -> bool {
+        matches!(self, Self::ManagerRss | Self::ManagerCpu)
+    }
+
+    /// Returns what the engines alone take for the row's work.
+    pub(crate) const fn floor(self) -> Option<Floor> {
+        match self {
+            Self::TaskStart => Some(Floor::OneContainer),
+            Self::Converge60 => Some(Floor::SixtyContainers),
+            _ => None,
+        }
     }
 
     pub(crate) fn unit(self) -> &'static str {
@@ -150,10 +159,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selection_is_ordered_and_includes_the_reference_of_task_start() {
+    fn selection_is_ordered_and_has_each_row_once() {
         assert_eq!(
             Row::select("manager_cpu,task_start,init,init").unwrap(),
-            [Row::Init, Row::TaskStart, Row::EngineStart, Row::ManagerCpu]
+            [Row::Init, Row::TaskStart, Row::ManagerCpu]
         );
     }
 
