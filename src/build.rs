@@ -1,7 +1,7 @@
-//! Linker options. They make a release build smaller on disk and in memory, and a debug build start
-//! faster.
+//! The commit for `swarmr version`, and linker options. They make a release build smaller on disk
+//! and in memory, and a debug build start faster.
 //!
-//! This is a build script because `cargo install --git` ignores `.cargo/config.toml`, and because
+//! They are in a build script because `cargo install --git` ignores `.cargo/config.toml`, and because
 //! the options depend on the linker: GNU ld rejects them.
 
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::{env, fs};
 /// Folds identical functions. Generic code leaves thousands of them.
 const FOLD: &str = "-Wl,--icf=all";
 /// Shrinks the relocations, which every process reads at startup, from megabytes to kilobytes.
-/// Needs glibc 2.36.
+/// Needs glibc 2.36, so `scripts/release` sets `SWARMR_PORTABLE` to leave it out.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 /// Links at a fixed address. Otherwise a debug build processes half a million relocations at each
 /// start, and the tests start it thousands of times.
@@ -26,6 +26,13 @@ const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
 fn main() {
     println!("cargo::rerun-if-changed=src/build.rs");
     println!("cargo::rerun-if-changed=src/hot-functions.txt");
+    println!("cargo::rerun-if-env-changed=SWARMR_COMMIT");
+    println!("cargo::rerun-if-env-changed=SWARMR_PORTABLE");
+    let commit = env::var("SWARMR_COMMIT").ok().or_else(commit);
+    println!(
+        "cargo::rustc-env=SWARMR_COMMIT={}",
+        commit.unwrap_or_default()
+    );
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let program = out.join("empty");
     if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
@@ -46,9 +53,34 @@ fn main() {
         println!("cargo::rustc-link-arg-bins={layout}");
     }
 
-    if link_empty_program(&program, PACK_RELOCATIONS).is_some() && runs(&program) {
+    let is_portable = env::var_os("SWARMR_PORTABLE").is_some();
+    if !is_portable && link_empty_program(&program, PACK_RELOCATIONS).is_some() && runs(&program) {
         println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
     }
+}
+
+/// Returns the commit that is checked out, and has Cargo run this script again when that changes.
+fn commit() -> Option<String> {
+    // Unpacked sources may lie inside another project's repository.
+    if !Path::new(".git").exists() {
+        return None;
+    }
+    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    // The log also changes when the branch has no file of its own yet.
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        let path = git(&["rev-parse", "--git-path", name])?;
+        // Cargo would treat a missing file as changed on every build.
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "--short=8", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
 }
 
 /// Returns a linker script that puts the hot functions next to each other. The kernel maps code in

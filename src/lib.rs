@@ -183,7 +183,7 @@ pub mod fuzzing {
         grpc_health, image_archive, image_description, kept_tasks, tunnel_keys,
     };
     pub use swarmr_cli::fuzzing::{
-        dockerignore, output_template, run_option, ssh_address, streams,
+        dockerignore, host_setup, output_template, run_option, ssh_address, streams,
     };
     pub use swarmr_daemon::fuzzing::{node_keys, settings};
     pub use swarmr_docker_api::fuzzing::{

@@ -16,8 +16,12 @@ use swarmr_daemon::host::proxy::{self, ProxyOptions};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    swarmr_io::build_info::set_commit(env!("SWARMR_COMMIT"));
     if let Some(options) = ProxyOptions::parse(std::env::args_os().skip(1)) {
         return finish(proxy::run(&options));
+    }
+    if let Some(subcommand) = swarmr_upgrade::Subcommand::parse(std::env::args_os().skip(1)) {
+        return finish(subcommand.run());
     }
     match cli::parse() {
         Parsed::Daemon(args) => run_daemon(*args),

@@ -1,5 +1,5 @@
 //! Fuzzing entry points for `--format` templates, the values of `run`, SSH addresses,
-//! `.dockerignore` files and container output streams.
+//! the answers of hosts, `.dockerignore` files and container output streams.
 
 use bytes::BytesMut;
 use swarmr_client::SshAddress;
@@ -8,6 +8,9 @@ use crate::commands::build::ignore::{IgnoreRules, Verdict};
 use crate::commands::build::values::secret;
 use crate::commands::service::ContainerOption;
 use crate::commands::service::run::values;
+use crate::host::artifact::find_checksum;
+use crate::host::remote::Login;
+use crate::host::remote::facts::Facts;
 use crate::output::data::Data;
 use crate::output::frames::next_frame;
 use crate::output::template::Template;
@@ -26,6 +29,17 @@ pub fn ssh_address(bytes: &[u8]) -> Option<()> {
     let host = address.destination().pop();
     assert!(host.is_some_and(|host| !host.starts_with('-')));
     Some(())
+}
+
+/// Parses text as a host's greeting, as its facts, and as the checksums of what is installed there.
+pub fn host_setup(bytes: &[u8]) -> Option<()> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let accepted = [
+        Login::parse(text).is_some(),
+        Facts::parse(text) != Facts::default(),
+        find_checksum(text, "swarmr").is_some(),
+    ];
+    accepted.contains(&true).then_some(())
 }
 
 /// Parses a `.dockerignore` file, and applies it to its own first line as a path.

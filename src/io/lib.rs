@@ -5,6 +5,7 @@
 //! which all send through `http1`. `pipe`, `framing` and `websocket` adapt streams, `credential`
 //! runs Docker's helpers, and `own_thread` keeps long computations away from a runtime.
 
+pub mod build_info;
 pub mod clock;
 pub mod credential;
 pub mod engine_address;

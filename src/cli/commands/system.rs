@@ -2,6 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::{EngineVersion, SwarmInfo};
+use swarmr_io::build_info;
 
 use crate::connect::context::Context;
 use crate::output::data::Data;
@@ -123,6 +124,7 @@ fn write_swarm(text: &mut SafeText, swarm: &SwarmInfo) {
 pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), Failure> {
     let client = Data::Map(vec![
         ("Version".to_owned(), env!("CARGO_PKG_VERSION").into()),
+        ("GitCommit".to_owned(), build_info::commit().into()),
         ("Os".to_owned(), std::env::consts::OS.into()),
         ("Arch".to_owned(), std::env::consts::ARCH.into()),
     ]);
@@ -139,8 +141,12 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
         return server.map(drop);
     }
     context.print(&safe_format!(
-        "Client:\n Version:      {}\n OS/Arch:      {}/{}\n",
+        "Client:\n Version:      {}\n Git commit:   {}\n OS/Arch:      {}/{}\n",
         env!("CARGO_PKG_VERSION"),
+        match build_info::commit() {
+            "" => "unknown",
+            commit => commit,
+        },
         std::env::consts::OS,
         std::env::consts::ARCH
     ))?;
@@ -161,6 +167,13 @@ fn server_version(server: &EngineVersion) -> SafeText {
         for component in &server.components {
             safe_writeln!(text, " {}:", component.name);
             safe_writeln!(text, "  Version:     {}", component.version);
+            if let Some(commit) = component
+                .details
+                .get("GitCommit")
+                .filter(|it| !it.is_empty())
+            {
+                safe_writeln!(text, "  Git commit:  {}", commit);
+            }
         }
     })
 }

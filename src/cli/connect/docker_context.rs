@@ -1,4 +1,4 @@
-//! The context of Docker's client that `init` and `join` create and `uninstall` removes.
+//! The contexts of Docker's client that `init` and `join` create. `uninstall` removes this host's.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use swarmr_client::SshAddress;
 
 use super::context::Context;
 use super::endpoint::context_id;
@@ -22,16 +23,7 @@ const DESCRIPTION: &str = "swarmr on this host";
 pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
     let host = host(socket);
     let stores = stores();
-    let mut is_usable = !stores.is_empty();
-    for store in &stores {
-        if let Err(error) = store.0.as_owner(|| store.create(&host)) {
-            is_usable = false;
-            context.say(&format!(
-                "Warning: cannot create the Docker context \"{NAME}\" in {}: {error}",
-                store.0.path.display()
-            ));
-        }
-    }
+    let is_usable = create_in_all(context, &stores, NAME, DESCRIPTION, &host);
     if is_quiet {
         return;
     }
@@ -54,6 +46,49 @@ pub(crate) fn create(context: &Context, socket: &Path, is_quiet: bool) {
             user.name
         ));
     }
+}
+
+/// Like [`create`], for a manager on another host. The name includes that host, so that each cluster
+/// has its own context.
+pub(crate) fn create_over_ssh(context: &Context, manager: &SshAddress, is_quiet: bool) {
+    let name = format!("{NAME}-{}", manager.host().replace(':', "-"));
+    // Without the socket, Docker's client would reach the engine.
+    let host = manager.with_explicit_socket().to_string();
+    let is_usable = create_in_all(context, &stores(), &name, "swarmr over SSH", &host);
+    if is_quiet {
+        return;
+    }
+    context.say(&if is_usable {
+        safe_format!(
+            "\nTo use this cluster from here, select its context:\n\n    export SWARMR_CONTEXT={}\n\n\
+             The docker command, from version 24 on, can use it too: docker --context {}",
+            name,
+            name
+        )
+    } else {
+        safe_format!("\nTo use this cluster from here:\n\n    export SWARMR_HOST={}", manager)
+    });
+}
+
+/// Returns whether the context now exists in every store.
+fn create_in_all(
+    context: &Context,
+    stores: &[Store],
+    name: &str,
+    description: &str,
+    host: &str,
+) -> bool {
+    let mut is_usable = !stores.is_empty();
+    for store in stores {
+        if let Err(error) = store.0.as_owner(|| store.create(name, description, host)) {
+            is_usable = false;
+            context.say(&format!(
+                "Warning: cannot create the Docker context \"{name}\" in {}: {error}",
+                store.0.path.display()
+            ));
+        }
+    }
+    is_usable
 }
 
 /// Removes the contexts that [`create`] made for `socket`, and returns a line for each.
@@ -90,12 +125,12 @@ fn stores() -> Vec<Store> {
 struct Store(UserPath);
 
 impl Store {
-    fn metadata_directory(&self) -> PathBuf {
-        self.0.path.join("contexts/meta").join(context_id(NAME))
+    fn metadata_directory(&self, name: &str) -> PathBuf {
+        self.0.path.join("contexts/meta").join(context_id(name))
     }
 
-    fn create(&self, host: &str) -> io::Result<()> {
-        let directory = self.metadata_directory();
+    fn create(&self, name: &str, description: &str, host: &str) -> io::Result<()> {
+        let directory = self.metadata_directory(name);
         let file = directory.join("meta.json");
         if let Some(existing) = read_json(&file)? {
             return match existing["Endpoints"]["docker"]["Host"].as_str() {
@@ -110,12 +145,12 @@ impl Store {
             .recursive(true)
             .mode(0o700)
             .create(&directory)?;
-        fs::write(file, metadata(host).to_string())
+        fs::write(file, metadata(name, description, host).to_string())
     }
 
     /// Returns false if there is no context of ours.
     fn remove(&self, host: &str) -> io::Result<bool> {
-        let directory = self.metadata_directory();
+        let directory = self.metadata_directory(NAME);
         let is_ours = |found: Value| {
             found["Metadata"]["Description"] == DESCRIPTION
                 && found["Endpoints"]["docker"]["Host"] == host
@@ -136,10 +171,10 @@ impl Store {
     }
 }
 
-fn metadata(host: &str) -> Value {
+fn metadata(name: &str, description: &str, host: &str) -> Value {
     json!({
-        "Name": NAME,
-        "Metadata": {"Description": DESCRIPTION},
+        "Name": name,
+        "Metadata": {"Description": description},
         "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": false}},
     })
 }

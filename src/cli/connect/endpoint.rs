@@ -81,7 +81,7 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
     Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
 }
 
-fn show_ssh_message(line: &str) {
+pub(crate) fn show_ssh_message(line: &str) {
     drop(writeln!(io::stderr(), "{}", escape_controls(line)));
 }
 

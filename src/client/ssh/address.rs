@@ -43,12 +43,21 @@ pub enum SshAddressError {
 }
 
 impl SshAddress {
-    pub(super) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
-    pub(super) fn socket(&self) -> &str {
+    pub fn socket(&self) -> &str {
         self.socket.as_deref().unwrap_or(DEFAULT_SOCKET)
+    }
+
+    /// Returns the same address, which names its socket even if that is the default.
+    #[must_use]
+    pub fn with_explicit_socket(&self) -> Self {
+        Self {
+            socket: Some(self.socket().to_owned()),
+            ..self.clone()
+        }
     }
 
     /// Returns the arguments that select this destination for `ssh`. Only a remote command may follow them.

@@ -158,6 +158,25 @@ impl Session {
     }
 }
 
+impl SshAddress {
+    /// Returns an `ssh` that passes `remote` to the user's login shell. It has pipes for all streams,
+    /// and is killed when it is dropped.
+    pub fn command(&self, options: &[&str], remote: &str) -> Command {
+        let mut command = Command::new("ssh");
+        command
+            .args(OPTIONS)
+            .args(options)
+            .args(self.destination())
+            .arg(remote)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            // If ssh inherited it, it would make this process's own standard error non-blocking.
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        command
+    }
+}
+
 /// An `ssh` whose remote command has printed its greeting.
 struct Started {
     process: Child,
@@ -171,17 +190,9 @@ async fn start(
     script: &str,
     show: fn(&str),
 ) -> Result<Started, LoginError> {
-    let mut process = Command::new("ssh")
-        .args(OPTIONS)
-        .args(options)
-        .args(address.destination())
+    let mut process = address
         // The user's login shell may have another syntax.
-        .arg(format!("sh -c '{script}'"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        // If ssh inherited it, it would make this process's own standard error non-blocking.
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
+        .command(options, &format!("sh -c '{script}'"))
         .spawn()
         .map_err(LoginError::Spawn)?;
     let missing = || io::Error::other("ssh has no pipes");

@@ -138,6 +138,7 @@ fn merged_version(engine: Option<EngineVersion>) -> EngineVersion {
     let details = [
         ("ApiVersion", ApiVersion::OURS.to_string()),
         ("MinAPIVersion", ApiVersion::OLDEST.to_string()),
+        ("GitCommit", swarmr_io::build_info::commit().to_owned()),
         ("Os", "linux".to_owned()),
         ("Arch", docker_arch().to_owned()),
     ];

@@ -99,6 +99,13 @@ pub(crate) const TARGETS: &[Target] = &[
     target("ssh-address", fuzzing::ssh_address, || {
         texts(&["ssh://prod", "ssh://me@corp@[fd00::1]:2222/run/a.sock"])
     }),
+    target("host-setup", fuzzing::host_setup, || {
+        texts(&[
+            "swarmr-shell 0 root 192.0.2.9 5000 192.0.2.1 22",
+            "machine x86_64\ngroup swarmr:x:9:a,b\naddress 2: eth0 inet 192.0.2.1/24\n",
+            "00  ./swarmr\n",
+        ])
+    }),
     target("join-token", join_token, || {
         let digest = "49nj1cmql0jkz5s954yi3oex3nedyz0fb0xx14ie39trti4wxv";
         let secret = "8vxv8rssmk743ojnwacrr2e7c";

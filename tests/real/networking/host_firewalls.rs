@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, unpack_package};
+use testhosts::Host;
 
 use super::addresses::Overlays;
 use super::cluster::{Cluster, swarmr};
@@ -13,6 +13,7 @@ use super::echo::PORT;
 use super::ports::publish;
 use super::selectors::run;
 use super::{Check, until};
+use crate::real::packages::{enable_ufw, install};
 
 pub(super) const UFW_CHECKS: &[Check] = &[
     ("the documented ports are enough", |cluster| {
@@ -62,11 +63,7 @@ const BUS_CONFIG: &str = r#"<busconfig>
 pub(super) fn cluster_behind_ufw() -> Result<Cluster> {
     cluster_behind(|host, peer| {
         install(host, &["ufw"])?;
-        // A test host must not change the sysctls or modules of the underlying machine.
-        host.sh("cp /usr/share/ufw/{*.rules,ufw.conf} /etc/ufw/ &&
-             sed -i 's/^IPT_SYSCTL/#&/; s/^IPT_MODULES=.*/IPT_MODULES=/' /etc/default/ufw &&
-             ufw logging off && ufw --force enable")?
-            .ok()?;
+        enable_ufw(host)?;
         let peer = peer.address();
         for port in NODE_PORTS {
             let allow = format!("ufw allow from {peer} to any port {port} proto udp");
@@ -108,29 +105,6 @@ fn cluster_behind(enable: impl Fn(&Host, &Host) -> Result<()> + Sync) -> Result<
     })?;
     cluster.hosts.explain(cluster.form())?;
     Ok(cluster)
-}
-
-/// Copies the files of Debian packages to one host, which gets a private `/usr` for them.
-fn install(host: &Host, packages: &[&str]) -> Result<()> {
-    let layer = host.folder().join("layers/usr");
-    let layer = layer.display();
-    host.sh(&format!(
-        "mkdir -p {layer}/upper {layer}/work &&
-         mount -t overlay overlay -o lowerdir=/usr,upperdir={layer}/upper,workdir={layer}/work /usr"
-    ))?
-    .ok()?;
-    for package in packages {
-        let files = unpack_package(package)?;
-        for (from, to) in [("etc", "/etc"), ("usr", "/usr"), ("lib", "/usr/lib")] {
-            let from = files.join(from);
-            if from.exists() {
-                let from = from.to_string_lossy();
-                host.run(&["cp", "-RT", "--remove-destination", &from, to])?
-                    .ok()?;
-            }
-        }
-    }
-    Ok(())
 }
 
 fn carries_traffic_across(cluster: &Cluster, reload: &str) -> Result<()> {

@@ -2,10 +2,11 @@
 
 use clap::Args;
 use swarmr_api_types::{Swarm, SwarmInit};
-use swarmr_client::target;
+use swarmr_client::{SshAddress, target};
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 use swarmr_spec::{Availability, ClusterSpec, Role};
 
+use super::hosts::{self, Request, SshFlags};
 use super::settings::SettingFlags;
 use super::token::{self, JoinInfo};
 use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
@@ -24,6 +25,10 @@ const DEFAULT_PREFIX_LENGTH: u8 = 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
+    /// Hosts to install swarmr on and to form the cluster of; of three or more, the first three
+    /// become managers; the user must be root or be allowed to use sudo [default: only this host]
+    #[arg(value_name = "ssh://[USER@]HOST", conflicts_with = "force_new_cluster")]
+    hosts: Vec<SshAddress>,
     #[command(flatten)]
     pub(crate) addresses: AddressFlags,
     /// UDP port for the traffic of unencrypted overlay networks, 1024 to 49151 [default: 4789, or
@@ -63,9 +68,15 @@ pub(crate) struct InitArgs {
     quiet: bool,
     #[command(flatten)]
     machine: MachineFlags,
+    #[command(flatten)]
+    ssh: SshFlags,
 }
 
 impl InitArgs {
+    pub(crate) const fn is_local(&self) -> bool {
+        self.hosts.is_empty()
+    }
+
     #[cfg(test)]
     pub(crate) const fn machine(&self) -> &MachineFlags {
         &self.machine
@@ -107,6 +118,16 @@ pub(crate) struct AddressFlags {
 
 pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> Result<(), Failure> {
     let request = request(&args)?;
+    if !args.is_local() {
+        let over_ssh = Request {
+            hosts: &args.hosts,
+            ssh: &args.ssh,
+            addresses: &args.addresses,
+            machine: &args.machine,
+            is_quiet: args.quiet,
+        };
+        return hosts::init(context, global, &over_ssh, &request, &args.settings).await;
+    }
     let expected = Requirements {
         listen_addr: args.addresses.listen_addr.clone(),
         data_path_port: request.data_path_port,
@@ -291,6 +312,9 @@ mod tests {
             ("--default-addr-pool 10.0.0.0", "invalid value '10.0.0.0'"),
             ("--availability sleepy", "invalid value 'sleepy'"),
             ("--managers 4", "invalid value '4'"),
+            ("host", "expected ssh://"),
+            ("--dry-run", "required arguments"),
+            ("--force-new-cluster ssh://a", "cannot be used with"),
         ] {
             let words = std::iter::once("init").chain(words.split_whitespace());
             let error = TestCli::try_parse_from(words)

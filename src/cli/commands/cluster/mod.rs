@@ -2,6 +2,7 @@
 //! Docker-compatible aliases under `swarmr swarm …`.
 
 pub(crate) mod ca;
+pub(crate) mod hosts;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod lock;
@@ -28,7 +29,7 @@ pub(crate) const LIFECYCLE_DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SwarmCommand {
-    /// Initialize a cluster on this node
+    /// Initialize a cluster on this node, or on hosts over SSH
     Init(Box<init::InitArgs>),
     /// Join a cluster as a worker or a manager, depending on the token
     Join(Box<join::JoinArgs>),

@@ -27,7 +27,7 @@ pub(crate) struct TokenArgs {
 /// The token and address that a new node needs to join.
 pub(super) struct JoinInfo {
     role: Role,
-    token: String,
+    pub(super) token: String,
     /// The address of a manager.
     pub(super) addr: String,
 }

@@ -10,9 +10,11 @@ use swarmr_api_types::Node;
 use swarmr_client::target;
 use swarmr_spec::Availability;
 
+use super::cluster::hosts::{self, AddArgs};
 use super::load::{self, NodeStatsArgs};
 use super::task_table::{self, TaskListArgs};
 use crate::connect::context::{Context, ListArgs};
+use crate::connect::options::Global;
 use crate::output::SafeText;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -22,6 +24,8 @@ pub(crate) enum NodeCommand {
     /// List nodes
     #[command(visible_alias = "list")]
     Ls(ListArgs),
+    /// Install swarmr on hosts over SSH, and add them to the cluster
+    Add(Box<AddArgs>),
     /// Show detailed information on one or more nodes
     Inspect(InspectArgs),
     /// List the tasks on one or more nodes
@@ -94,9 +98,14 @@ pub(crate) struct RemoveArgs {
     force: bool,
 }
 
-pub(crate) async fn run(context: &Context, command: NodeCommand) -> Result<(), Failure> {
+pub(crate) async fn run(
+    context: &Context,
+    global: &Global,
+    command: NodeCommand,
+) -> Result<(), Failure> {
     match command {
         NodeCommand::Ls(args) => list::run(context, &args).await,
+        NodeCommand::Add(args) => hosts::add(context, global, &args).await,
         NodeCommand::Inspect(args) => inspect(context, args).await,
         NodeCommand::Ps(args) => ps(context, args).await,
         NodeCommand::Stats(args) => load::of_node(context, &args).await,

@@ -65,6 +65,14 @@ pub(crate) async fn ensure_daemon(
     wait_for_daemon(context, Some(&mut started)).await
 }
 
+/// Returns the daemon options that differ from their defaults, except for the socket, which is part
+/// of that host's address.
+pub(crate) fn options_for_another_host(global: &Global, machine: &MachineFlags) -> Vec<String> {
+    let mut options = daemon_options::changed(global, machine);
+    options.retain(|option| option.flag != "--socket");
+    options.iter().flat_map(DaemonOption::words).collect()
+}
+
 /// Installs the unit if there is none, and stores this command's daemon options for it.
 fn configure_unit(
     context: &Context,
@@ -184,7 +192,7 @@ fn start_detached(
     })
 }
 
-fn this_program() -> Result<PathBuf, Failure> {
+pub(super) fn this_program() -> Result<PathBuf, Failure> {
     std::env::current_exe()
         .map_err(|error| Failure::error(format!("cannot find this program: {error}")))
 }

@@ -1,0 +1,105 @@
+//! The properties of another host, as plain data.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use swarmr_api_types::SwarmInfo;
+
+use super::shell::{Login, Shell, quote};
+use crate::connect::options::MachineFlags;
+use crate::output::failure::Failure;
+
+const SCRIPT: &str = include_str!("facts.sh");
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Facts {
+    pub(super) login: Login,
+    /// As `uname -m` prints it.
+    pub(super) machine: String,
+    /// The `ID` in `/etc/os-release`.
+    pub(super) distribution: String,
+    /// The installed ones of those that the plan asks about.
+    pub(super) programs: BTreeSet<String>,
+    pub(super) has_systemd: bool,
+    pub(super) has_engine_socket: bool,
+    pub(super) has_engine_settings: bool,
+    /// Whether the state directory belongs to a member of a cluster.
+    pub(super) has_cluster_state: bool,
+    /// The members of the group `swarmr`, if it exists.
+    pub(super) group: Option<Vec<String>>,
+    pub(super) interfaces: Vec<Interface>,
+    /// The output of `iptables -S`.
+    pub(super) iptables: String,
+    /// The output of `nft list ruleset`.
+    pub(super) nftables: String,
+    /// `None` if no daemon runs.
+    pub(crate) membership: Option<SwarmInfo>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Interface {
+    pub(super) name: String,
+    pub(super) address: Ipv4Addr,
+}
+
+impl Facts {
+    pub(crate) async fn gather(shell: &Shell, machine: &MachineFlags) -> Result<Self, Failure> {
+        let engine = machine.engine_socket().unwrap_or(Path::new(""));
+        let engine = quote(&engine.to_string_lossy());
+        let state_dir = quote(&machine.state_dir.to_string_lossy());
+        let script = format!("set -- {engine} {state_dir}\n{SCRIPT}");
+        let output = shell.run_script("inspect the host", &script, "").await?;
+        Ok(Self {
+            login: shell.login.clone(),
+            membership: shell.membership().await?,
+            ..Self::parse(&output)
+        })
+    }
+
+    /// Reads the output of `facts.sh`.
+    pub(crate) fn parse(output: &str) -> Self {
+        let mut facts = Self::default();
+        for line in output.lines() {
+            match line.split_once(' ') {
+                Some(("machine", name)) => name.clone_into(&mut facts.machine),
+                Some(("distribution", name)) => name.clone_into(&mut facts.distribution),
+                Some(("program", name)) => facts.programs.extend([name.to_owned()]),
+                Some(("has", "systemd")) => facts.has_systemd = true,
+                Some(("has", "engine-socket")) => facts.has_engine_socket = true,
+                Some(("has", "engine-settings")) => facts.has_engine_settings = true,
+                Some(("has", "cluster-state")) => facts.has_cluster_state = true,
+                Some(("group", entry)) => {
+                    let members = entry.rsplit(':').next().unwrap_or_default();
+                    facts.group = Some(members.split(',').map(str::to_owned).collect());
+                }
+                Some(("address", entry)) => facts.interfaces.extend(Interface::parse(entry)),
+                Some(("iptables", rule)) => facts.iptables.extend([rule, "\n"]),
+                Some(("nftables", rule)) => facts.nftables.extend([rule, "\n"]),
+                _ => {}
+            }
+        }
+        facts
+    }
+
+    pub(crate) fn has_program(&self, name: &str) -> bool {
+        self.programs.contains(name)
+    }
+
+    /// Returns the daemon's view of its cluster, if it is a working member of one.
+    pub(crate) fn as_member(&self) -> Option<&SwarmInfo> {
+        let membership = self.membership.as_ref();
+        membership.filter(|it| it.local_node_state == "active")
+    }
+}
+
+impl Interface {
+    /// Reads a line such as `2: eth0 inet 192.0.2.1/24 …`.
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split_whitespace();
+        Some(Self {
+            name: words.nth(1)?.to_owned(),
+            address: words.nth(1)?.split('/').next()?.parse().ok()?,
+        })
+    }
+}

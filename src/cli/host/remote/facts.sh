@@ -1,0 +1,22 @@
+#!/bin/sh
+# Prints the facts about a host, one on each line after its name. Changes nothing. facts.rs reads the output.
+# The arguments are the engine's socket and the daemon's state directory.
+prefix() { sed "s/^/$1 /"; }
+
+uname -m | prefix machine
+sed -n 's/^ID=//p' /etc/os-release | tr -d "\"'" | prefix distribution
+for program in apt-get dnf dockerd ip modprobe nft swarmr; do
+    if command -v "$program" >/dev/null; then echo "program $program"; fi
+done
+if [ -d /run/systemd/system ]; then echo "has systemd"; fi
+if [ -S "$1" ]; then echo "has engine-socket"; fi
+if [ -e /etc/docker/daemon.json ]; then echo "has engine-settings"; fi
+if [ -e "$2/node/settings.json" ]; then echo "has cluster-state"; fi
+getent group swarmr | prefix group
+ip -o -4 address 2>/dev/null | prefix address
+iptables -w 5 -S 2>/dev/null | prefix iptables
+# swarmr's own tables can be large, and filter nothing that matters here.
+nft list tables 2>/dev/null | grep -v ' swarmr' | while read -r _ family name; do
+    nft --terse list table "$family" "$name" 2>/dev/null | prefix nftables
+done
+exit 0

@@ -1,0 +1,14 @@
+//! Other hosts, reached through the user's `ssh`.
+//!
+//! `shell` runs commands on one, and `facts` describes it. `plan` and `firewall` decide without I/O
+//! which steps make it a node, and `preflight` runs `swarmr check` there.
+
+pub(crate) mod facts;
+mod firewall;
+pub(crate) mod plan;
+pub(crate) mod preflight;
+mod shell;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::shell::{Login, Shell, Staged, quote};

@@ -1,0 +1,236 @@
+//! Plans for hosts that are described by the output of `facts.sh`.
+
+use swarmr_api_types::SwarmInfo;
+use swarmr_api_types::info::RemoteManager;
+use swarmr_client::SshAddress;
+use swarmr_spec::Role;
+
+use super::facts::Facts;
+use super::plan::{EngineChoice, Entry, Goal, HostPlan, plan};
+use crate::host::artifact::{Architecture, Artifact, Kind};
+
+const DEBIAN: &str = "machine x86_64\ndistribution debian\nprogram apt-get\nprogram ip\nprogram modprobe\nhas systemd\n";
+const EQUIPPED: &str =
+    "program dockerd\nprogram nft\nprogram swarmr\nhas engine-socket\ngroup swarmr:x:9:me\n";
+const UFW: &str =
+    "iptables -P INPUT DROP\niptables -N ufw-before-input\niptables -A INPUT -j ufw-before-input\n";
+
+fn goal() -> Goal {
+    Goal {
+        cluster: None,
+        node_addresses: Vec::new(),
+        managers: 1,
+        grants_access: true,
+        artifacts: vec![artifact(Kind::Program, Architecture::Amd64)],
+        has_chosen_artifacts: false,
+        engine: EngineChoice::Default,
+        opens_firewall: false,
+        advertise_addr: String::new(),
+        listen_addr: "0.0.0.0:2377".to_owned(),
+        data_path_addr: String::new(),
+        control_port: 2377,
+        vxlan_port: 4789,
+        route_ports: [80, 443],
+    }
+}
+
+fn artifact(kind: Kind, architecture: Architecture) -> Artifact {
+    Artifact {
+        path: "file".into(),
+        kind,
+        architecture,
+        sha256: String::new(),
+        size: 0,
+    }
+}
+
+fn host(number: u8, lines: &[&str]) -> Facts {
+    let address = format!("address 2: eth0 inet 192.0.2.{number}/24 scope global\n");
+    let mut facts = Facts::parse(&(address + &lines.concat()));
+    facts.login.is_root = true;
+    facts
+}
+
+fn cluster(manager: &str) -> SwarmInfo {
+    SwarmInfo {
+        local_node_state: "active".to_owned(),
+        remote_managers: Some(vec![RemoteManager {
+            node_id: manager.to_owned(),
+            addr: String::new(),
+        }]),
+        ..SwarmInfo::default()
+    }
+}
+
+fn plans(goal: &Goal, facts: &[Facts]) -> Result<Vec<HostPlan>, String> {
+    let name = |number: usize| format!("ssh://h{number}").parse::<SshAddress>().unwrap();
+    let hosts = Vec::from_iter((1..=facts.len()).map(name));
+    plan(goal, &hosts, facts).map_err(|failure| failure.message.to_string())
+}
+
+fn steps(plan: &HostPlan) -> Vec<&str> {
+    Vec::from_iter(plan.changes.iter().map(|it| it.description.as_str()))
+}
+
+#[test]
+fn a_bare_host_gets_an_engine_and_the_program() {
+    let plans = plans(&goal(), &[host(1, &[DEBIAN])]).unwrap();
+    let expected = [
+        "keep containers running while the engine restarts",
+        "install docker.io nftables",
+        "start the engine",
+        "create the group swarmr",
+        "install /usr/local/bin/swarmr",
+    ];
+    assert_eq!(steps(&plans[0]), expected);
+    assert_eq!(plans[0].resolved_checks, ["nft", "engine"]);
+    assert_eq!(plans[0].advertise_addr, "192.0.2.1");
+}
+
+#[test]
+fn a_second_run_does_only_what_is_left() {
+    let mut goal = goal();
+    goal.managers = 3;
+    let mut hosts = [1, 2, 3, 4].map(|number| host(number, &[DEBIAN, EQUIPPED]));
+    let entries = |goal: &Goal, hosts: &[Facts]| {
+        let plans = plans(goal, hosts).unwrap();
+        assert!(
+            plans
+                .iter()
+                .all(|it| it.changes.is_empty() && it.artifact.is_none())
+        );
+        Vec::from_iter(plans.iter().map(|it| it.entry))
+    };
+    let manager = Some(Entry::Join(Role::Manager));
+    let worker = Some(Entry::Join(Role::Worker));
+    assert_eq!(
+        entries(&goal, &hosts),
+        [Some(Entry::Init), manager, manager, worker]
+    );
+
+    goal.cluster = Some(cluster("a"));
+    hosts[0].membership = Some(cluster("a"));
+    hosts[1].membership = Some(cluster("a"));
+    assert_eq!(entries(&goal, &hosts), [None, None, manager, worker]);
+}
+
+#[test]
+fn the_problems_of_all_hosts_are_reported_together() {
+    let rocky = "machine x86_64\ndistribution rocky\nprogram dnf\nhas systemd\n";
+    let mut foreign = host(4, &[DEBIAN, EQUIPPED]);
+    foreign.membership = Some(cluster("other"));
+    let hosts = [
+        host(1, &[rocky]),
+        host(2, &[DEBIAN, "machine aarch64\n"]),
+        host(3, &[DEBIAN, EQUIPPED, "has cluster-state\n"]),
+        foreign,
+        host(5, &[DEBIAN]),
+        host(5, &[DEBIAN]),
+    ];
+    let message = plans(&goal(), &hosts).unwrap_err();
+    for expected in [
+        "h1: it has no Docker engine, and its distribution (rocky)",
+        "h2: there is no swarmr for arm64",
+        "h3: it has the state of a cluster member",
+        "h4: it is already in a cluster",
+        "h6: its address 192.0.2.5 is also",
+    ] {
+        assert!(message.contains(expected), "{expected}: {message}");
+    }
+}
+
+#[test]
+fn each_host_gets_an_artifact_that_it_can_install() {
+    let mut goal = goal();
+    goal.artifacts = vec![
+        artifact(Kind::Deb, Architecture::Amd64),
+        artifact(Kind::Rpm, Architecture::Amd64),
+        artifact(Kind::Archive, Architecture::Arm64),
+    ];
+    let fedora = "machine x86_64\ndistribution fedora\nprogram dnf\nhas systemd\n";
+    let hosts = [
+        host(1, &[DEBIAN]),
+        host(2, &[fedora]),
+        host(3, &[DEBIAN, "machine aarch64\n"]),
+    ];
+    let plans = plans(&goal, &hosts).unwrap();
+    let chosen = Vec::from_iter(plans.iter().filter_map(|it| it.artifact.clone()));
+    assert_eq!(chosen, goal.artifacts);
+    let install = &plans[1].changes[1].script;
+    assert_eq!(install, "dnf -y install moby-engine iproute kmod nftables");
+}
+
+#[test]
+fn one_of_several_addresses_is_chosen_by_ssh_or_by_the_user() {
+    let more = "address 3: eth1 inet 10.1.0.1/16\naddress 4: docker0 inet 172.17.0.1/16\n";
+    let mut hosts = [host(1, &[DEBIAN, more])];
+    let mut goal = goal();
+    let error = plans(&goal, &hosts).unwrap_err();
+    assert!(
+        error.contains("(192.0.2.1 on eth0, 10.1.0.1 on eth1)"),
+        "{error}"
+    );
+    hosts[0].login.server_address = "10.1.0.1".to_owned();
+    assert_eq!(plans(&goal, &hosts).unwrap()[0].advertise_addr, "10.1.0.1");
+    goal.advertise_addr = "eth0".to_owned();
+    assert_eq!(plans(&goal, &hosts).unwrap()[0].advertise_addr, "eth0");
+    goal.advertise_addr = "eth7".to_owned();
+    assert!(plans(&goal, &hosts).unwrap_err().contains("\"eth7\""));
+}
+
+#[test]
+fn a_sudo_user_is_given_the_socket_of_the_first_host_only() {
+    let mut hosts = [1, 2].map(|number| host(number, &[DEBIAN, EQUIPPED]));
+    for host in &mut hosts {
+        host.login.is_root = false;
+        host.login.user = "you".to_owned();
+    }
+    let first = plans(&goal(), &hosts).unwrap();
+    assert_eq!(first[0].changes[0].script, "gpasswd -a you swarmr");
+    assert!(first[1].changes.is_empty());
+    hosts[0].login.user = "me".to_owned();
+    assert!(plans(&goal(), &hosts).unwrap()[0].changes.is_empty());
+}
+
+#[test]
+fn a_firewall_is_opened_only_on_request_and_only_once() {
+    let mut goal = goal();
+    let mut hosts = [
+        host(1, &[DEBIAN, EQUIPPED, UFW]),
+        host(2, &[DEBIAN, EQUIPPED]),
+    ];
+    let error = plans(&goal, &hosts).unwrap_err();
+    assert!(
+        error.contains("h1: its firewall drops 2377/udp, 2378/udp, 4789/udp"),
+        "{error}"
+    );
+    assert!(error.contains("add --open-firewall"), "{error}");
+    let alone = plans(&goal, &hosts[..1]).unwrap();
+    assert!(alone[0].changes.is_empty() && alone[0].warnings.len() == 1);
+
+    goal.opens_firewall = true;
+    let opened = plans(&goal, &hosts).unwrap();
+    let expected = "ufw allow 2377,2378/udp && ufw allow 80,443/tcp && \
+                    ufw allow from 192.0.2.2 to any port 4789 proto udp";
+    assert_eq!(opened[0].changes[0].script, expected);
+    assert!(opened[1].changes.is_empty());
+
+    hosts[0].iptables.push_str(
+        "-A ufw-before-input -p udp -m multiport --dports 2377,2378 -j ACCEPT\n\
+         -A ufw-before-input -p tcp -m multiport --dports 80,443 -j ACCEPT\n\
+         -A ufw-before-input -s 192.0.2.2/32 -p udp -m udp --dport 4789 -j ACCEPT\n",
+    );
+    assert_eq!(plans(&goal, &hosts).unwrap()[0].changes, []);
+}
+
+#[test]
+fn rules_that_would_not_survive_a_reboot_are_left_to_the_user() {
+    let mut goal = goal();
+    goal.opens_firewall = true;
+    let hosts = [1, 2].map(|number| host(number, &[DEBIAN, "iptables -P INPUT DROP\n"]));
+    let error = plans(&goal, &hosts).unwrap_err();
+    assert!(
+        error.contains("443/tcp; run there: iptables -I INPUT"),
+        "{error}"
+    );
+}
