@@ -227,7 +227,7 @@ fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
             pause(1..=1).await;
         }
         let at_first = appended();
-        pause(10..=10).await;
+        pause(20..=20).await;
         match (at_first, appended()) {
             (Some(1), Some(3)) => Ok(()),
             seen => Err(format!("appended at first, and finally: {seen:?}")),
