@@ -6,6 +6,7 @@
 //! - `overlay`, `balance` and `dns`, driven by `datapath`, carry traffic between containers.
 //!   `host_firewall` finds the traffic that the host's own rules block.
 
+pub mod arrivals;
 pub mod balance;
 pub mod critical;
 pub mod datapath;
@@ -24,6 +25,7 @@ pub mod overlay;
 pub mod probe;
 pub mod quic;
 pub mod thaw;
+pub mod tick;
 pub mod tls;
 pub mod tunnel;
 

@@ -148,6 +148,9 @@ pub struct ServiceStatus {
     /// Tasks that were ready and no longer are. `RunningTasks` does not include them.
     #[serde(skip_serializing_if = "is_default")]
     pub not_ready: u64,
+    /// Tasks that are paused because they are idle. `RunningTasks` includes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub paused: u64,
     /// Replicas of a service that is not a job which have exited with 0 and are not restarted.
     /// `DesiredTasks` includes them.
     #[serde(skip_serializing_if = "is_default")]
@@ -242,6 +245,7 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
         counts.crash_looping += u64::from(backs_off);
         let runs = desired && is_node_live && task.status.state == TaskState::Running;
         counts.not_ready += u64::from(runs && !task.is_ready() && !backs_off);
+        counts.paused += u64::from(runs && task.is_paused());
     }
     let completed = final_tasks(service, state).filter(|it| it.status.state == TaskState::Complete);
     counts.completed_replicas = completed.count() as u64;

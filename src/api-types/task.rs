@@ -6,7 +6,7 @@ use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_spec::service::{Labels, PortConfig, PublishMode};
 use swarmr_spec::{NodeId, ServiceId, TaskId, TaskSpec, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::task::TaskState;
+use swarmr_state::objects::task::{PAUSED, TaskState};
 
 use crate::Meta;
 use crate::attachment::AttachedNetwork;
@@ -63,6 +63,11 @@ impl Task {
     /// Returns whether it is running, and passes its readiness probes if it has any.
     pub fn is_ready(&self) -> bool {
         self.status.state == TaskState::Running && self.swarmr.as_ref().is_none_or(|it| it.ready)
+    }
+
+    /// Returns whether its node has paused it because it is idle.
+    pub fn is_paused(&self) -> bool {
+        self.status.state == TaskState::Running && self.status.message == PAUSED
     }
 
     /// Returns why it is not ready, if its agent has reported a reason.

@@ -13,7 +13,7 @@ mod http;
 pub mod openapi;
 mod server;
 
-pub use engine::proxy::EngineProxy;
+pub use engine::proxy::{EngineProxy, TaskWaker};
 pub use engine::usage::{UsageSource, load_history_of, load_of};
 pub use server::{serve, serve_with_tasks, start};
 use swarmr_http_server::{Body, HandlerResult};

@@ -65,7 +65,12 @@ pub fn scaling(
         let ago = Nanos::from_secs((now - step.at).0 / 1_000_000_000);
         format!("{ago} ago: {} to {}, {}", step.from, step.to, step.why)
     });
-    advice.lines().into_iter().chain(steps).collect()
+    let mut lines = advice.lines();
+    if state.tasks_of(service.id).any(|task| task.is_paused()) {
+        lines.push("the last task is paused until a client connects".to_owned());
+    }
+    lines.extend(steps);
+    lines
 }
 
 /// Simulates a change to a service (a dry run).

@@ -22,6 +22,7 @@ use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_runtime::images::ImageConfig;
 use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
+use swarmr_runtime::traffic::TrafficWatch;
 use swarmr_runtime::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
     ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
@@ -36,6 +37,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
+use crate::traffic::KernelTraffic;
 use crate::{Client, Docker, exit, images, logs, observe, probe, sandbox, standalone, volumes};
 
 /// Deadline for connecting to a container's metrics port.
@@ -284,9 +286,16 @@ impl Runtime for Docker {
         filters.insert("type", vec!["container".to_owned()]);
         filters.insert(
             "event",
-            ["start", "kill", "die", "destroy", "health_status"]
-                .map(str::to_owned)
-                .to_vec(),
+            [
+                "start",
+                "kill",
+                "die",
+                "destroy",
+                "health_status",
+                "unpause",
+            ]
+            .map(str::to_owned)
+            .to_vec(),
         );
         let options = EventsOptionsBuilder::default()
             .since(&since.as_secs().to_string())
@@ -363,6 +372,17 @@ impl Runtime for Docker {
         let found = client.bollard.inspect_container(container, options).await;
         let found = found.map_err(|error| runtime_error(Call::Container, error))?;
         Ok(found.state.and_then(|state| state.paused) == Some(true))
+    }
+
+    async fn watch_traffic(
+        &self,
+        container: &ContainerStatus,
+    ) -> Result<Box<dyn TrafficWatch>, RuntimeError> {
+        Ok(Box::new(KernelTraffic::watch(container).await?))
+    }
+
+    async fn runs_command(&self, container: &str) -> Result<bool, RuntimeError> {
+        probe::runs_command(&*self.client().await?, container).await
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {

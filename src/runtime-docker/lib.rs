@@ -21,6 +21,7 @@ mod probe;
 mod sandbox;
 mod settings;
 mod standalone;
+mod traffic;
 mod volumes;
 
 use std::sync::Arc;

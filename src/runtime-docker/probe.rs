@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
+use bollard::query_parameters::InspectContainerOptions;
 use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process_group};
 use swarmr_io::pipe::Pipe;
@@ -125,6 +126,20 @@ pub(crate) async fn exec(
     }
     kill(container, found.pid.unwrap_or_default());
     Ok(ExecOutcome::TimedOut)
+}
+
+pub(crate) async fn runs_command(client: &Client, container: &str) -> Result<bool, RuntimeError> {
+    let options = None::<InspectContainerOptions>;
+    let found = client.bollard.inspect_container(container, options).await;
+    let found = found.map_err(|error| runtime_error(Call::Container, error))?;
+    // The engine also lists commands that were never started, and forgets one when it exits.
+    for id in found.exec_ids.unwrap_or_default() {
+        let command = client.bollard.inspect_exec(&id).await;
+        if command.is_ok_and(|it| it.running == Some(true)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Kills a command and its children, for which the engine has no call. Otherwise a probe that hangs

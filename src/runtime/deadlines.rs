@@ -22,6 +22,7 @@ use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
+use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
     ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
@@ -310,6 +311,19 @@ impl Runtime for Bounded {
 
     async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
         let call = self.inner.is_paused(container);
+        within("inspect container", self.deadlines.look, call).await
+    }
+
+    async fn watch_traffic(
+        &self,
+        container: &ContainerStatus,
+    ) -> Result<Box<dyn TrafficWatch>, RuntimeError> {
+        let call = self.inner.watch_traffic(container);
+        within("watch traffic", self.deadlines.look, call).await
+    }
+
+    async fn runs_command(&self, container: &str) -> Result<bool, RuntimeError> {
+        let call = self.inner.runs_command(container);
         within("inspect container", self.deadlines.look, call).await
     }
 

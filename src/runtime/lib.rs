@@ -7,8 +7,8 @@
 //! `NoSuchContainer`.
 //!
 //! `container`, `volume`, `probe` and `confinement` describe what is created and run. `images` is
-//! the interface for image transfers, and `counters` and `listening` read usage and ports from the
-//! kernel.
+//! the interface for image transfers, `counters` and `listening` read usage and ports from the
+//! kernel, and `traffic` tells whether a container has clients.
 
 pub mod confinement;
 pub mod container;
@@ -18,6 +18,7 @@ pub mod fake;
 pub mod images;
 pub mod listening;
 pub mod probe;
+pub mod traffic;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,7 @@ use self::container::DesiredContainer;
 use self::counters::Counters;
 use self::images::ImageConfig;
 use self::probe::{Exec, ExecOutcome, NetworkProbe};
+use self::traffic::TrafficWatch;
 pub use self::volume::{EngineVolume, VolumeUsers};
 
 /// Label that identifies the cluster that owns a container or an engine network. swarmr never
@@ -239,6 +241,21 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(false)
     }
 
+    /// Begins to watch the network namespace of a running container for clients. The watch works
+    /// while the container is paused, and without the engine.
+    async fn watch_traffic(
+        &self,
+        _container: &ContainerStatus,
+    ) -> Result<Box<dyn TrafficWatch>, RuntimeError> {
+        let why = "this engine cannot watch a container's traffic";
+        Err(RuntimeError::Refused(why.to_owned()))
+    }
+
+    /// Returns whether a command that was started with `exec` is running in a container.
+    async fn runs_command(&self, _container: &str) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
     /// Lists all volumes, including anonymous ones. The default implementations of the volume
     /// methods are for engines without volumes.
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
@@ -364,6 +381,8 @@ pub struct ListenedPorts {
     pub ipv6: BTreeSet<u16>,
     /// Number of connections waiting to be accepted, on any port.
     pub unaccepted: usize,
+    /// Number of open connections from outside the container, to any port.
+    pub clients: usize,
     pub udp: BTreeSet<u16>,
 }
 
@@ -407,6 +426,7 @@ pub enum EventKind {
     Exited,
     HealthChanged,
     Removed,
+    Unpaused,
 }
 
 /// The desired configuration of the engine network that implements one overlay on this node.

@@ -1,6 +1,11 @@
 //! Reads the ports that a container listens on from `/proc`.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::num::NonZero;
+use std::sync::LazyLock;
+
+use tokio::sync::Semaphore;
 
 use crate::ListenedPorts;
 
@@ -8,12 +13,23 @@ use crate::ListenedPorts;
 /// connection.
 const LISTEN: &str = "0A";
 const SYN_RECV: &str = "03";
+/// The states in which a client may still expect a response: `TCP_ESTABLISHED`, `TCP_SYN_RECV` and
+/// `TCP_CLOSE_WAIT`.
+const OPEN: [&str; 3] = ["01", SYN_RECV, "08"];
 /// The state of a UDP socket that is bound but not connected.
 const UNCONNECTED: &str = "07";
+
+/// Limits concurrent reads to half of the cores. Each scans the hash table of all the host's
+/// sockets, and one thread for each stopping task would starve the daemon's heartbeats.
+static READERS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    Semaphore::new(cores.div_ceil(2))
+});
 
 /// Returns the non-loopback listening ports in the network namespace of process `pid`, or `None` if
 /// the process has exited or is not on this host.
 pub async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
+    let _permit = READERS.acquire().await.ok()?;
     let mut ports = ListenedPorts::default();
     for table in ["tcp", "tcp6"] {
         match tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await {
@@ -23,6 +39,7 @@ pub async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
                     ports.ipv6.extend(ipv6.then_some(port));
                 }
                 ports.unaccepted += unaccepted(&text);
+                ports.clients += clients(&text);
             }
             // A kernel without IPv6 support has no `tcp6` table.
             Err(error) if table == "tcp6" && error.kind() == io::ErrorKind::NotFound => {}
@@ -63,6 +80,19 @@ fn unaccepted(table: &str) -> usize {
         }
     });
     waiting.sum()
+}
+
+/// Counts the open connections to listening ports, except those that the container has to itself.
+fn clients(table: &str) -> usize {
+    let listening: BTreeSet<u16> = parse(table, LISTEN).map(|(port, _)| port).collect();
+    let incoming = table.lines().skip(1).filter_map(|line| {
+        let mut words = line.split_whitespace().skip(1);
+        let (address, port) = words.next()?.split_once(':')?;
+        let (peer, _) = words.next()?.split_once(':')?;
+        let is_client = OPEN.contains(&words.next()?) && peer != address && !is_loopback(peer);
+        u16::from_str_radix(port, 16).ok().filter(|_| is_client)
+    });
+    incoming.filter(|port| listening.contains(port)).count()
 }
 
 /// Returns whether a hex address from the kernel's table is a loopback address. The kernel prints
@@ -114,6 +144,21 @@ mod tests {
     #[test]
     fn unaccepted_counts_accept_queue_and_syn_recv() {
         assert_eq!((unaccepted(TABLE), unaccepted(TABLE_6)), (13, 0));
+    }
+
+    #[test]
+    fn clients_are_open_connections_from_outside_to_a_listener() {
+        for (connection, expected) in [
+            ("0B01000A:0050 0500000A:C350 01", 1),
+            ("0B01000A:0050 0500000A:C350 08", 1),
+            // Closed, outgoing, and a probe.
+            ("0B01000A:0050 0500000A:C350 06", 0),
+            ("0B01000A:C350 0500000A:0050 01", 0),
+            ("0B01000A:0050 0B01000A:C350 01", 0),
+        ] {
+            let table = format!("sl\n0: 00000000:0050 00000000:0000 0A\n1: {connection}\n");
+            assert_eq!(clients(&table), expected, "{connection}");
+        }
     }
 
     #[tokio::test]

@@ -132,6 +132,8 @@ pub(crate) fn state(tone: Tone, label: &str) -> Markup {
 pub(crate) fn task_state(task: &Task) -> Markup {
     if is_unready(task) {
         state(Tone::Busy, "running, not ready")
+    } else if task.is_paused() {
+        state(Tone::Idle, "paused")
     } else {
         state(Tone::of(task.status.state), &word(&task.status.state))
     }

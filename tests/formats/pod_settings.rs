@@ -1,4 +1,4 @@
-//! Samples of tokens for an audience, and of affinity rules with expressions.
+//! Samples of tokens for an audience, of affinity rules with expressions, and of `idle=pause`.
 
 use serde_json::json;
 use swarmr_state::Op;
@@ -12,6 +12,15 @@ pub(super) fn operations() -> Vec<Op> {
         "TaskVolumes": [{"Name": "vault", "Fields": [token]}],
         "AntiAffinities": [{"MatchExpressions": [expression], "Topology": "node.id"}],
     });
+    vec![Op::CreateService {
+        id: WEB,
+        spec: serde_json::from_value(json!({"Name": "web", "Swarmr": extension})).unwrap(),
+        login: None,
+    }]
+}
+
+pub(super) fn idle_pause() -> Vec<Op> {
+    let extension = json!({"Autoscale": {"Min": 0, "Max": 3, "Idle": "pause"}});
     vec![Op::CreateService {
         id: WEB,
         spec: serde_json::from_value(json!({"Name": "web", "Swarmr": extension})).unwrap(),

@@ -24,7 +24,7 @@ const LARGE_ROW_BYTES: usize = 256 << 10;
 /// A kill during the initialisation must not leave a directory on which the server never starts.
 const POSTGRES: &str = "[ -d /data/db ] || { rm -rf /data/new && initdb --auth=trust --locale=C --no-sync --wal-segsize=1 \
      -U postgres -D /data/new && mv /data/new /data/db; } && rm -f /data/db/postmaster.pid && \
-     exec postgres -D /data/db -c jit=off -c shared_buffers=4MB -c unix_socket_directories=";
+     exec postgres -D /data/db -c listen_addresses=0.0.0.0 -c jit=off -c shared_buffers=4MB -c unix_socket_directories=";
 
 pub(super) type Rows = BTreeSet<u32>;
 

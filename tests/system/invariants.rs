@@ -25,6 +25,7 @@ impl Run {
                 _ => std::time::Duration::ZERO,
             };
             let written = eventually("the workload answers", time_limit, || {
+                self.wake(workload);
                 match self.write(workload, 1) {
                     Ok(None) => Err(anyhow!("it does not")),
                     result => Ok(result),
@@ -72,7 +73,7 @@ impl Run {
         Ok(current)
     }
 
-    fn containers(&self, workload: Workload) -> Vec<(usize, Container)> {
+    pub(super) fn containers(&self, workload: Workload) -> Vec<(usize, Container)> {
         let mut found = Vec::new();
         for host in (0..HOSTS).filter(|host| self.has_engine(*host)) {
             let containers = self
@@ -236,6 +237,7 @@ impl Run {
             }
             Desired::Running => {}
         }
+        self.wake(workload);
         match self.write(workload, 1) {
             Ok(None) => {}
             result => return Ok(result.map(|_| true)),

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::critical::SpawnCritical as _;
@@ -16,7 +17,7 @@ use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad, ProxyStatus};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
 use swarmr_protocol::volume::HeldVolume;
-use swarmr_runtime::RuntimeError;
+use swarmr_runtime::{LABEL_TASK, RuntimeError};
 use swarmr_spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::command::TaskReport;
@@ -45,6 +46,11 @@ use crate::volumes::Volumes;
 use crate::worker::sockets::TaskSockets;
 
 pub use start::AgentConfig;
+
+/// How long a task is kept running for a command that has yet to start.
+const COMMAND_START_TIME: Duration = Duration::from_secs(10);
+/// Deadline for resuming the idle tasks when the agent stops. The next agent resumes the rest.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The outcome of delivering an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -202,6 +208,28 @@ impl Agent {
     pub fn note_host_shutdown(&self, now: Timestamp) {
         for (task, _) in self.statuses.running() {
             self.statuses.note_signal(task, now);
+        }
+    }
+
+    /// Prepares a container for a command: resumes its task if that is paused because it is idle.
+    /// After a failure, the engine refuses the command and says why.
+    pub async fn wake_for_command(&self, container: &str) {
+        let may_pause = |it: Arc<Assignment>| it.specs.iter().any(|it| it.pause_policy.is_some());
+        if !self.assignment().is_some_and(may_pause) {
+            return;
+        }
+        let view = self.drift_checker.runtime.inspect(container).await;
+        let label = view
+            .ok()
+            .flatten()
+            .and_then(|mut it| it.labels.remove(LABEL_TASK));
+        if let Some(task) = label.and_then(|it| it.parse::<TaskId>().ok())
+            && let Ok(awake) = self.statuses.idle.keep_awake([task].into()).await
+        {
+            self.work.spawn_until_stopped(async move {
+                tokio::time::sleep(COMMAND_START_TIME).await;
+                drop(awake);
+            });
         }
     }
 
@@ -420,9 +448,14 @@ impl Agent {
     }
 
     /// Stops the background tasks and waits until the state is persisted. Containers and network
-    /// tables are left unchanged.
+    /// tables are left unchanged, except that idle tasks are resumed.
     pub async fn close(&self) {
         self.work.close().await;
+        let resuming = self.statuses.idle.resume_all(&*self.drift_checker.runtime);
+        let resumed = tokio::time::timeout(RESUME_TIMEOUT, resuming).await;
+        if !matches!(resumed, Ok(Ok(()))) {
+            tracing::warn!(?resumed, "idle tasks stay paused until the daemon is back");
+        }
         self.store.close().await;
     }
 }

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use swarmr_spec::engine_network::engine_name;
+use swarmr_spec::extension::Autoscale;
 use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::service::{LogDriver, PortConfig, Protocol, PublishMode};
@@ -78,6 +79,8 @@ pub(crate) struct TaskConfig {
     /// Set while a restart delay prevents the task from being prepared.
     pub(crate) delay: Option<PreparationDelay>,
     pub(crate) spec: Arc<ServiceSpec>,
+    /// Set while the task is paused when it is idle.
+    pub(crate) pause_policy: Option<Box<Autoscale>>,
     pub(crate) host_ports: Vec<PortConfig>,
     pub(crate) networks: Vec<TaskNetwork>,
     /// Its node-local networks, in the order of the spec.
@@ -224,6 +227,7 @@ pub(crate) fn task_configs(
                 want: task.want,
                 delay: task.delay,
                 spec: spec.spec.clone(),
+                pause_policy: spec.pause_policy.clone(),
                 host_ports: spec.host_ports.clone(),
                 networks,
                 local_networks: local_networks_of(assignment, &spec.spec),

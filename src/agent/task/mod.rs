@@ -4,6 +4,7 @@ pub(crate) mod config;
 pub mod devices;
 pub(crate) mod fence;
 pub(crate) mod files;
+pub(crate) mod idle;
 pub(crate) mod pod;
 pub(crate) mod record;
 pub(crate) mod status_table;

@@ -17,6 +17,7 @@ use swarmr_state::objects::task::{ContainerStatus, TaskDetail, TaskState};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+use super::idle::IdleTasks;
 use super::record::TaskRecord;
 
 #[derive(Debug)]
@@ -27,6 +28,7 @@ pub(crate) struct TaskStatusTable {
     unsent: Notify,
     /// Incremented on every change.
     changed: watch::Sender<u64>,
+    pub(crate) idle: IdleTasks,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,7 @@ impl TaskStatusTable {
             }),
             unsent: Notify::new(),
             changed: watch::Sender::new(0),
+            idle: IdleTasks::default(),
         })
     }
 

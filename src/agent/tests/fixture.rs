@@ -295,6 +295,7 @@ impl Fixture {
                     service: *service,
                     spec_version: 1,
                     revision: 1,
+                    pause_policy: spec.autoscale().cloned().map(Box::new),
                     spec: Arc::new(spec.clone()),
                     host_ports: Vec::new(),
                     namespace: String::new(),

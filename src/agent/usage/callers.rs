@@ -37,7 +37,8 @@ impl Meter {
 /// Returns the addresses of this node's tasks whose services can scale to zero.
 fn scale_to_zero_addresses(assignment: &Assignment) -> BTreeMap<IpAddr, TaskId> {
     let specs = assignment.specs.iter();
-    let sleep = specs.filter(|it| it.spec.autoscale().is_some_and(Autoscale::sleeps));
+    let stops_when_idle = |it: &Autoscale| it.sleeps() && !it.pauses();
+    let sleep = specs.filter(|it| it.spec.autoscale().is_some_and(stops_when_idle));
     let sleep: BTreeSet<_> = sleep.map(|it| (it.service, it.spec_version)).collect();
     let tasks = assignment.tasks.iter();
     let tasks = tasks.filter(|task| sleep.contains(&(task.service, task.spec_version)));
@@ -80,6 +81,7 @@ mod tests {
             service: ServiceId::from_bits(1),
             spec_version: 1,
             revision: 1,
+            pause_policy: None,
             spec: Arc::new(spec),
             host_ports: Vec::new(),
         }];

@@ -170,6 +170,9 @@ impl Volumes {
             let allowed = (quiesce == Quiesce::Stop).then_some(&[][..]);
             return self.send_archive(name, root, allowed, manager).await;
         }
+        let tasks = running.iter().filter_map(|user| user.task).collect();
+        let awake = self.statuses.idle.keep_awake(tasks).await;
+        let _awake = awake.map_err(|error| ArchiveError::Failed(error.to_string()))?;
         let mut pause = self.pauser.begin()?;
         let paused = async {
             pause

@@ -78,6 +78,9 @@ impl Supervisor {
                         .statuses
                         .note_signal(task, self.shared.clock.now());
                 }
+                // After a backup's pause, the engine's health status is wrong until the next check.
+                (Some(task), EventKind::Unpaused) if !self.shared.statuses.idle.is_paused(task) => {
+                }
                 (Some(task), _) => workers.notify_worker(task),
                 (None, _) => {}
             },

@@ -29,6 +29,9 @@ pub fn replicas(service: &Service) -> String {
     if service.swarmr.stopped {
         counts.push_str(" (stopped)");
     }
+    if status.paused > 0 {
+        counts.push_str(" (paused)");
+    }
     if status.crash_looping > 0 {
         counts.push_str(&format!(" ({} in restart backoff)", status.crash_looping));
     }

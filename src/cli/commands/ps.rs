@@ -184,6 +184,7 @@ fn status(task: &Task, now: Timestamp) -> String {
         }
         (true, None) => format!("{} {}", capitalised(&state), age::ago(since, now)),
         _ if !is_current(task) => "Stopping".to_owned(),
+        _ if task.is_paused() => format!("Up {} (Paused)", age::in_words(now - since)),
         _ if state == "running" && !task.is_ready() => {
             format!("Up {} (not ready)", age::in_words(now - since))
         }

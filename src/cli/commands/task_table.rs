@@ -219,11 +219,12 @@ fn row(task: &Task, name: String, names: &Names, no_trunc: bool, now: Timestamp)
     let id = task.id.to_string();
     let image = &task.spec.container_spec.image;
     let node = task.node_id.map(|node| names.node(&node.to_string()));
-    let current_state = format!(
-        "{} {}",
-        capitalised(&word(&task.status.state)),
-        age::ago(task.status.timestamp, now)
-    );
+    let current_state = if task.is_paused() {
+        "Paused while idle".to_owned()
+    } else {
+        let state = capitalised(&word(&task.status.state));
+        format!("{state} {}", age::ago(task.status.timestamp, now))
+    };
     let containers = task.containers().iter().map(|it| container(it, no_trunc));
     format::row([
         (

@@ -1,9 +1,12 @@
 //! Both sides of `swarmr/engine/1`, which carries each request to another node's engine on its own
 //! stream.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_docker_api::EngineProxy;
+use async_trait::async_trait;
+use swarmr_agent::Agent;
+use swarmr_docker_api::{EngineProxy, TaskWaker};
 use swarmr_io::pipe::Pipe;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, Pool};
@@ -18,6 +21,17 @@ const REACH_DEADLINE: Duration = Duration::from_secs(2);
 /// MiB). A stalled stream, such as a log that a user is paging through, then cannot block the
 /// streams to other containers.
 pub(crate) const WINDOW_BYTES: u32 = 1 << 30;
+
+/// Resumes this node's idle tasks for the commands that managers forward.
+#[derive(Debug)]
+pub(crate) struct AgentWaker(pub(crate) Arc<Agent>);
+
+#[async_trait]
+impl TaskWaker for AgentWaker {
+    async fn wake_for_command(&self, container: &str) {
+        self.0.wake_for_command(container).await;
+    }
+}
 
 /// Serves a manager's requests until it disconnects.
 pub(crate) async fn serve(connection: Connection, proxy: EngineProxy) {

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::server::conn::http1;
@@ -35,12 +36,19 @@ const CHECK_DEADLINE: Duration = Duration::from_secs(10);
 const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
+/// Resumes this node's idle tasks, because the engine runs no command in a paused container.
+#[async_trait]
+pub trait TaskWaker: Send + Sync + std::fmt::Debug {
+    async fn wake_for_command(&self, container: &str);
+}
+
 /// Proxies managers' requests to the local engine. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EngineProxy {
     engine: Arc<Engine>,
     cluster: ClusterId,
     usage_source: Option<Arc<dyn UsageSource>>,
+    waker: Option<Arc<dyn TaskWaker>>,
 }
 
 impl EngineProxy {
@@ -55,6 +63,7 @@ impl EngineProxy {
             engine: Arc::new(Engine::new(address, tasks, shutdown)),
             cluster,
             usage_source: None,
+            waker: None,
         }
     }
 
@@ -63,6 +72,15 @@ impl EngineProxy {
     pub fn with_loads(self, usage_source: Arc<dyn UsageSource>) -> Self {
         Self {
             usage_source: Some(usage_source),
+            ..self
+        }
+    }
+
+    /// Makes the proxy resume an idle task before it creates a command there.
+    #[must_use]
+    pub fn with_waker(self, waker: Arc<dyn TaskWaker>) -> Self {
+        Self {
+            waker: Some(waker),
             ..self
         }
     }
@@ -125,6 +143,11 @@ impl EngineProxy {
                 let id = self.task_container_id(container).await?;
                 if action == "connect" {
                     return connect::connect(&self.engine, &id, request).await;
+                }
+                if action == "exec"
+                    && let Some(waker) = &self.waker
+                {
+                    waker.wake_for_command(&id).await;
                 }
                 format!("/containers/{id}/{action}")
             }

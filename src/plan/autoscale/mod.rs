@@ -56,7 +56,8 @@ pub fn autoscale(
     let now = now.max(state.clock());
     let window = autoscale.scale_down_after();
     let needs = needs::of(state, service, autoscale, measured, now);
-    let is_idle = needs::is_idle(state, service, measured);
+    // A task that is paused stays a replica. Its node pauses and resumes it.
+    let is_idle = !autoscale.pauses() && needs::is_idle(state, service, measured);
     let mut advice = Advice::new(current, autoscale.bounds(now), needs, is_idle);
     if service.stopped {
         advice.replicas = current;

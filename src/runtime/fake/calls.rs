@@ -20,12 +20,14 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
+use super::traffic::FakeTraffic;
 use super::{FakeListeners, FakeRuntime, exited, lock, names_this_host, no_such_container};
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
 use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
+use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
     LABEL_CLUSTER, ListedContainer, ListenedPorts, LogEntry, LogStream, PullPolicy, Runtime,
@@ -394,6 +396,13 @@ impl Runtime for FakeRuntime {
         self.wait_until_available().await?;
         let paused = lock(&self.inner.state).find(container).map(|it| it.paused);
         paused.ok_or_else(|| no_such_container(container))
+    }
+
+    async fn watch_traffic(
+        &self,
+        _container: &ContainerStatus,
+    ) -> Result<Box<dyn TrafficWatch>, RuntimeError> {
+        Ok(Box::new(FakeTraffic(self.inner.arrivals.subscribe())))
     }
 
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {

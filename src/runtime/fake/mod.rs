@@ -51,6 +51,7 @@
 mod calls;
 mod probes;
 mod state;
+mod traffic;
 mod volumes;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -63,7 +64,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarmr_io::clock::{Clock as _, SystemClock};
 use swarmr_spec::TaskId;
 use swarmr_spec::network::Subnet;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 use crate::{ContainerView, EventKind, Health, LABEL_TASK, Phase, RuntimeError, RuntimeEvent};
 use state::{FakeContainer, FakeState};
@@ -95,6 +96,8 @@ struct Inner {
     delays: Delays,
     listeners: Mutex<FakeListeners>,
     history: Mutex<VecDeque<String>>,
+    /// Signalled when a client connects, which it does to every container.
+    arrivals: watch::Sender<()>,
     /// The time from which containers' resource counters accumulate.
     since: Instant,
 }
@@ -150,6 +153,7 @@ impl FakeRuntime {
                 delays,
                 listeners: Mutex::default(),
                 history: Mutex::default(),
+                arrivals: watch::Sender::default(),
                 since: Instant::now(),
             }),
         }

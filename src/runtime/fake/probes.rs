@@ -10,7 +10,7 @@ use swarmr_spec::{ContainerSpec, TaskId};
 use super::state::FakeContainer;
 use super::{FakeRuntime, exited, lock, no_such_container};
 use crate::probe::{Exec, ExecOutcome};
-use crate::{EventKind, RuntimeError};
+use crate::{EventKind, Health, Phase, RuntimeError};
 
 /// Number of calls that [`FakeRuntime::history`] keeps.
 const HISTORY_MAX: usize = 256;
@@ -27,6 +27,14 @@ impl FakeRuntime {
     /// whatever its image.
     pub fn set_responsive(&self, task: TaskId, name: &str, responds: bool) {
         self.change_container(task, name, |it| it.responds = Some(responds));
+    }
+
+    /// Makes the running container called `name` in a task wait for its next health check.
+    pub fn reset_health(&self, task: TaskId, name: &str) {
+        let starting = Phase::Running(Health::Starting);
+        if let Some(id) = self.change_container(task, name, |it| it.phase = starting) {
+            self.emit(&id, Some(task), EventKind::HealthChanged);
+        }
     }
 
     /// Returns the spec with which this process created a container.

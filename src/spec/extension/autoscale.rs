@@ -45,12 +45,26 @@ pub struct Autoscale {
     /// How long the service must have had more replicas than it needs before it scales down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale_down_after: Option<Nanos>,
+    /// What happens to the last task of an idle service whose minimum is 0.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub idle: IdleAction,
     /// Replica bounds that take effect at scheduled times.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub schedules: Vec<ScheduledBounds>,
     /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
+}
+
+/// What happens to the last task of an idle service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum IdleAction {
+    /// The task is stopped, and the next connection starts a new one.
+    #[default]
+    Stop,
+    /// The task is paused, and the next connection resumes it. It keeps its memory.
+    Pause,
 }
 
 /// The target for the per-task average of a custom metric.
@@ -170,6 +184,11 @@ impl Autoscale {
     /// Returns whether the service can scale to zero and be woken by a connection.
     pub fn sleeps(&self) -> bool {
         self.widest().min == 0
+    }
+
+    /// Returns whether the last task is paused instead of stopped.
+    pub fn pauses(&self) -> bool {
+        self.idle == IdleAction::Pause
     }
 
     fn base_bounds(&self) -> Bounds {

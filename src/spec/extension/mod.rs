@@ -34,7 +34,9 @@ use crate::service::{PortConfig, PublishMode};
 pub use crate::taint::Toleration;
 pub use affinity::{AffinityRule, Strategy, Strength};
 pub use amount::Amount;
-pub use autoscale::{Autoscale, Bounds, Measure, MetricTarget, MetricsEndpoint, ScheduledBounds};
+pub use autoscale::{
+    Autoscale, Bounds, IdleAction, Measure, MetricTarget, MetricsEndpoint, ScheduledBounds,
+};
 pub use budget::DisruptionBudget;
 pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};

@@ -2,7 +2,7 @@
 
 use super::{ParseError, count, duration, fields};
 use crate::ServiceSpec;
-use crate::extension::{Autoscale, MetricTarget, MetricsEndpoint, ScheduledBounds};
+use crate::extension::{Autoscale, IdleAction, MetricTarget, MetricsEndpoint, ScheduledBounds};
 use crate::schedule::Clock;
 use crate::service::Labels;
 
@@ -33,12 +33,13 @@ pub fn autoscale(text: &str, previous: Option<Autoscale>) -> Result<Option<Autos
             "requests" => autoscale.requests_per_s = unless_off(value, requests_per_s)?,
             "metrics" => autoscale.metrics_from = unless_off(value, endpoint)?,
             "scale-down-after" => autoscale.scale_down_after = Some(duration(value)?),
+            "idle" => autoscale.idle = idle_action(value)?,
             "metric" if is_off => autoscale.metrics.clear(),
             "metric" => set_metric(&mut autoscale.metrics, metric(value)?),
             _ => {
                 return Err(parse_error(
                     &field,
-                    "the keys min, max, cpu, memory, requests, metric, metrics and scale-down-after",
+                    "the keys min, max, cpu, memory, requests, metric, metrics, scale-down-after and idle",
                 ));
             }
         }
@@ -115,6 +116,14 @@ fn unless_off<T>(
     match value {
         "off" => Ok(None),
         value => parse(value).map(Some),
+    }
+}
+
+fn idle_action(text: &str) -> Result<IdleAction, ParseError> {
+    match text {
+        "stop" => Ok(IdleAction::Stop),
+        "pause" => Ok(IdleAction::Pause),
+        _ => Err(parse_error(text, "idle=stop or idle=pause")),
     }
 }
 
@@ -203,6 +212,16 @@ mod tests {
     }
 
     #[test]
+    fn idle_action_is_stored_only_if_it_is_not_the_default() {
+        let pausing = autoscale("min=0,max=3,idle=pause", None).unwrap();
+        let json = serde_json::to_string(&pausing).unwrap();
+        assert_eq!(json, r#"{"Min":0,"Max":3,"Idle":"pause"}"#);
+        let stopping = autoscale("idle=stop", pausing).unwrap();
+        let json = serde_json::to_string(&stopping).unwrap();
+        assert_eq!(json, r#"{"Min":0,"Max":3}"#);
+    }
+
+    #[test]
     fn invalid_setting_lists_the_valid_ones() {
         for (text, part) in [
             ("", "KEY=VALUE"),
@@ -215,6 +234,7 @@ mod tests {
             ("metrics=9090", "such as :9090/metrics"),
             ("metrics=:0/x", "such as :9090/metrics"),
             ("scale-down-after=5", "such as 10s"),
+            ("idle=freeze", "idle=stop or idle=pause"),
             ("most=5", "the keys min, max"),
         ] {
             let error = autoscale(text, None).unwrap_err().to_string();

@@ -30,12 +30,34 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, finding
     if let Some(duration) = autoscale.scale_down_after {
         findings.non_negative_duration(format!("{FIELD}.ScaleDownAfter"), duration);
     }
+    if autoscale.pauses() {
+        check_pausing(autoscale, findings);
+    }
     if autoscale.sleeps() && !can_be_woken(spec) {
         findings.add(
             format!("{FIELD}.Min"),
             "0 for a service that cannot be woken".to_owned(),
             "a service at zero replicas is woken by a routed request, or a TCP connection to its virtual IP or routing mesh port",
             "use endpoint mode vip with an overlay network or a published TCP port, add a route, or set min=1",
+        );
+    }
+}
+
+fn check_pausing(autoscale: &Autoscale, findings: &mut Findings) {
+    if !autoscale.sleeps() {
+        findings.add(
+            format!("{FIELD}.Idle"),
+            "pause without a minimum of 0".to_owned(),
+            "a task is paused only while the minimum is 0",
+            "set min=0 or idle=stop",
+        );
+    }
+    if !autoscale.metrics.is_empty() {
+        findings.add(
+            format!("{FIELD}.Idle"),
+            "pause with a metric target".to_owned(),
+            "a task without connections is paused even if its metric shows work",
+            "set metric=off or idle=stop",
         );
     }
 }
@@ -213,6 +235,10 @@ mod tests {
             (
                 json!({"Max": 5, "CpuPercent": 0}),
                 "CpuPercent: got 0: expected 1 to 1000",
+            ),
+            (
+                json!({"Max": 5, "CpuPercent": 60, "Idle": "pause"}),
+                "set min=0 or idle=stop",
             ),
             (json!({"Max": 5, "MemoryPercent": 60}), "--limit-memory"),
             (json!({"Max": 5, "RequestsPerS": 0}), "RequestsPerS: got 0"),

@@ -140,6 +140,7 @@ pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
         _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
+        Some(autoscale) if autoscale.pauses() => ClusterVersion::FOURTH,
         _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
         _ if spec.snapshot_command().is_some() => ClusterVersion::FOURTH,
         _ if spec.named_volumes().any(Mount::has_protection_labels) => ClusterVersion::FOURTH,
@@ -183,7 +184,7 @@ impl Op {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
             } => ClusterVersion::FOURTH,
-            Self::ChangeProtection(_) | Self::ChangeRelease(_) | Self::NoteBuild { .. } => ClusterVersion::FOURTH,
+            Self::ChangeProtection(_) | Self::ChangeRelease(_) | Self::NoteBuild { .. } | Self::NoteUpgrade { .. } => ClusterVersion::FOURTH,
             Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access()

@@ -1,9 +1,11 @@
 //! The checks of a service's spec against the other objects.
 
+use swarmr_spec::extension::Autoscale;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
 use crate::State;
+use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
@@ -64,6 +66,19 @@ impl State {
         self.check_service_quotas(id, spec)?;
         self.check_route_hosts(id, spec)?;
         self.check_policies(id, spec)
+    }
+
+    /// Refuses to turn on `idle=pause` while a node would ignore it.
+    pub(super) fn check_idle_action(
+        &self,
+        id: ServiceId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejected> {
+        let pauses = |spec: &ServiceSpec| spec.autoscale().is_some_and(Autoscale::pauses);
+        if !pauses(spec) || self.service(id).is_some_and(|it| pauses(&it.spec)) {
+            return Ok(());
+        }
+        self.check_nodes_reach(ClusterVersion::FOURTH, "idle=pause")
     }
 
     pub(super) fn check_dependencies(&self, spec: &ServiceSpec) -> Result<(), Rejected> {

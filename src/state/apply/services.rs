@@ -54,6 +54,7 @@ impl State {
         self.check_volumes(id, &spec)?;
         self.check_isolation(id, &spec)?;
         self.check_routes(id, &spec)?;
+        self.check_idle_action(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &Endpoint::default())?;
         let job = Job::created(&spec, index, at);
         let scaling = Scaling::begun(&mut spec, index);
@@ -116,6 +117,7 @@ impl State {
         self.check_volumes(id, &spec)?;
         self.check_isolation(id, &spec)?;
         self.check_routes(id, &spec)?;
+        self.check_idle_action(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &service.endpoint)?;
         let scaling = service.rescaled(&mut spec, version, index);
         let joins_network = self.route_network(&service.spec).is_none()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::device::Device;
+use swarmr_spec::extension::Autoscale;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::{PortConfig, PublishMode};
@@ -34,6 +35,10 @@ pub struct AssignedSpec {
     /// from format level 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub revision: u64,
+    /// Set while the node may pause the service's task when it is idle. These are the service's
+    /// current settings, which can be newer than `spec`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_policy: Option<Box<Autoscale>>,
 }
 
 /// Compares specs by pointer first, because they can be large and are compared on every change.
@@ -42,6 +47,7 @@ impl PartialEq for AssignedSpec {
         (self.service, self.spec_version) == (other.service, other.spec_version)
             && self.namespace == other.namespace
             && self.revision == other.revision
+            && self.pause_policy == other.pause_policy
             && (Arc::ptr_eq(&self.spec, &other.spec)
                 || (self.spec == other.spec && self.host_ports == other.host_ports))
     }
@@ -100,6 +106,7 @@ impl State {
                 .revision_of(key.1)
                 .filter(|_| self.level() >= ClusterVersion::FOURTH)
                 .unwrap_or(0),
+            pause_policy: service.pause_policy().cloned().map(Box::new),
             service: key.0,
             spec_version: key.1,
             spec: spec.clone(),

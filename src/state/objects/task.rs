@@ -100,6 +100,8 @@ pub const EVICTED: &str = "evicted: ";
 pub const AWAITING_PORT: &str = "waiting for the application to listen on its";
 /// The status message of a task that has all that it needs in order to start.
 pub const PREPARED: &str = "prepared";
+/// The status message of a running task that its node has paused because it is idle.
+pub const PAUSED: &str = "paused";
 
 impl Task {
     /// Returns whether its desired state is ready or running.
@@ -185,6 +187,12 @@ impl Task {
         self.desired == DesiredState::Running
             && self.status.state == TaskState::Running
             && self.is_ready()
+    }
+
+    /// Returns whether its node has paused it because it is idle. It stays a backend, because a
+    /// connection is what resumes it.
+    pub fn is_paused(&self) -> bool {
+        self.status.state == TaskState::Running && self.status.message.as_str() == PAUSED
     }
 
     /// Returns whether it passed its readiness checks. A task that reports none counts as ready.

@@ -1,7 +1,7 @@
 //! Autoscaling and its interaction with manual updates.
 
 use swarmr_spec::Mode;
-use swarmr_spec::extension::Autoscale;
+use swarmr_spec::extension::{Autoscale, IdleAction};
 use swarmr_spec::service::Replicated;
 
 use super::rules::update;
@@ -136,4 +136,50 @@ fn rollback_keeps_the_autoscaled_replica_count() {
     let found = log.state.service(service(1)).unwrap();
     let image = &found.spec.task_template.container_spec.image;
     assert_eq!((image.as_str(), replicas(&log)), ("a", Some(8)));
+}
+
+fn pausing_spec() -> ServiceSpec {
+    let mut spec = autoscaled_spec(Some(1), "a");
+    spec.swarmr.get_or_insert_default().autoscale = Some(Autoscale {
+        min: Some(0),
+        max: 3,
+        idle: IdleAction::Pause,
+        ..Autoscale::default()
+    });
+    spec
+}
+
+#[test]
+fn only_the_last_task_may_be_paused() {
+    let may_pause = |log: &Log| {
+        let stamp = crate::assignment::Stamp::default();
+        let assignment = log.state.assignment(node(1), stamp, &Default::default());
+        assignment.unwrap().specs[0].pause_policy.is_some()
+    };
+    let mut log = Log::started();
+    log.create(1, pausing_spec());
+    log.running(1, 1, 1);
+    assert!(may_pause(&log));
+    for (replicas, expected) in [(2, false), (1, true)] {
+        let seen = written(&log);
+        assert!(scale(&mut log, seen, Some(replicas)));
+        assert_eq!(may_pause(&log), expected, "{replicas} replicas");
+    }
+}
+
+#[test]
+fn pausing_needs_level_4_on_every_node() {
+    let create = Op::CreateService {
+        login: None,
+        id: service(1),
+        spec: Box::new(pausing_spec()),
+    };
+    assert_eq!(create.needs(), crate::ClusterVersion::FOURTH);
+    let mut log = Log::started();
+    log.apply(Op::AddNode(Box::new(level::older(2, Role::Worker))));
+    let Reply::Rejected(rejection) = log.apply(create) else {
+        panic!("the service was created");
+    };
+    let text = rejection.to_string();
+    assert!(text.contains("node n2 is too old for idle=pause"), "{text}");
 }

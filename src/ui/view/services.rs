@@ -168,6 +168,7 @@ pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Markup {
     };
     let tone = match counts.running_tasks.cmp(&counts.expected_tasks()) {
         _ if service.stopped || service.spec.mode.is_job() => Tone::Idle,
+        _ if counts.paused > 0 => Tone::Idle,
         std::cmp::Ordering::Less if counts.crash_looping > 0 => Tone::Bad,
         std::cmp::Ordering::Less => Tone::Busy,
         _ => Tone::Good,

@@ -3,6 +3,7 @@
 mod adoption;
 mod engine_faults;
 mod idle_networks;
+mod idle_tasks;
 mod init_containers;
 mod pods;
 mod readiness;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::tree::Proceed;
 use super::{Capture, SnapshotError, Work};
+use crate::task::idle::KeepAwake;
 use crate::volumes::Volumes;
 use crate::volumes::pause::Pause;
 
@@ -53,6 +54,7 @@ impl Volumes {
             return Ok((work, capture));
         }
         let has_reflinks = work.has_reflinks;
+        let _awake = self.keep_awake(&users).await?;
         let containers = self.find_freezers(&users).await?;
         let mut pause = self.pauser.begin_snapshot().await;
         let armed = self.arm(&mut pause, &containers, max_pause).await;
@@ -89,6 +91,16 @@ impl Volumes {
         let (work, taken_at) = copied.ok_or(SnapshotError::Interrupted)??;
         let capture = work.capture(taken_at, began, length);
         Ok((work, capture))
+    }
+
+    /// Resumes idle tasks, so that no client can resume one in the middle of a snapshot.
+    pub(super) async fn keep_awake(
+        &self,
+        users: &[VolumeUser],
+    ) -> Result<KeepAwake, SnapshotError> {
+        let tasks = users.iter().filter_map(|user| user.task).collect();
+        let awake = self.statuses.idle.keep_awake(tasks).await;
+        awake.map_err(|error| SnapshotError::Pause(error.to_string()))
     }
 
     /// Waits while a snapshot pauses this container, and returns when the last such pause ended.

@@ -28,6 +28,7 @@ impl Volumes {
             return Ok(());
         }
         let users = self.group_users(group).await?;
+        let _awake = self.keep_awake(&users).await?;
         let tasks: BTreeSet<TaskId> = users.iter().filter_map(|user| user.task).collect();
         let Some(assignment) = self.snapshots.assignment() else {
             return Ok(());

@@ -27,6 +27,7 @@ fn config(spec: ContainerSpec) -> TaskConfig {
         slot: Slot::Replica(5),
         want: DesiredPhase::Running,
         spec: Arc::new(service),
+        pause_policy: None,
         host_ports: Vec::new(),
         networks: Vec::new(),
         resources: Vec::new(),

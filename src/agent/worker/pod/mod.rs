@@ -8,6 +8,7 @@ mod checks;
 mod claims;
 mod desired;
 mod ephemeral;
+mod idle;
 mod launch;
 mod mount_points;
 mod observe;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 use self::blocked::Blocked;
 use self::checks::Monitor;
 use self::ephemeral::Pull;
+use self::idle::Idleness;
 use super::readiness::PortWait;
 use super::{Worker, sleep_until};
 use crate::task::config::stage_of;
@@ -76,6 +78,7 @@ pub(super) struct PodWorker {
     /// When the latest change of the task's detail was or will be reported.
     reported_at: Option<Instant>,
     has_published_detail: bool,
+    idleness: Idleness,
 }
 
 /// The state of one position in a pod that does not outlive the worker.
@@ -153,6 +156,7 @@ impl PodWorker {
             ending_since: None,
             reported_at: None,
             has_published_detail: false,
+            idleness: Idleness::default(),
         };
         worker.follow_ephemeral();
         worker
@@ -160,10 +164,14 @@ impl PodWorker {
 
     /// Runs until the task is no longer assigned and its containers are removed.
     pub(super) async fn run(mut self) -> TaskId {
+        self.inherit_pause();
         loop {
             self.base.consume_engine_events();
             let want = self.follow_assignment();
             self.follow_eviction();
+            if !self.follow_pause(want).await {
+                continue;
+            }
             self.collect_checks();
             self.collect_pulls();
             let is_current = !self.base.needs_inspection || self.observe().await;
@@ -299,7 +307,9 @@ impl PodWorker {
                 if !is_stopping {
                     self.base.backoff.reset();
                 }
+                self.pause_if_idle(want).await;
                 if !(is_stopping && is_ending) {
+                    let reason = reason.or_else(|| self.idleness.problem.clone());
                     self.base.report_reason(reason.unwrap_or_default());
                 }
                 self.changed(is_ending).await;
@@ -343,7 +353,10 @@ impl PodWorker {
                 self.sandbox_state(),
                 SandboxState::Absent | SandboxState::Created
             );
+        let statuses = self.base.shared.statuses.clone();
+        let task = self.base.task;
         let stopped = tokio::select! {
+            () = self.idleness.changed(&statuses.idle, task) => return,
             Ok(()) = networks.changed(), if awaits_networks => return,
             Ok(()) = evictions.changed() => return,
             () = self.base.changed(None) => return,

@@ -135,9 +135,14 @@ impl PodWorker {
         view: Option<ContainerView>,
     ) -> Option<Instance> {
         let (pid, phase) = match (view, known.phase) {
-            (Some(view), _) => {
+            (Some(view), before) => {
                 self.address = self.address.or(view.addresses.into_values().next());
-                (view.pid, view.phase)
+                // A pause resets the engine's health status until the next check.
+                let is_reset = before == Phase::Running(Health::Healthy)
+                    && view.phase == Phase::Running(Health::Starting)
+                    && view.pid == known.pid
+                    && self.idleness.was_paused;
+                (view.pid, if is_reset { before } else { view.phase })
             }
             (None, Phase::Created) => return None,
             (None, Phase::Running(_)) => {

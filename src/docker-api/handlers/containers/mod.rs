@@ -77,6 +77,9 @@ pub(crate) async fn forward_to_engine(
     {
         return reply::empty(StatusCode::NO_CONTENT);
     }
+    if let ("POST", ["containers", container, "exec"]) = (method.as_str(), parts.as_slice()) {
+        api.control.wake_for_command(container).await;
+    }
     let response = authorized.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {
         _ if !response.status().is_success() => Ok(response),

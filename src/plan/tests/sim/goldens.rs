@@ -198,6 +198,7 @@ goldens! {
     scaling_survives_its_leaders: "autoscale_leader_crash",
     what_says_nothing_takes_no_task_away: "autoscale_silence",
     a_service_that_nobody_calls_sleeps: "autoscale_zero",
+    a_service_that_pauses_keeps_its_last_task: "autoscale_pause",
     a_service_grows_no_further_than_there_is_room: "autoscale_no_room",
     a_service_scales_by_the_clock: "autoscale_schedule",
     a_service_goes_on_from_where_it_was_scaled_by_hand: "autoscale_by_hand",

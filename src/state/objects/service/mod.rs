@@ -97,6 +97,15 @@ impl Service {
         !self.stopped && self.spec.autoscale().is_some_and(Autoscale::sleeps)
     }
 
+    /// Returns the autoscaling settings while the service is down to one task, which is paused when
+    /// it is idle.
+    pub(crate) fn pause_policy(&self) -> Option<&Autoscale> {
+        let is_last_task = self.wakes() && self.spec.replicas() == Some(1);
+        self.spec
+            .autoscale()
+            .filter(|it| it.pauses() && is_last_task)
+    }
+
     /// Returns the current spec, the specs of existing tasks and all rollback targets, possibly
     /// with duplicates.
     pub fn all_specs(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {

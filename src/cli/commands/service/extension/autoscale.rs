@@ -16,6 +16,7 @@ requests=N/s: target per task of routed HTTP requests or, without routes, of new
 metric=NAME:N: target value per task of a Prometheus metric that the tasks serve.
 metrics=:PORT/PATH: where the tasks serve that metric, such as :9090/metrics.
 scale-down-after=DURATION: how long the load must stay low first (default 5m).
+idle=stop|pause: with min=0, stop the last task (default), or pause it so that it wakes at once.
 An update keeps omitted keys. cpu=off removes one target; off alone ends autoscaling";
 
 #[derive(Debug, Clone, Default, Args)]

@@ -139,6 +139,9 @@ fn write_autoscale(text: &mut SafeText, autoscale: &Autoscale) {
     }
     let after = age::go_duration(autoscale.scale_down_after());
     safe_writeln!(text, " Down After:\t{}", after);
+    if autoscale.pauses() {
+        safe_writeln!(text, " When Idle:\tpause");
+    }
     for schedule in &autoscale.schedules {
         let bound = |name, bound: Option<u64>| bound.map(|bound| format!(" {name}={bound}"));
         let bounds = [bound("min", schedule.min), bound("max", schedule.max)];

@@ -4,11 +4,14 @@
 //! The load rises in steps, and the leader is killed at the highest. The load then falls, spikes,
 //! follows a sawtooth and stops. Finally the service scales to zero and is woken. Progress goes to
 //! standard error.
+//!
+//! With `--wake`, only the first response of an idle service is measured.
 
 mod load_run;
 mod scenario;
 mod table;
 mod testbed;
+mod wake;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -21,6 +24,9 @@ use testbed::Testbed;
 /// The command-line options.
 struct Options {
     json: bool,
+    /// Whether to measure only waking.
+    wake: bool,
+    rounds: usize,
     swarmr: PathBuf,
 }
 
@@ -29,6 +35,11 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
+    if options.wake {
+        let report = wake::run(&options.swarmr, options.rounds)?;
+        print!("{}", report.text(options.json));
+        return Ok(());
+    }
     let testbed = Testbed::new(&options.swarmr)?;
     let outcome = testbed.hosts.explain(scenario::run(&testbed))?;
     let mut report = outcome.report()?;
@@ -48,16 +59,20 @@ fn run(options: &Options) -> Result<()> {
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,
+        wake: false,
+        rounds: 5,
         swarmr: PathBuf::new(),
     };
     let mut args = ArgParser::from_env();
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--help" => {
-                println!("usage: bench-autoscale [--json] --swarmr FILE");
+                println!("usage: bench-autoscale [--json] [--wake [--rounds N]] --swarmr FILE");
                 return Ok(None);
             }
             "--json" => options.json = true,
+            "--wake" => options.wake = true,
+            "--rounds" => options.rounds = args.number(&arg)?,
             "--swarmr" => options.swarmr = args.file(&arg)?,
             _ => bail!("unknown word {arg}; --help shows what there is"),
         }
