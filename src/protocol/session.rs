@@ -6,8 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::TaskId;
 use swarmr_spec::{ServiceId, Timestamp};
-use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp};
+use swarmr_state::assignment::{Assignment, ManagerAddr, Stamp, TableVersion};
 use swarmr_state::command::TaskReport;
+use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::protection::ProtectionReport;
 use swarmr_state::objects::volume::TransferReport;
@@ -50,6 +51,55 @@ pub enum ToManager {
     /// The state of a replica that this node holds, or the result of a backup. Sent only for work in
     /// the node's assignment, and therefore from level 4.
     Protection(ProtectionReport),
+}
+
+/// The first message of a session: a [`ToManager::Hello`] with a further field, which older leaders
+/// ignore. It is a type of its own because a released variant cannot gain a field.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Opening {
+    Hello {
+        addr: String,
+        description: NodeDescription,
+        applied: Stamp,
+        #[serde(default)]
+        is_twin: bool,
+        /// The tables that the agent has from its previous session.
+        #[serde(default)]
+        tables: Vec<TableVersion>,
+    },
+}
+
+/// A session's first frame, as the leader reads it.
+#[derive(Debug)]
+pub struct FirstMessage {
+    pub message: ToManager,
+    /// The tables that the agent has from its previous session.
+    pub tables: Vec<TableVersion>,
+}
+
+impl FirstMessage {
+    pub fn decode(frame: &[u8]) -> Option<Self> {
+        let Ok(Opening::Hello {
+            addr,
+            description,
+            applied,
+            is_twin,
+            tables,
+        }) = codec::decode(frame)
+        else {
+            return Some(Self {
+                message: codec::decode(frame).ok()?,
+                tables: Vec::new(),
+            });
+        };
+        let message = ToManager::Hello {
+            addr,
+            description,
+            applied,
+            is_twin,
+        };
+        Some(Self { message, tables })
+    }
 }
 
 /// A message from the leader to the agent.
@@ -156,12 +206,39 @@ pub fn report_weight(report: &TaskReport) -> usize {
 mod tests {
     use swarmr_spec::extension::ContainerRole;
     use swarmr_spec::{NodeId, TaskId};
-    use swarmr_state::encoding::codec;
     use swarmr_state::objects::task::{
         ContainerPhase, ContainerReport, ContainerStatus, PreviousContainer, TaskDetail, TaskState,
     };
 
     use super::*;
+
+    #[test]
+    fn an_opening_and_a_plain_hello_are_read_as_each_other() {
+        let tables = vec![TableVersion {
+            network: None,
+            digest: [7; 32],
+        }];
+        let opening = Opening::Hello {
+            addr: "192.0.2.1:2377".to_owned(),
+            description: NodeDescription::default(),
+            applied: Stamp {
+                term: 2,
+                revision: 3,
+            },
+            is_twin: false,
+            tables: tables.clone(),
+        };
+        let frame = codec::encode(&opening).unwrap();
+        let first = FirstMessage::decode(&frame).unwrap();
+        assert_eq!(first.tables, tables);
+        let plain = codec::encode(&first.message).unwrap();
+        let by_older_leader: ToManager = codec::decode(&frame).unwrap();
+        assert_eq!(codec::encode(&by_older_leader).unwrap(), plain);
+
+        let from_older_agent = FirstMessage::decode(&plain).unwrap();
+        assert!(from_older_agent.tables.is_empty());
+        assert_eq!(codec::encode(&from_older_agent.message).unwrap(), plain);
+    }
 
     #[test]
     fn an_oversized_detail_is_kept_and_cut_down_to_its_weight() {

@@ -11,19 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
 use swarmr_io::clock::Clock;
 use swarmr_net::fence::Moment;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
-use swarmr_protocol::session::{ToAgent, ToManager, report_weight, shortened};
+use swarmr_net::tick;
+use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSearch, Outcome};
+use swarmr_protocol::session::{Opening, ToAgent, ToManager, report_weight, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
-use swarmr_spec::NodeId;
+use swarmr_spec::Role;
 use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::reassembly::Reassembly;
@@ -32,24 +35,8 @@ use crate::node::clock_check::{ClockCheck, SAMPLES_MIN};
 
 /// A node that fails at this keeps reconnecting, so the leader does not see it as down.
 const RECEIVE_ACTIVITY: &str = "receiving its tasks from the leader";
-/// Interval between heartbeats to the leader.
-const HEARTBEAT: Duration = Duration::from_millis(250);
-/// Heartbeat interval while this node is the leader, and both sides are in one process.
-const LOCAL_HEARTBEAT: Duration = Duration::from_millis(700);
 /// Interval between lease requests from a node that runs tasks of strict services.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without a message after which another manager is tried, plus four round trips. A leader
-/// sends one every 400 ms.
-const IDLE_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// Deadline for connecting to a manager. It grows by this much, up to `DIAL_STEPS_MAX` times, after
-/// every round in which no manager answered, because distant managers need longer.
-const DIAL_DEADLINE: Duration = Duration::from_millis(700);
-const DIAL_STEPS_MAX: usize = 4;
-const RETRY_MIN: Duration = Duration::from_millis(30);
-const RETRY_MAX: Duration = Duration::from_secs(1);
-/// How long an unresponsive manager is skipped, if there are other managers. This gives the others
-/// time to elect a new leader.
-const SKIP_DURATION: Duration = Duration::from_secs(1);
 /// Retry interval of a node that was removed from the cluster.
 const REMOVED_RETRY: Duration = Duration::from_secs(10);
 /// Interval between requests for the leader's time, until there are enough samples to estimate
@@ -99,79 +86,51 @@ enum SessionEnd {
 
 /// Maintains a session with the current leader until the node stops.
 pub async fn run(config: SessionConfig, stop: CancellationToken) {
-    let mut turn: usize = 0;
-    let mut delay = RETRY_MIN;
-    let mut next: Option<ManagerAddr> = None;
-    let mut unresponsive: Option<(NodeId, Instant)> = None;
+    let started = Instant::now();
+    let mut search = LeaderSearch::default();
+    let mut reassembly = Reassembly::default();
     let mut warned: Option<Instant> = None;
-    let mut failed_dials = 0;
     while !stop.is_cancelled() {
-        let rounds = failed_dials / config.managers.borrow().len().max(1);
-        let deadline = DIAL_DEADLINE * (1 + rounds.min(DIAL_STEPS_MAX) as u32);
-        let skipped = unresponsive
-            .filter(|(_, since)| since.elapsed() < SKIP_DURATION)
-            .map(|(node, _)| node);
-        let manager = next
-            .take()
-            .or_else(|| choose(&config.managers.borrow(), turn, skipped).cloned());
-        let began = Instant::now();
+        let manager = search.begin(&config.managers.borrow(), started.elapsed());
         let end = match &manager {
             None => SessionEnd::Lost,
             Some(manager) => tokio::select! {
                 () = stop.cancelled() => return,
-                end = run_session(&config, manager, deadline) => end,
+                end = run_session(&config, manager, &search, &mut reassembly) => end,
             },
         };
-        match end {
-            SessionEnd::Unreachable => failed_dials += 1,
-            // The leader may be further away than the manager that named it.
-            SessionEnd::Redirected(_) => {}
-            _ => failed_dials = 0,
-        }
-        if began.elapsed() > RETRY_MAX {
-            delay = RETRY_MIN;
-        }
-        if let SessionEnd::Distrusted(why) = &end
-            && warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL)
+        if reassembly.has_assignment()
+            && let Some(session) = established(&config.agent)
         {
-            warned = Some(Instant::now());
-            tracing::warn!(
-                why,
-                "this node does not trust a manager's certificate. If the cluster's root CA was replaced in an \
-                 emergency rotation, run swarmr join-token worker on a manager, then run the command that it \
-                 prints on this node"
-            );
+            search.established(session);
         }
-        let wait = match end {
+        let mut wait = Duration::ZERO;
+        let outcome = match end {
             // This host is a clone of another node. Notify the daemon, which stops everything that
             // runs here under that node's identity.
             SessionEnd::Twin(of) => {
                 config.original.send_replace(Some(of));
                 return;
             }
-            SessionEnd::Redirected(Some(leader))
-                if manager.as_ref() != Some(&leader) && skipped != Some(leader.node) =>
-            {
-                next = Some(leader);
-                Duration::ZERO
-            }
+            SessionEnd::Redirected(leader) => Outcome::Redirected(leader),
+            SessionEnd::Unreachable => Outcome::Unreachable,
+            SessionEnd::Lost => Outcome::Lost,
             SessionEnd::Removed => {
                 tracing::error!(
                     "this node was removed from the cluster: run swarmr leave --force on it"
                 );
-                REMOVED_RETRY
+                wait = REMOVED_RETRY;
+                Outcome::Lost
             }
-            SessionEnd::Redirected(_) => {
-                turn += 1;
-                delay
-            }
-            SessionEnd::Unreachable | SessionEnd::Lost | SessionEnd::Distrusted(_) => {
-                unresponsive = manager.map(|manager| (manager.node, Instant::now()));
-                turn += 1;
-                delay
+            SessionEnd::Distrusted(why) => {
+                if warned.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+                    warned = Some(Instant::now());
+                    warn_of_distrust(&why);
+                }
+                Outcome::Lost
             }
         };
-        delay = (delay * 2).min(RETRY_MAX / 4);
+        wait += search.end(outcome, started.elapsed());
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(wait) => {}
@@ -179,19 +138,33 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
     }
 }
 
-/// Selects a manager round-robin, skipping the one that was just unresponsive.
-fn choose(managers: &[ManagerAddr], turn: usize, skipped: Option<NodeId>) -> Option<&ManagerAddr> {
-    let count = managers.len();
-    let in_turn = (0..count).map(|step| &managers[(turn + step) % count]);
-    let mut others = in_turn.clone().filter(|it| Some(it.node) != skipped);
-    others.next().or(managers.first())
+fn established(agent: &Agent) -> Option<Established> {
+    let assignment = agent.assignment()?;
+    Some(Established {
+        node: agent.node(),
+        nodes: assignment.members.0.len(),
+        // A manager's session makes the others check on the leader, and a lease must not run out.
+        is_urgent: assignment.role == Role::Manager || agent.needs_lease(),
+    })
+}
+
+fn warn_of_distrust(why: &str) {
+    tracing::warn!(
+        why,
+        "this node does not trust a manager's certificate. If the cluster's root CA was replaced in an \
+         emergency rotation, run swarmr join-token worker on a manager, then run the command that it \
+         prints on this node"
+    );
 }
 
 async fn run_session(
     config: &SessionConfig,
     manager: &ManagerAddr,
-    deadline: Duration,
+    search: &LeaderSearch,
+    reassembly: &mut Reassembly,
 ) -> SessionEnd {
+    let tables = reassembly.restart().await;
+    let deadline = search.dial_deadline(config.managers.borrow().len());
     let connection = match dial(&config.pool, manager, deadline).await {
         Ok(connection) => connection,
         Err(end) => return end,
@@ -201,11 +174,12 @@ async fn run_session(
     };
     let (mut sender, receiver) = stream.split();
     let mut advertised = config.addr.clone();
-    let hello = ToManager::Hello {
+    let hello = Opening::Hello {
         addr: advertised.borrow_and_update().to_string(),
         description: config.agent.describe(),
         applied: *config.agent.applied().borrow(),
         is_twin: false,
+        tables,
     };
     // Send every task's status, because an earlier leader may not have committed what it received.
     let unsent = config.agent.full_report().into();
@@ -213,9 +187,10 @@ async fn run_session(
         return SessionEnd::Lost;
     }
     tracing::debug!(manager = %manager.node, "session opened");
+    let heartbeat_received = Notify::new();
     tokio::select! {
-        end = receive_loop(config, receiver) => end,
-        () = send_loop(config, manager.node, &mut sender, unsent) => SessionEnd::Lost,
+        end = receive_loop(config, receiver, search, reassembly, &heartbeat_received) => end,
+        () = send_loop(config, &mut sender, unsent, &heartbeat_received) => SessionEnd::Lost,
         // Only a session's first message carries this node's address, so a new address needs a new
         // session.
         Ok(()) = advertised.changed() => {
@@ -233,7 +208,11 @@ async fn dial(
     let node = manager.node;
     let id = manager.node.to_string();
     pool.set_address(&id, manager.addr.as_str());
-    match pool.get(&id, SESSION, deadline).await {
+    // Not from the pool, whose own deadline is too short for a busy leader.
+    let connecting = pool
+        .door()
+        .connect(manager.addr.as_str(), &id, SESSION, deadline);
+    match connecting.await {
         Ok(connection) => Ok(connection),
         // Any member may open a session, so a refusal means that this node was removed.
         Err(DialError::Refused {
@@ -248,21 +227,27 @@ async fn dial(
     }
 }
 
-async fn send_message(sender: &mut FramedSender, message: &ToManager) -> Option<()> {
+async fn send_message(sender: &mut FramedSender, message: &impl Serialize) -> Option<()> {
     let frame = codec::encode(message).ok()?;
     sender.send(Bytes::from(frame)).await.ok()
 }
 
-async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> SessionEnd {
+async fn receive_loop(
+    config: &SessionConfig,
+    mut receiver: FramedReceiver,
+    search: &LeaderSearch,
+    reassembly: &mut Reassembly,
+    heartbeat_received: &Notify,
+) -> SessionEnd {
+    let opened_at = Instant::now();
     let mut clocks = ClockCheck::default();
-    let mut reassembly = Reassembly::default();
     loop {
-        let idle = IDLE_TIMEOUT + 4 * receiver.connection().rtt();
+        let idle = search.idle_timeout(opened_at.elapsed(), receiver.connection().rtt());
         let Ok(Ok(Some(frame))) = timeout(idle, receiver.recv()).await else {
             return SessionEnd::Lost;
         };
         match codec::decode::<ToAgent>(&frame) {
-            Ok(ToAgent::Heartbeat) => {}
+            Ok(ToAgent::Heartbeat) => heartbeat_received.notify_one(),
             Ok(ToAgent::MayRun(sent)) => config.agent.answered(Moment(sent)),
             Ok(ToAgent::Redirect { leader }) => return SessionEnd::Redirected(leader),
             Ok(ToAgent::Removed) => return SessionEnd::Removed,
@@ -339,23 +324,17 @@ fn has_stale_term(agent: &Agent, assignment: &Assignment) -> bool {
 /// Sends task reports, confirmations of applied assignments and heartbeats to the leader.
 async fn send_loop(
     config: &SessionConfig,
-    leader: NodeId,
     sender: &mut FramedSender,
     mut unsent: VecDeque<TaskReport>,
+    heartbeat_received: &Notify,
 ) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
-    let mut heartbeat = tokio::time::interval(if leader == config.agent.node() {
-        LOCAL_HEARTBEAT
-    } else {
-        HEARTBEAT
-    });
-    heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut heartbeat_at = Instant::now() + AGENT_HEARTBEAT_INTERVAL;
     let mut lease_timer = tokio::time::interval(LEASE_INTERVAL);
     lease_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut clock_check_timer = tokio::time::interval(INITIAL_CLOCK_INTERVAL);
+    let mut clock_check_at = Instant::now();
     let mut clock_requests = 0;
-    clock_check_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
     let mut held = config.agent.held_requests();
     let mut transfers = config.agent.volume_service().reports();
@@ -410,11 +389,13 @@ async fn send_loop(
             _ = lease_timer.tick(), if config.agent.needs_lease() => {
                 ToManager::MayRun(Moment::now().0)
             }
-            _ = clock_check_timer.tick(), if supports_clock_check(&config.agent) => {
+            () = sleep_until(clock_check_at), if supports_clock_check(&config.agent) => {
                 clock_requests += 1;
-                if clock_requests >= SAMPLES_MIN {
-                    clock_check_timer.reset_after(CLOCK_INTERVAL);
-                }
+                clock_check_at = if clock_requests < SAMPLES_MIN {
+                    Instant::now() + INITIAL_CLOCK_INTERVAL
+                } else {
+                    tick::next(CLOCK_INTERVAL)
+                };
                 ToManager::AskTime(config.clock.now())
             }
             Ok(()) = calls.changed() => {
@@ -434,8 +415,13 @@ async fn send_loop(
             }
             report = transfers.next() => ToManager::Transfer(report),
             attempt = protection.next() => ToManager::Protection(attempt.report),
-            _ = heartbeat.tick() => ToManager::Heartbeat,
+            // An immediate answer also carries QUIC's acknowledgement, which saves a packet.
+            () = heartbeat_received.notified() => ToManager::Heartbeat,
+            () = sleep_until(heartbeat_at) => ToManager::Heartbeat,
         };
+        if matches!(message, ToManager::Heartbeat) {
+            heartbeat_at = Instant::now() + AGENT_HEARTBEAT_INTERVAL;
+        }
         if send_message(sender, &message).await.is_none() {
             return;
         }
@@ -444,29 +430,7 @@ async fn send_loop(
 
 async fn reports_after(agent: &Agent, next_batch_at: Instant) -> Vec<TaskReport> {
     if Instant::now() < next_batch_at {
-        tokio::time::sleep_until(next_batch_at).await;
+        sleep_until(next_batch_at).await;
     }
     agent.next_reports().await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unresponsive_manager_is_skipped_if_there_are_others() {
-        let manager = |number: u128| ManagerAddr {
-            node: NodeId::from_bits(number),
-            addr: String::new(),
-        };
-        let managers = [1, 2, 3].map(manager);
-        let chosen = |managers, turn, skipped| {
-            let skipped = Some(NodeId::from_bits(skipped));
-            choose(managers, turn, skipped).map(|it| it.node.bits())
-        };
-        let turns = [0, 1, 2, 3].map(|turn| chosen(&managers, turn, 2));
-        assert_eq!(turns, [Some(1), Some(3), Some(3), Some(1)]);
-        assert_eq!(chosen(&managers[1..2], 5, 2), Some(2), "there is no other");
-        assert_eq!(chosen(&[], 0, 2), None);
-    }
 }

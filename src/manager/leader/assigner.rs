@@ -6,7 +6,8 @@ use std::time::Duration;
 use swarmr_io::rate_limit::RateLimit;
 use swarmr_spec::NodeId;
 use swarmr_state::State;
-use swarmr_state::assignment::{AssignmentCache, AssignmentParts, Stamp};
+use swarmr_state::assignment::{AssignmentCache, AssignmentParts, SharedTables, Stamp};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::draining::Draining;
@@ -22,6 +23,8 @@ const COST_PER_OBJECT: Duration = Duration::from_micros(5);
 const COST_PER_ASSIGNMENT: Duration = Duration::from_micros(500);
 /// The cost that is admitted without delay after a quiet period.
 const BURST: Duration = Duration::from_secs(1);
+/// How long the tables of the term's first pass are kept for nodes that have yet to connect.
+const FIRST_TABLES_LIFETIME: Duration = Duration::from_secs(60);
 /// Debug builds check the cache against a full computation, in clusters of up to this many tasks.
 const CHECKED_TASKS_MAX: usize = 500;
 
@@ -35,7 +38,13 @@ pub(super) struct Assigner {
     is_requested: bool,
     /// Whether a node has applied an assignment since the draining tasks were last checked.
     has_confirmations: bool,
+    /// The nodes whose new sessions have no assignment yet.
+    connected: BTreeSet<NodeId>,
     cache: AssignmentCache,
+    /// The shared tables of the newest pass, and for a while those of the first. The nodes probably
+    /// have the first from the previous leader, whose failure changes some of them.
+    tables: watch::Sender<Vec<SharedTables>>,
+    started_at: Instant,
     draining: Draining,
     rate: RateLimit,
     not_before: Instant,
@@ -49,16 +58,24 @@ impl Assigner {
             index: 0,
             is_requested: true,
             has_confirmations: false,
+            connected: BTreeSet::new(),
             cache: AssignmentCache::default(),
+            tables: watch::Sender::new(Vec::new()),
+            started_at: now,
             draining: Draining::default(),
             rate: RateLimit::new(BURST, now),
             not_before: now,
         }
     }
 
-    /// Requests a pass although the state has not changed, because a node has connected.
-    pub(super) const fn request(&mut self) {
-        self.is_requested = true;
+    pub(super) fn tables(&self) -> watch::Receiver<Vec<SharedTables>> {
+        self.tables.subscribe()
+    }
+
+    /// Records that a node has opened a session. It needs no pass, which would cost as much as all
+    /// nodes' assignments.
+    pub(super) fn connected(&mut self, node: NodeId) {
+        self.connected.insert(node);
     }
 
     /// Records that a node has applied an assignment.
@@ -84,27 +101,50 @@ impl Assigner {
             let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
             let cost = cost.max(COST_PER_ASSIGNMENT * sent);
             self.not_before = now + self.rate.charge(cost, now);
-        } else if let Some(nodes) = single.filter(|nodes| !nodes.is_empty()) {
-            self.assign_only(&nodes, state, sessions);
+        } else if let Some(mut nodes) = single {
+            nodes.append(&mut self.connected);
+            if !nodes.is_empty() {
+                self.assign_only(&nodes, state, sessions);
+            }
         }
         self.draining.next_deadline()
     }
 
     /// Queues the assignments of `nodes`, after changes that affect neither the others nor the cache.
-    fn assign_only(&mut self, nodes: &BTreeSet<NodeId>, state: &State, sessions: &Sessions) {
+    fn assign_only(&mut self, nodes: &BTreeSet<NodeId>, state: &State, sessions: &mut Sessions) {
         self.index = state.index();
         self.stamp.revision += 1;
         for node in nodes {
-            if let Some(assignment) = self.cache.assignment(state, *node, self.stamp) {
-                sessions.assign(*node, assignment);
+            match self.cache.assignment(state, *node, self.stamp) {
+                Some(assignment) => {
+                    sessions.assign(*node, assignment);
+                }
+                None => sessions.drop_node(*node),
             }
         }
+    }
+
+    fn publish_tables(&self) {
+        self.tables.send_modify(|tables| match tables.first_mut() {
+            Some(newest) => {
+                self.cache.export_shared_tables(newest);
+                if self.started_at.elapsed() > FIRST_TABLES_LIFETIME {
+                    tables.truncate(1);
+                }
+            }
+            None => {
+                let mut first = SharedTables::default();
+                self.cache.export_shared_tables(&mut first);
+                *tables = vec![first.clone(), first];
+            }
+        });
     }
 
     /// Returns the number of assignments that were queued.
     fn pass(&mut self, state: &State, sessions: &mut Sessions) -> u32 {
         let mut sent = 0;
         self.is_requested = false;
+        self.connected.clear();
         self.index = state.index();
         self.stamp.revision += 1;
         let changed = self.cache.changed_tasks(state);
@@ -112,6 +152,7 @@ impl Assigner {
         loop {
             let drained = self.draining.drained();
             self.cache.update(state, drained);
+            self.publish_tables();
             for node in sessions.nodes() {
                 let assignment = self.cache.assignment(state, node, self.stamp);
                 debug_assert!(

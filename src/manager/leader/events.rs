@@ -41,7 +41,7 @@ impl Leader {
             } => {
                 self.sessions.open(node, session, outbox);
                 self.liveness.heard(node);
-                self.assigner.request();
+                self.assigner.connected(node);
             }
             Event::Closed { node, session } => {
                 self.take_heartbeats();

@@ -35,10 +35,11 @@ use swarmr_io::own_thread;
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
+use swarmr_state::assignment::SharedTables;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::{ClusterVersion, Reply, State};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -64,8 +65,6 @@ pub(crate) use self::sessions::{Outbox, SessionId};
 
 /// Capacity of the session event queue: enough for a burst from every node of a large cluster.
 const INBOX_CAPACITY: usize = 4_096;
-/// Interval between liveness checks.
-const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before retrying a proposal that found no quorum.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -104,6 +103,8 @@ pub(crate) struct LeaderHandle {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) failures: Failures,
     pub(crate) limits: Arc<SessionLimits>,
+    /// The tables from which a session can resume.
+    pub(crate) tables: watch::Receiver<Vec<SharedTables>>,
 }
 
 /// The leader's state for one term.
@@ -190,13 +191,15 @@ pub(crate) fn lead(
         term_ended.clone(),
     ));
     let heartbeats = Heartbeats::default();
+    let assigner = Assigner::new(term);
+    let tables = assigner.tables();
     let leader = Leader {
         store,
         clock_jumps: ClockJumps::default(),
         term,
         planner: Planner::new(failures.clone()),
         retry_at: Instant::now(),
-        assigner: Assigner::new(term),
+        assigner,
         failures: failures.clone(),
         sessions: Sessions::default(),
         heartbeats: heartbeats.clone(),
@@ -225,6 +228,7 @@ pub(crate) fn lead(
         heartbeats,
         failures,
         limits: Arc::default(),
+        tables,
     }
 }
 
@@ -236,21 +240,26 @@ impl Leader {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         let mut published = self.store.watch();
-        let mut liveness = tokio::time::interval(LIVENESS_INTERVAL);
-        liveness.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             self.grant_leases().await;
             let state = published.borrow_and_update().clone();
             let wake = self.run_pass(&state).await;
             let wake = wake.unwrap_or_else(|| Instant::now() + Duration::from_secs(3_600));
+            let check_at = self.liveness.next_check();
             tokio::select! {
-                changed = published.changed() => if changed.is_err() { break },
+                changed = published.changed() => match changed {
+                    Ok(()) => self.liveness.check_soon(),
+                    Err(_) => break,
+                },
                 event = events.recv() => match event {
-                    Some(event) => self.handle_events(&mut events, event),
+                    Some(event) => {
+                        self.handle_events(&mut events, event);
+                        self.liveness.check_soon();
+                    }
                     None => break,
                 },
                 () = self.liveness.gossip_changed() => self.watch_nodes(&mut events, &state).await,
-                _ = liveness.tick() => self.watch_nodes(&mut events, &state).await,
+                () = sleep_until(check_at) => self.watch_nodes(&mut events, &state).await,
                 () = sleep_until(wake) => {}
             }
         }

@@ -63,6 +63,11 @@ async fn run(store: Store, pending: watch::Sender<Pending>, failures: Failures) 
     let mut changes = pending.subscribe();
     while changes.wait_for(|it| !it.is_empty()).await.is_ok() {
         let mut queue: VecDeque<_> = pending.send_replace(Pending::new()).into_values().collect();
+        // Every new session repeats the status of all its tasks. Only now, with all earlier reports
+        // applied, does the state show which of them are news.
+        let state = store.state();
+        queue.retain(|report| !state.has_recorded(report));
+        drop(state);
         while !queue.is_empty() {
             let batch = batch::take(&mut queue);
             // Retry for the rest of the term, because the agents consider these reports delivered.

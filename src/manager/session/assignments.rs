@@ -8,7 +8,7 @@ use swarmr_protocol::session::ToAgent;
 use swarmr_protocol::{ASSIGNMENT_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::NodeId;
 use swarmr_state::ClusterVersion;
-use swarmr_state::assignment::{AssignmentDelta, AssignmentParts};
+use swarmr_state::assignment::{AssignmentDelta, AssignmentParts, TableVersion};
 use swarmr_state::encoding::codec;
 use tokio::sync::{mpsc, watch};
 
@@ -24,14 +24,17 @@ pub(super) fn activity(node: NodeId) -> String {
 }
 
 /// Sends `frames` the node's newest assignment whenever the previous one has been taken. `level` is
-/// the newest that the agent supports. Returns when the leader closes the session.
+/// the newest that the agent supports, and `offered` are the tables that it has. Returns when the
+/// leader closes the session.
 pub(super) async fn stream(
     node: NodeId,
     level: ClusterVersion,
+    offered: Vec<TableVersion>,
     mut assignments: watch::Receiver<Option<Arc<AssignmentParts>>>,
     frames: mpsc::Sender<Bytes>,
     leader: &LeaderHandle,
 ) {
+    let offered: Arc<[TableVersion]> = offered.into();
     let mut sent: Option<Arc<AssignmentParts>> = None;
     while assignments.changed().await.is_ok() {
         // With many sessions the wait is long, and the assignment may be replaced meanwhile.
@@ -41,11 +44,19 @@ pub(super) async fn stream(
         };
         let old = sent.clone();
         let new = newest.clone();
+        let offered = offered.clone();
+        let tables = leader.tables.clone();
         let encoded = thread.run(move || {
-            if level >= ClusterVersion::THIRD {
-                chunks(old.as_deref(), &new)
-            } else {
-                encode_full(&new).map(|frame| vec![frame])
+            if level < ClusterVersion::THIRD {
+                return encode_full(&new).map(|frame| vec![frame]);
+            }
+            match old {
+                Some(old) => chunks(&AssignmentDelta::between(Some(&old), &new)),
+                None => {
+                    // A copy, so that the leader's loop is not blocked while tables are hashed.
+                    let known = tables.borrow().clone();
+                    chunks(&AssignmentDelta::resuming(&offered, &known, &new))
+                }
             }
         });
         let encoded = encoded.await;
@@ -64,9 +75,8 @@ pub(super) async fn stream(
     }
 }
 
-fn chunks(old: Option<&AssignmentParts>, new: &AssignmentParts) -> anyhow::Result<Vec<Bytes>> {
-    let delta = codec::encode(&AssignmentDelta::between(old, new));
-    let mut rest = Bytes::from(delta?);
+fn chunks(delta: &AssignmentDelta) -> anyhow::Result<Vec<Bytes>> {
+    let mut rest = Bytes::from(codec::encode(delta)?);
     if rest.len() > ASSIGNMENT_BYTES_MAX {
         return Err(too_large(
             rest.len(),

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_io::rate_limit::NodeRateLimits;
-use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
-use swarmr_state::encoding::codec;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// An agent may send 200 messages and 4 MiB per second, and five seconds' worth at once. Agents
@@ -38,16 +36,18 @@ impl Default for SessionLimits {
 
 impl SessionLimits {
     /// Decodes a frame from `node`, once that node is within its rate limit.
-    pub(super) async fn decode(&self, node: NodeId, frame: Bytes) -> Option<ToManager> {
+    pub(super) async fn decode<T: Send + 'static>(
+        &self,
+        node: NodeId,
+        frame: Bytes,
+        decode: fn(&[u8]) -> Option<T>,
+    ) -> Option<T> {
         let transfer = Duration::from_secs_f64(frame.len() as f64 / BYTES_PER_SECOND);
         self.rates.throttle(node, MESSAGE_COST.max(transfer)).await;
         if frame.len() <= INLINE_BYTES_MAX {
-            codec::decode(&frame).ok()
+            decode(&frame)
         } else {
-            self.thread()
-                .await
-                .run(move || codec::decode(&frame).ok())
-                .await?
+            self.thread().await.run(move || decode(&frame)).await?
         }
     }
 

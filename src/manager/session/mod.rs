@@ -2,6 +2,7 @@
 //! agent's stream and the leader's loop.
 
 mod assignments;
+mod leader_check;
 mod limits;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,28 +10,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, FrameError, FramedReceiver, FramedSender};
-use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_net::tick;
+use swarmr_protocol::reconnect::HEARTBEAT_INTERVAL;
+use swarmr_protocol::session::{FirstMessage, ToAgent, ToManager};
 use swarmr_protocol::{AGENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
 use swarmr_state::{ClusterVersion, State};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::clone_detection::{self, Caller};
 use crate::leader::{Event, LeaderHandle, Outbox, SessionId};
 use crate::store::Store;
 
+pub(crate) use self::leader_check::LeaderCheck;
 pub(crate) use self::limits::SessionLimits;
 
 /// Deadline for a node to send its first message.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
-/// Interval between the leader's heartbeats to an agent.
-const HEARTBEAT: Duration = Duration::from_millis(400);
-/// Interval between heartbeats to the agent on the leader's own node.
-const LOCAL_HEARTBEAT: Duration = Duration::from_millis(700);
-/// A session is closed after this long without a message. Agents send a heartbeat every 250 ms.
+/// Heartbeats go to this many sessions at once, in up to `HEARTBEAT_GROUPS_MAX` groups that are
+/// spread over the interval. A small cluster's heartbeats therefore share one wake-up.
+const HEARTBEAT_GROUP_SIZE: usize = 32;
+const HEARTBEAT_GROUPS_MAX: u32 = 20;
+/// A session is closed after this long without a message. Agents answer every heartbeat.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long to wait for the agent to read a final message.
@@ -43,6 +47,7 @@ pub(crate) async fn serve(
     connection: Connection,
     store: Store,
     leading: watch::Receiver<Option<LeaderHandle>>,
+    leader_check: &LeaderCheck,
 ) {
     let node = connection
         .peer()
@@ -55,25 +60,21 @@ pub(crate) async fn serve(
     };
     let (mut sender, mut receiver) = stream.split();
     receiver.set_max_frame(AGENT_FRAME_BYTES_MAX);
+    leader_check.wait(&store).await;
     let handle = leading.borrow().clone();
     let Some(handle) = handle else {
         let leader = leader_of(&store);
         send_final(&connection, &mut sender, ToAgent::Redirect { leader }).await;
         return;
     };
-    // After a linearizable read, a node that is not in the state has really been removed.
-    let has_cluster = |state: &State| state.cluster().is_some();
-    if store
-        .read()
-        .await
-        .is_ok_and(|state| has_cluster(&state) && state.node(node).is_none())
-    {
+    if is_removed(&store, node).await {
         send_final(&connection, &mut sender, ToAgent::Removed).await;
         return;
     }
-    let Some(hello) = first_message(&mut receiver, node, &handle).await else {
+    let Some(first) = first_message(&mut receiver, node, &handle).await else {
         return;
     };
+    let hello = first.message;
     let level = match &hello {
         ToManager::Hello { description, .. } => description.level(),
         _ => ClusterVersion::FIRST,
@@ -108,18 +109,13 @@ pub(crate) async fn serve(
     };
     // The error can be ignored, because the `select!` below also detects a closed inbox.
     let _ = handle.inbox.send(event).await;
-    let is_local_agent = leader_of(&store).is_some_and(|leader| leader.node == node);
-    let heartbeat_interval = if is_local_agent {
-        LOCAL_HEARTBEAT
-    } else {
-        HEARTBEAT
-    };
+    let heartbeat_shift = heartbeat_shift(session, store.state().nodes().len());
     let time_request = watch::Sender::new(None);
     let (frames, queued) = mpsc::channel(1);
     let ended = tokio::select! {
-        () = assignments::stream(node, level, assigned, frames, &handle) => "closed by the leader",
+        () = assignments::stream(node, level, first.tables, assigned, frames, &handle) => "closed by the leader",
         ended = receive_loop(receiver, &handle, node, session, &time_request) => ended,
-        ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_interval) => ended,
+        ended = send_loop(&mut sender, queued, may_run, time_request.subscribe(), &store, heartbeat_shift) => ended,
         () = handle.inbox.closed() => "leadership changed",
     };
     tracing::debug!(%node, session, ended, "agent session closed");
@@ -130,6 +126,20 @@ pub(crate) async fn serve(
     } else {
         let _ = handle.inbox.send(Event::Closed { node, session }).await;
     }
+}
+
+async fn is_removed(store: &Store, node: NodeId) -> bool {
+    let is_missing = |state: &State| state.cluster().is_some() && state.node(node).is_none();
+    let is_known = store.state().node(node).is_some();
+    // After a linearizable read, a node that is not in the state has really been removed.
+    !is_known && store.read().await.is_ok_and(|state| is_missing(&state))
+}
+
+/// Returns how long after the common tick a session's heartbeats are sent.
+fn heartbeat_shift(session: SessionId, nodes: usize) -> Duration {
+    let groups = nodes.div_ceil(HEARTBEAT_GROUP_SIZE);
+    let groups = groups.clamp(1, HEARTBEAT_GROUPS_MAX as usize) as u32;
+    HEARTBEAT_INTERVAL / groups * (session % u64::from(groups)) as u32
 }
 
 fn leader_of(store: &Store) -> Option<ManagerAddr> {
@@ -144,12 +154,15 @@ async fn first_message(
     receiver: &mut FramedReceiver,
     node: NodeId,
     leader: &LeaderHandle,
-) -> Option<ToManager> {
+) -> Option<FirstMessage> {
     let frame = timeout(HELLO_DEADLINE, receiver.recv())
         .await
         .ok()?
         .ok()??;
-    leader.limits.decode(node, frame).await
+    leader
+        .limits
+        .decode(node, frame, FirstMessage::decode)
+        .await
 }
 
 /// Sends the last message of a session, and waits briefly for the agent to close the connection.
@@ -183,7 +196,8 @@ async fn receive_loop(
             Ok(Ok(None) | Err(_)) => return "agent disconnected",
             Ok(Ok(Some(frame))) => frame,
         };
-        let Some(message) = handle.limits.decode(node, frame).await else {
+        let decode = |frame: &[u8]| codec::decode::<ToManager>(frame).ok();
+        let Some(message) = handle.limits.decode(node, frame, decode).await else {
             return "cannot decode a message";
         };
         if let ToManager::AskTime(at) = message {
@@ -210,13 +224,13 @@ async fn send_loop(
     mut may_run: watch::Receiver<Option<u64>>,
     mut asked: watch::Receiver<Option<Timestamp>>,
     store: &Store,
-    interval: Duration,
+    heartbeat_shift: Duration,
 ) -> &'static str {
     let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat).map(Bytes::from) else {
         return "cannot encode the heartbeat";
     };
-    let mut heartbeat_interval = tokio::time::interval_at(Instant::now() + interval, interval);
-    heartbeat_interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let next_heartbeat = || tick::next_shifted(HEARTBEAT_INTERVAL, heartbeat_shift);
+    let mut heartbeat_at = next_heartbeat();
     loop {
         let frame = tokio::select! {
             Some(frame) = assignment.recv() => Some(frame),
@@ -231,7 +245,10 @@ async fn send_loop(
                 let time = asked.map(|asked| codec::encode(&ToAgent::Time { asked, now }));
                 time.and_then(Result::ok).map(Bytes::from)
             }
-            _ = heartbeat_interval.tick() => Some(heartbeat.clone()),
+            () = sleep_until(heartbeat_at) => {
+                heartbeat_at = next_heartbeat();
+                Some(heartbeat.clone())
+            }
         };
         if let Some(frame) = frame
             && sender.send(frame).await.is_err()

@@ -40,6 +40,12 @@ impl State {
         }
         Ok(Reply::Done)
     }
+
+    /// Returns whether a report only repeats its task's status, so that applying it changes nothing.
+    pub fn has_recorded(&self, report: &TaskReport) -> bool {
+        self.task(report.task)
+            .is_some_and(|task| task.status.state == report.state && !differs(task, report))
+    }
 }
 
 fn sequence(task: &Task) -> Option<u64> {

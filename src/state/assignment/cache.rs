@@ -17,6 +17,7 @@ use super::pods::PodContext;
 use super::policy_tables::PolicyCache;
 use super::routing_tables::RoutingTables;
 use super::selector_tables::SelectorCache;
+use super::shared_tables::{SharedTable, SharedTables};
 use super::spec_counts::SpecCounts;
 use super::tasks::can_be_omitted;
 use super::{AssignmentParts, ClusterSettings, Stamp};
@@ -153,6 +154,17 @@ impl AssignmentCache {
             policies: self.policies.of(node),
             networks,
         })
+    }
+
+    /// Replaces `tables` with every shared table that any node is sent.
+    pub fn export_shared_tables(&self, tables: &mut SharedTables) {
+        let cluster_wide = [
+            SharedTable::Nodes(self.lists.clone()),
+            SharedTable::Nodes(self.lists.without_tunnels()),
+            SharedTable::Published(self.published.clone()),
+            SharedTable::Routing(self.routing.clone()),
+        ];
+        tables.replace(cluster_wide, &self.shared_networks);
     }
 
     fn share_networks(&mut self, state: &State) {

@@ -12,6 +12,7 @@ use super::node_lists::NodeListsDelta;
 use super::parts::TaskTables;
 use super::policy_tables::PolicyDelta;
 use super::routing_tables::RoutingDelta;
+use super::shared_tables::{BaseTables, SharedTables, TableVersion};
 use super::splice::{Splice, diff, patch};
 use super::tasks::SpecKey;
 use super::{
@@ -21,7 +22,7 @@ use super::{
 /// The changes that turn one assignment into the next.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AssignmentDelta {
-    /// The stamp of the assignment to apply it to. `None` if it is complete by itself.
+    /// The stamp of the assignment to apply it to. `None` for the first of a session.
     base: Option<Stamp>,
     stamp: Stamp,
     index: u64,
@@ -43,6 +44,9 @@ pub struct AssignmentDelta {
     /// The networks that the node has left.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     left_networks: Vec<NetworkId>,
+    /// In the first of a session, the tables that the agent keeps from its previous session.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    kept: Vec<TableVersion>,
 }
 
 /// A delta was applied to another assignment than the one it was computed from.
@@ -53,18 +57,43 @@ pub struct DeltaMismatch;
 impl AssignmentDelta {
     /// Returns the changes from `old` to `new`. Without `old`, the result contains all of `new`.
     pub fn between(old: Option<&AssignmentParts>, new: &AssignmentParts) -> Self {
+        Self::compute(old, &old.map(BaseTables::of).unwrap_or_default(), new)
+    }
+
+    /// Returns the first changes of a session whose agent has the tables `offered`. Those that are
+    /// among the `known` ones are not sent again, except for what has changed in them.
+    pub fn resuming(
+        offered: &[TableVersion],
+        known: &[SharedTables],
+        new: &AssignmentParts,
+    ) -> Self {
+        let mut base = BaseTables::default();
+        let mut kept = Vec::new();
+        for version in offered {
+            let is_needed = version
+                .network
+                .is_none_or(|id| new.networks.contains_key(&id));
+            if is_needed && let Some(table) = known.iter().find_map(|it| it.find(version)) {
+                base.add(table);
+                kept.push(*version);
+            }
+        }
+        Self {
+            kept,
+            ..Self::compute(None, &base, new)
+        }
+    }
+
+    fn compute(old: Option<&AssignmentParts>, base: &BaseTables, new: &AssignmentParts) -> Self {
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
-        let published = old.map(|it| it.published.clone()).unwrap_or_default();
-        let routing = old.map(|it| it.routing.clone()).unwrap_or_default();
         let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
         let changed = new.networks.iter().filter_map(|(id, tables)| {
-            let before = old.and_then(|it| it.networks.get(id));
+            let before = base.networks.get(id);
             (before != Some(tables))
                 .then(|| NetworkDelta::between(*id, &before.cloned().unwrap_or_default(), tables))
         });
-        let joined = old.into_iter().flat_map(|it| it.networks.keys());
+        let joined = base.networks.keys();
         let left = joined.filter(|id| !new.networks.contains_key(id));
-        let nodes = old.map(|it| it.nodes.clone()).unwrap_or_default();
         let has_same_settings = old.is_some_and(|it| it.settings == new.settings);
         Self {
             base: old.map(AssignmentParts::stamp),
@@ -74,36 +103,55 @@ impl AssignmentDelta {
             specs: MapDelta::between(&own.specs, &new.own.specs, |_, it| it.clone()),
             files: diff(files_of(old), &new.files, |it| it.id, Clone::clone),
             tasks: MapDelta::between(&own.tasks, &new.own.tasks, |_, it| (**it).clone()),
-            published: MapDelta::between(&published, &new.published, |_, it| it.to_vec()),
+            published: MapDelta::between(&base.published, &new.published, |_, it| it.to_vec()),
             networks: changed.collect(),
-            routing: RoutingDelta::between(&routing, &new.routing).map(Box::new),
+            routing: RoutingDelta::between(&base.routing, &new.routing).map(Box::new),
             policies: MapDelta::between(&policies, &new.policies, |name, it| {
                 PolicyDelta::between(&policies, name, it)
             }),
-            nodes: NodeListsDelta::between(&nodes, &new.nodes),
+            nodes: NodeListsDelta::between(&base.nodes, &new.nodes),
             left_networks: left.copied().collect(),
+            kept: Vec::new(),
         }
     }
 
     /// Returns the assignment that results from applying these changes to `old`.
     pub fn apply(self, old: Option<&AssignmentParts>) -> Result<AssignmentParts, DeltaMismatch> {
-        if self.base != old.map(AssignmentParts::stamp) {
+        let Some(old) = old else {
+            return self.resume(&SharedTables::default());
+        };
+        if self.base != Some(old.stamp) {
             return Err(DeltaMismatch);
         }
-        self.patch(old).ok_or(DeltaMismatch)
+        self.patch(Some(old), BaseTables::of(old))
+            .ok_or(DeltaMismatch)
     }
 
-    fn patch(self, old: Option<&AssignmentParts>) -> Option<AssignmentParts> {
+    /// Returns the first assignment of a session in which the agent has offered the tables `held`.
+    pub fn resume(self, held: &SharedTables) -> Result<AssignmentParts, DeltaMismatch> {
+        if self.base.is_some() {
+            return Err(DeltaMismatch);
+        }
+        let mut base = BaseTables::default();
+        for version in &self.kept {
+            base.add(held.find(version).ok_or(DeltaMismatch)?);
+        }
+        self.patch(None, base).ok_or(DeltaMismatch)
+    }
+
+    fn patch(self, old: Option<&AssignmentParts>, base: BaseTables) -> Option<AssignmentParts> {
+        let BaseTables {
+            nodes,
+            published,
+            routing,
+            mut networks,
+        } = base;
         let own = old.map(|it| it.own.clone()).unwrap_or_default();
-        let published = old.map(|it| it.published.clone()).unwrap_or_default();
-        let routing = old.map(|it| it.routing.clone()).unwrap_or_default();
         let policies = old.map(|it| it.policies.clone()).unwrap_or_default();
         let settings = match self.settings {
             Some(settings) => *settings,
             None => old?.settings.clone(),
         };
-        let nodes = old.map(|it| it.nodes.clone()).unwrap_or_default();
-        let mut networks = old.map(|it| it.networks.clone()).unwrap_or_default();
         for network in &self.left_networks {
             networks.remove(network)?;
         }

@@ -1,8 +1,9 @@
 //! The complete desired state of one node: its tasks, its networks and the backends of services.
 //!
 //! An assignment is a pure view of the state, stamped with (term, revision). An agent ignores
-//! assignments that are older than its current one. Each session starts with a complete assignment
-//! and continues with differences (`delta`), so a lost connection needs no recovery.
+//! assignments that are older than its current one. Each session starts with a complete assignment,
+//! except for the tables that the agent still has (`shared_tables`), and continues with differences
+//! (`delta`).
 
 mod cache;
 pub(crate) mod changes;
@@ -26,6 +27,7 @@ mod routing;
 mod routing_tables;
 mod selector_tables;
 mod selectors;
+mod shared_tables;
 mod spec_counts;
 mod splice;
 mod tasks;
@@ -65,6 +67,7 @@ pub use policies::{AddressBlock, AssignedPolicy, AssignedRule, PortRange};
 pub use published::PublishedPort;
 pub use routing::{AssignedCertificate, AssignedRoute, AssignedRouting, RouteBackend};
 pub use selectors::{AssignedSelector, AssignedSelectorPort, SelectorMember};
+pub use shared_tables::{SharedTables, TableVersion};
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, DesiredPhase};
 
 /// Orders assignments by the leader's term, then by revision.

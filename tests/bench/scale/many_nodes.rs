@@ -86,6 +86,7 @@ impl<'a> Run<'a> {
         sleep(PAUSE);
         self.steady()?;
 
+        self.agents.hash_tables();
         let leader = self.leader()?;
         let leader_id = node_id(leader)?;
         let last_term = metric(&leader.api(), TERM)?;

@@ -9,8 +9,8 @@ mod gossip;
 mod join;
 mod session;
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
@@ -21,6 +21,7 @@ use testhosts::LocalNode;
 use tokio::runtime::{Builder, Runtime};
 
 use self::gossip::GossipHub;
+use self::session::Progress;
 use crate::observe::node_id;
 
 const CONCURRENT_JOINS: usize = 64;
@@ -39,14 +40,14 @@ pub(crate) enum Reporting {
 pub(crate) struct Agents {
     runtime: Runtime,
     shared: Arc<Shared>,
-    /// For each agent, the term of its assignment in its current session, or 0 without one.
-    terms: OnceLock<Vec<Arc<AtomicU64>>>,
 }
 
 struct Shared {
     reporting: Reporting,
     gossip: GossipHub,
+    agents: OnceLock<Vec<Arc<Progress>>>,
     started_tasks: AtomicUsize,
+    dials: AtomicUsize,
     sessions: AtomicUsize,
     assignments: AtomicUsize,
     assignment_bytes: AtomicUsize,
@@ -65,7 +66,9 @@ impl Agents {
         let shared = Shared {
             reporting,
             gossip: GossipHub::start(&runtime),
+            agents: OnceLock::new(),
             started_tasks: AtomicUsize::new(0),
+            dials: AtomicUsize::new(0),
             sessions: AtomicUsize::new(0),
             assignments: AtomicUsize::new(0),
             assignment_bytes: AtomicUsize::new(0),
@@ -73,7 +76,6 @@ impl Agents {
         Ok(Self {
             runtime,
             shared: Arc::new(shared),
-            terms: OnceLock::new(),
         })
     }
 
@@ -89,15 +91,15 @@ impl Agents {
     /// Starts `count` agents, and waits until `manager` has admitted them. Call it only once.
     pub(crate) fn join(&self, manager: &LocalNode, count: usize) -> Result<()> {
         let token = manager.swarmr(&["join-token", "-q", "worker"])?.ok()?;
-        let new_terms = || (0..count).map(|_| Arc::default()).collect();
-        let terms = self.terms.get_or_init(new_terms).iter().cloned();
-        let joins = terms.zip(0..).map(|(term, number)| {
+        let new_agents = || (0..count).map(|_| Arc::default()).collect();
+        let agents = self.shared.agents.get_or_init(new_agents).iter().cloned();
+        let joins = agents.zip(0..).map(|(progress, number)| {
             let token = token.trim().to_owned();
             let address = manager.address();
             let shared = self.shared.clone();
             async move {
                 let joined = tokio::spawn(join::join(number, token, address, shared.clone()));
-                tokio::spawn(session::run(joined.await??, term, shared));
+                tokio::spawn(session::run(joined.await??, progress, shared));
                 anyhow::Ok(())
             }
         });
@@ -108,9 +110,19 @@ impl Agents {
     /// Returns how many agents hold a session in which a leader of `term` or later has sent them an
     /// assignment.
     pub(crate) fn in_session_since(&self, term: usize) -> usize {
-        let terms = self.terms.get().into_iter().flatten();
+        let agents = self.shared.agents.get().into_iter().flatten();
         let min_term = term.max(1) as u64;
-        terms.filter(|it| it.load(Relaxed) >= min_term).count()
+        agents
+            .filter(|it| it.term.load(Relaxed) >= min_term)
+            .count()
+    }
+
+    /// Hashes every agent's tables ahead of a failover. Real agents do that when they reconnect, but
+    /// each on a CPU of its own.
+    pub(crate) fn hash_tables(&self) {
+        for agent in self.shared.agents.get().into_iter().flatten() {
+            agent.table_versions();
+        }
     }
 
     pub(crate) fn started_tasks(&self) -> usize {
@@ -119,7 +131,8 @@ impl Agents {
 
     pub(crate) fn totals(&self) -> String {
         format!(
-            "{} sessions, {} assignments of {} MB in all",
+            "{} dials, {} sessions, {} assignments of {} MB in all",
+            self.shared.dials.load(Relaxed),
             self.shared.sessions.load(Relaxed),
             self.shared.assignments.load(Relaxed),
             self.shared.assignment_bytes.load(Relaxed) / 1_000_000,

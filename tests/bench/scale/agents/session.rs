@@ -1,105 +1,97 @@
-//! A simulated agent's session. It finds the leader with the timeouts and delays of a real one
+//! A simulated agent's session. It finds the leader in the same way as a real one
 //! (`src/agent/session`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use swarmr_net::quic::{Connection, FramedReceiver, FramedSender};
-use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSearch, Outcome};
+use swarmr_protocol::session::{Opening, ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
-use swarmr_spec::{NodeId, TaskId, Timestamp};
+use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::assignment::{
-    AssignmentDelta, AssignmentParts, DesiredPhase, ManagerAddr, Stamp,
+    AssignmentDelta, AssignmentParts, DesiredPhase, ManagerAddr, SharedTables, Stamp, TableVersion,
 };
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
 use swarmr_state::objects::task::{ContainerStatus, TaskState};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::join::Node;
 use super::{Reporting, Shared};
 
-const HEARTBEAT: Duration = Duration::from_millis(250);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-const DIAL_DEADLINE: Duration = Duration::from_millis(700);
-const DIAL_STEPS_MAX: usize = 4;
-const RETRY_MIN: Duration = Duration::from_millis(30);
-const RETRY_MAX: Duration = Duration::from_millis(250);
-const SKIP_DURATION: Duration = Duration::from_secs(1);
 const REPORTS_PER_MESSAGE: usize = 250;
 /// A larger difference is decoded without holding up the other agents of its thread.
 const INLINE_BYTES_MAX: usize = 1 << 20;
 
+/// The part of an agent that the benchmark reads.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The term of the assignment in the current session, or 0 without one.
+    pub(super) term: AtomicU64,
+    tables: Mutex<SharedTables>,
+}
+
+impl Progress {
+    pub(super) fn table_versions(&self) -> Vec<TableVersion> {
+        let tables = self.tables().clone();
+        tables.versions()
+    }
+
+    fn tables(&self) -> MutexGuard<'_, SharedTables> {
+        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 struct Agent {
     node: Node,
-    term: Arc<AtomicU64>,
+    progress: Arc<Progress>,
     shared: Arc<Shared>,
+    search: LeaderSearch,
     applied: Stamp,
     tasks: BTreeMap<TaskId, TaskState>,
 }
 
-/// Maintains a session with the leader, and publishes the term of its assignment in `term`.
-pub(super) async fn run(node: Node, term: Arc<AtomicU64>, shared: Arc<Shared>) {
+/// Maintains a session with the leader.
+pub(super) async fn run(node: Node, progress: Arc<Progress>, shared: Arc<Shared>) {
     shared.gossip.add(&node).await;
     let mut agent = Agent {
         node,
-        term,
+        progress,
         shared,
+        search: LeaderSearch::default(),
         applied: Stamp::default(),
         tasks: BTreeMap::new(),
     };
-    let mut manager_index = 0;
-    let mut failed_dials = 0;
-    let mut pause = RETRY_MIN;
-    let mut next = None;
-    let mut unresponsive = None::<(NodeId, Instant)>;
-    loop {
-        let managers = &agent.node.managers;
-        let rounds = (failed_dials / managers.len()).min(DIAL_STEPS_MAX);
-        let skipped = unresponsive.filter(|(_, since)| since.elapsed() < SKIP_DURATION);
-        let skipped = skipped.map(|(node, _)| node);
-        let candidates = managers
-            .iter()
-            .cycle()
-            .skip(manager_index)
-            .take(managers.len());
-        let chosen = { candidates }.find(|it| Some(it.node) != skipped);
-        let manager = next
-            .take()
-            .unwrap_or(chosen.unwrap_or(&managers[0]).clone());
-        let began = Instant::now();
+    let started = Instant::now();
+    while let Some(manager) = agent.search.begin(&agent.node.managers, started.elapsed()) {
         let name = manager.node.to_string();
-        let pool = &agent.node.pool;
-        let deadline = DIAL_DEADLINE * (1 + rounds as u32);
-        pool.set_address(&name, manager.addr.as_str());
-        let redirect = match pool.get(&name, SESSION, deadline).await {
+        let deadline = agent.search.dial_deadline(agent.node.managers.len());
+        let endpoint = agent.node.pool.door().clone();
+        agent.shared.dials.fetch_add(1, Relaxed);
+        let outcome = match endpoint
+            .connect(manager.addr, &name, SESSION, deadline)
+            .await
+        {
             Ok(connection) => {
                 let ended = agent.hold_session(connection, deadline).await;
-                ended.inspect_err(|_| failed_dials = 0).ok()
+                ended.map_or(Outcome::Lost, Outcome::Redirected)
             }
-            Err(_) => {
-                failed_dials += 1;
-                None
-            }
+            Err(_) => Outcome::Unreachable,
         };
-        agent.term.store(0, Relaxed);
-        if began.elapsed() > SKIP_DURATION {
-            pause = RETRY_MIN;
+        if agent.progress.term.swap(0, Relaxed) != 0 {
+            agent.search.established(Established {
+                node: agent.node.id,
+                nodes: agent.shared.agents.get().map_or(0, Vec::len),
+                is_urgent: false,
+            });
         }
-        if redirect.is_none() {
-            unresponsive = Some((manager.node, Instant::now()));
-        }
-        next = (redirect.flatten()).filter(|it| *it != manager && skipped != Some(it.node));
-        if next.is_none() {
-            manager_index = (manager_index + 1) % agent.node.managers.len();
-            sleep(pause).await;
-        }
-        pause = (pause * 2).min(RETRY_MAX);
+        sleep(agent.search.end(outcome, started.elapsed())).await;
     }
 }
 
@@ -111,15 +103,16 @@ impl Agent {
         deadline: Duration,
     ) -> Result<Option<ManagerAddr>> {
         let stream = timeout(deadline, connection.open_framed(FRAME_BYTES_MAX)).await??;
-        let (sender, receiver) = stream.split();
-        let hello = ToManager::Hello {
+        let (mut sender, receiver) = stream.split();
+        let hello = Opening::Hello {
             addr: self.node.addr.clone(),
             description: self.node.description.clone(),
             applied: self.applied,
             is_twin: false,
+            tables: self.progress.table_versions(),
         };
-        let mut first = vec![hello];
-        first.extend(self.reports(&Vec::from_iter(self.tasks.clone())));
+        sender.send(codec::encode(&hello)?.into()).await?;
+        let first = self.reports(&Vec::from_iter(self.tasks.clone()));
         let (outbox, messages) = mpsc::channel(16);
         // The task continues while a large assignment is decoded, and ends with `outbox`.
         tokio::spawn(send(sender, first, messages));
@@ -133,8 +126,10 @@ impl Agent {
     ) -> Result<Option<ManagerAddr>> {
         let mut buffer = Vec::new();
         let mut parts = None::<AssignmentParts>;
+        let opened_at = Instant::now();
         loop {
-            let idle = IDLE_TIMEOUT + 4 * receiver.connection().rtt();
+            let round_trip = receiver.connection().rtt();
+            let idle = self.search.idle_timeout(opened_at.elapsed(), round_trip);
             let frame = timeout(idle, receiver.recv()).await??;
             match codec::decode(&frame.context("the session has ended")?)? {
                 ToAgent::Redirect { leader } => return Ok(leader),
@@ -144,7 +139,10 @@ impl Agent {
                         continue;
                     }
                 }
-                ToAgent::Heartbeat => continue,
+                ToAgent::Heartbeat => {
+                    outbox.send(ToManager::Heartbeat).await?;
+                    continue;
+                }
                 other => bail!("unexpected message {other:?}"),
             }
             let encoded = std::mem::take(&mut buffer);
@@ -171,13 +169,17 @@ impl Agent {
     ) -> Result<Vec<ToManager>> {
         let is_first = parts.is_none();
         let delta: AssignmentDelta = codec::decode(delta)?;
-        let newest = delta.apply(parts.as_ref())?;
+        let newest = match parts.as_ref() {
+            Some(previous) => delta.apply(Some(previous))?,
+            None => delta.resume(&self.progress.tables())?,
+        };
         let parts = parts.insert(newest);
+        self.progress.tables().update(parts);
         self.shared.sessions.fetch_add(is_first.into(), Relaxed);
         self.shared.assignments.fetch_add(1, Relaxed);
         self.applied = parts.stamp();
         self.node.managers = parts.managers().to_vec();
-        self.term.store(self.applied.term, Relaxed);
+        self.progress.term.store(self.applied.term, Relaxed);
 
         let changed = parts.tasks().filter_map(|task| {
             let state = match task.want {
@@ -231,13 +233,15 @@ async fn send(
     for message in first {
         sender.send(codec::encode(&message)?.into()).await?;
     }
-    let mut heartbeat = interval(HEARTBEAT);
-    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeat_at = Instant::now() + AGENT_HEARTBEAT_INTERVAL;
     loop {
         let message = tokio::select! {
             message = messages.recv() => message.context("the session has ended")?,
-            _ = heartbeat.tick() => ToManager::Heartbeat,
+            () = sleep_until(heartbeat_at) => ToManager::Heartbeat,
         };
+        if matches!(message, ToManager::Heartbeat) {
+            heartbeat_at = Instant::now() + AGENT_HEARTBEAT_INTERVAL;
+        }
         sender.send(codec::encode(&message)?.into()).await?;
     }
 }
