@@ -12,7 +12,7 @@ use super::{Client, MARKER, SECRET_VALUE, Tenants, network, policy, selector, se
 use crate::cluster::helpers::{WAIT_LIMIT, config, id, list, run, text};
 
 /// The paths under which no role in a namespace permits anything.
-const CLUSTER_WIDE: [&str; 17] = [
+const CLUSTER_WIDE: [&str; 18] = [
     "/swarm/",
     "/metrics/",
     "/networks/a/connect/",
@@ -28,6 +28,7 @@ const CLUSTER_WIDE: [&str; 17] = [
     "/swarmr/v1/restore-backup/",
     "/swarmr/v1/routes/a/renew/",
     "/swarmr/v1/tokens/",
+    "/swarmr/v1/upgrade/",
     "/swarmr/v1/users/",
     "/swarmr/v1/webhooks/",
 ];
