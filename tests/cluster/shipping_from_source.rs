@@ -1,11 +1,12 @@
 //! Tests `build`, `run --build` and `stack deploy --build` on a daemon with the fake engine, whose
 //! builds list their context and fail on `RUN false`.
 
+use anyhow::ensure;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testhosts::{LocalNode, Output};
+use testhosts::{LocalNode, Output, eventually};
 
-use super::helpers::{cluster, list, text};
+use super::helpers::{WAIT_LIMIT, cluster, list, text};
 
 const SHOP: &str = "
 services:
@@ -195,4 +196,38 @@ fn mistakes_are_found_before_anything_is_built() {
 
     project.write(".dockerignore", "a\n[z-a]\n");
     project.fail(node, "build DIR/", ".dockerignore:2: invalid pattern");
+}
+
+#[test]
+fn a_built_stack_without_its_certificate_is_not_reported_as_ready() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let project = Project::new();
+    project.succeed(node, "update --acme-directory https://127.0.0.1:1/dir");
+    let compose =
+        |host: &str| format!("services: {{web: {{build: ., x-swarmr: {{routes: [{host}=80]}}}}}}");
+    let deploy = "stack deploy --build -c DIR/compose.yml shop";
+
+    project.write("compose.yml", &compose("shop.test"));
+    let private = project.succeed(node, deploy);
+    assert!(
+        private.stderr.contains("shop_web: http://shop.test"),
+        "{private:?}"
+    );
+    assert!(!private.stderr.contains("route ls"), "{private:?}");
+
+    project.write("compose.yml", &compose("shop.example.com"));
+    let limited = format!("{deploy} --timeout 1s");
+    // On a busy host, the first attempts time out before the tasks have converged.
+    let public = eventually("only the certificate is missing", WAIT_LIMIT, || {
+        let output = project.run(node, &limited);
+        assert!(!output.succeeded(), "{output:?}");
+        ensure!(
+            output.stderr.contains("The stack is deployed"),
+            "{output:?}"
+        );
+        Ok(output)
+    })
+    .unwrap();
+    assert!(public.stderr.contains("shop.example.com"), "{public:?}");
 }

@@ -1,7 +1,7 @@
 //! Runs the shell blocks of docs/tutorial.md, in order and unchanged, and checks the results that the page promises.
 //!
 //! They run on a client that has neither an engine nor the `docker` command, and reaches the nodes over SSH.
-//! Local images stand in for those of Docker Hub, and Pebble for Let's Encrypt.
+//! Local images replace those of Docker Hub, and Pebble replaces Let's Encrypt.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -312,7 +312,12 @@ fn init(tutorial: &Tutorial, script: &str) -> Result<()> {
 fn deploy(tutorial: &Tutorial, script: &str) -> Result<()> {
     let node = &tutorial.hosts[1];
     let logins = sshd::logins(node)?;
-    contains(&tutorial.shell(script)?, &format!("https://{NAME}"))?;
+    let output = tutorial.shell(script)?;
+    contains(&output, &format!("https://{NAME}"))?;
+    ensure!(
+        !output.contains("swarmr route ls"),
+        "the command did not wait for the certificate: {output}"
+    );
     ensure!(sshd::logins(node)? == logins + 1, "more than one login");
     eventually("the certificate is served", WAIT_LIMIT, || {
         tutorial.shell(&format!("curl -sS -o /dev/null https://{NAME}/missing"))

@@ -1,5 +1,6 @@
 //! `swarmr route …`: shows HTTP routes and renews their certificates. Services set routes.
 
+mod pending;
 mod renew;
 mod show;
 
@@ -9,6 +10,7 @@ use clap::{Args, Subcommand};
 use swarmr_api_types::http_route::{CertificateState, RouteCa, RouteInfo, RouteTarget};
 use swarmr_spec::routing::parse_address;
 
+pub(crate) use self::pending::{pending_certificate, wait_for_certificates};
 pub(crate) use self::show::{certificate, traffic_cells};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;

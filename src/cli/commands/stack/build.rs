@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 pub(super) struct BuildFlags {
     /// Build the images of the services that have "build" on a node, and deploy them
     #[arg(long)]
-    build: bool,
+    pub(super) build: bool,
     /// Set a build argument for all builds; without =VALUE, the value comes from your environment
     #[arg(long, value_name = "NAME[=VALUE]", requires = "build", value_parser = values::build_arg)]
     build_arg: Vec<BuildArg>,
@@ -38,7 +38,7 @@ pub(super) struct BuildSettings {
 }
 
 impl BuildFlags {
-    /// Runs the stack's builds, and records their images in it. Without `--build`, only says that
+    /// Runs the stack's builds, and records their images in it. Without `--build`, only reports that
     /// there are some.
     pub(super) async fn run(
         &self,

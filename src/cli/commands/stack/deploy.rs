@@ -10,6 +10,7 @@ use swarmr_client::deploy::{
 };
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::{Nanos, parse};
+use tokio::time::Instant;
 
 use super::build::{self, BuildFlags, BuildSettings};
 use super::git;
@@ -17,6 +18,7 @@ use super::images::ImageFlags;
 use super::source::SourceFlags;
 use super::wait::Waiter;
 use crate::commands::route;
+use crate::commands::service::run::URL_TIMEOUT;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::{Exit, Failure};
 
@@ -114,6 +116,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         print_urls().await;
         return Ok(());
     }
+    let began_waiting = Instant::now();
     let services = std::mem::take(&mut deployment.services);
     if let Err(failure) = waiter.wait_for_release(services, release).await {
         if !args.rollback || failure.exit == Exit::Interrupted {
@@ -131,6 +134,18 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
     }
     if args.prune {
         prune_files(context, &args.stack, &deployment.files, &mut change_log).await?;
+    }
+    // Without the flag, the released exit code depends only on the tasks.
+    if args.build.build {
+        let deadline = match args.timeout {
+            Some(timeout) => began_waiting + timeout.to_std(),
+            None => Instant::now() + URL_TIMEOUT.to_std(),
+        };
+        route::wait_for_certificates(context, &routed, deadline, args.quiet)
+            .await
+            .map_err(|failure| {
+                failure.next("The stack is deployed, and its tasks run. See \"swarmr route ls\".")
+            })?;
     }
     print_urls().await;
     Ok(())

@@ -33,7 +33,7 @@ use crate::progress::{self, Operation, ProgressFlags};
 /// The default limit for the tasks to run. It includes pulling the image.
 const TASKS_TIMEOUT: Nanos = Nanos::from_secs(10 * 60);
 /// The default limit for certificates and the first response, once the tasks run.
-const URL_TIMEOUT: Nanos = Nanos::from_secs(2 * 60);
+pub(crate) const URL_TIMEOUT: Nanos = Nanos::from_secs(2 * 60);
 
 pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Failure> {
     let build = SourceBuild::prepare(context, &mut args).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarmr_api_types::Node;
-use swarmr_api_types::http_route::{CertificateInfo, CertificateState, RouteInfo};
+use swarmr_api_types::http_route::RouteInfo;
 use tokio::time::{Instant, sleep};
 
 use super::probe;
@@ -86,25 +86,8 @@ async fn check(
     let mut lines = Vec::new();
     let mut missing = None;
     for route in routes {
-        let not_ready_reason = match route.certificate.as_ref().filter(|it| !is_usable(it)) {
-            Some(certificate) => {
-                let left = deadline.saturating_duration_since(Instant::now());
-                let retry = certificate.retry_at.map(|at| (at - context.now()).to_std());
-                if let Some(error) = &certificate.error
-                    && retry.is_some_and(|retry| retry > left)
-                {
-                    return Err(Failure::error(format!(
-                        "cannot get a certificate for {}, and will try again later: {error}",
-                        route.host
-                    )));
-                }
-                let error = certificate.error.iter().map(|error| format!(": {error}"));
-                let state = route::certificate(certificate);
-                let error = error.collect::<String>();
-                Some(format!(
-                    "waiting for the certificate, which is {state}{error}"
-                ))
-            }
+        let not_ready_reason = match route::pending_certificate(context, route, deadline)? {
+            Some(reason) => Some(reason),
             None => response_error(context, route, node).await,
         };
         let text = not_ready_reason
@@ -121,15 +104,6 @@ async fn check(
         }
     }
     Ok(missing)
-}
-
-/// A certificate whose renewal is failing stays in use until it expires.
-fn is_usable(certificate: &CertificateInfo) -> bool {
-    match certificate.state {
-        CertificateState::Valid => true,
-        CertificateState::Failing => certificate.not_after.is_some(),
-        CertificateState::Pending | CertificateState::Expired => false,
-    }
 }
 
 async fn response_error(context: &Context, route: &RouteInfo, node: &ProbedNode) -> Option<String> {
