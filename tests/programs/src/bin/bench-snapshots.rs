@@ -16,9 +16,10 @@ use testhosts::{
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
 const SERVICE: &str = "db";
 const VOLUME: &str = "data";
+/// The service and the volume of a second database, which is not replicated.
+const CONTROL: &str = "control";
 /// The size of pgbench's tables and indexes for each unit of its scale.
 const MIB_PER_SCALE: u64 = 15;
-const BASELINE_MAX: Duration = Duration::from_secs(20);
 const FREEZER_POLL: Duration = Duration::from_millis(2);
 const QUERY_POLL: Duration = Duration::from_millis(25);
 const BLOCK_BYTES: f64 = 16_384.0;
@@ -53,6 +54,16 @@ struct Update {
     pause: Duration,
     total: Duration,
     received_bytes: u64,
+    source_cpu: Duration,
+    holder_cpu: Duration,
+}
+
+/// One interval of load on each database.
+struct Round {
+    control_rate: f64,
+    rate: f64,
+    update: Update,
+    changed_blocks: usize,
 }
 
 fn main() -> ExitCode {
@@ -64,7 +75,7 @@ fn options() -> Result<Option<Options>> {
         json: false,
         file_system: FileSystem::Xfs,
         mib: 1024,
-        interval: Duration::from_secs(15),
+        interval: Duration::from_secs(60),
         rounds: 3,
         max_pause: "10s".to_owned(),
         swarmr: PathBuf::new(),
@@ -109,17 +120,17 @@ fn run(options: &Options) -> Result<()> {
 
 fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
     let cluster = Cluster::form(hosts, options)?;
-    let server = cluster.start_database(options.mib)?;
-    let baseline = pgbench(&server, options.interval.min(BASELINE_MAX))?;
-    eprintln!("without a replica: {baseline:.0} transactions per second");
+    let server = cluster.start_database(SERVICE, VOLUME, options.mib)?;
+    let control = cluster.start_database(CONTROL, CONTROL, options.mib)?;
     // The rounds request each update themselves.
     let policy = format!("every=1h,copies=1,max-pause={}", options.max_pause);
     cluster.swarmr(&["volume", "update", VOLUME, "--replicate", &policy])?;
     cluster.swarmr(&["volume", "sync", VOLUME])?;
     let mut blocks = cluster.snapshot_blocks()?;
 
-    let [mut pauses, mut totals, mut sent, mut changed, mut rates] = [const { Vec::new() }; 5];
-    for round in 1..=options.rounds {
+    let mut rounds = Vec::new();
+    for number in 1..=options.rounds {
+        let control_rate = pgbench(&control, options.interval)?;
         let (rate, update) = thread::scope(|scope| {
             let load = scope.spawn(|| pgbench(&server, options.interval));
             thread::sleep(options.interval / 3);
@@ -130,34 +141,51 @@ fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
             anyhow::Ok((join(load)?, update))
         })?;
         eprintln!(
-            "round {round}: {rate:.0} transactions per second, paused for {:.0?}",
+            "round {number}: {rate:.0} transactions per second against {control_rate:.0}, paused \
+             for {:.0?}",
             update.pause
         );
         let previous = std::mem::replace(&mut blocks, cluster.snapshot_blocks()?);
-        changed.push(blocks.difference(&previous).count() as f64 * BLOCK_BYTES / MIB);
-        sent.push(update.received_bytes as f64 / MIB);
-        pauses.push(update.pause.as_secs_f64() * 1_000.0);
-        totals.push(update.total.as_secs_f64());
-        rates.push(rate);
+        rounds.push(Round {
+            control_rate,
+            rate,
+            update,
+            changed_blocks: blocks.difference(&previous).count(),
+        });
     }
 
-    let losses = rates.iter().map(|rate| 100.0 * (1.0 - rate / baseline));
-    let losses = losses.collect();
-    let mut report = Report::default();
-    report.add("pause", "ms", pauses);
-    report.add("update", "s", totals);
-    report.compare_with("sent", "MiB", sent, ("changed blocks", changed));
-    report.compare_with("throughput", "/s", rates, ("no replica", vec![baseline]));
-    report.add("throughput_loss", "%", losses);
+    let mut report = summarize(&rounds);
     cluster.fail_over(&mut report)?;
     Ok(report)
+}
+
+fn summarize(rounds: &[Round]) -> Report {
+    let samples = |value: fn(&Round) -> f64| rounds.iter().map(value).collect::<Vec<f64>>();
+    let mut report = Report::default();
+    let pauses = samples(|round| round.update.pause.as_secs_f64() * 1_000.0);
+    report.add("pause", "ms", pauses);
+    let totals = samples(|round| round.update.total.as_secs_f64());
+    report.add("update", "s", totals);
+    let source_cpu = samples(|round| round.update.source_cpu.as_secs_f64());
+    report.add("source_cpu", "s", source_cpu);
+    let holder_cpu = samples(|round| round.update.holder_cpu.as_secs_f64());
+    report.add("holder_cpu", "s", holder_cpu);
+    let sent = samples(|round| round.update.received_bytes as f64 / MIB);
+    let changed = samples(|round| round.changed_blocks as f64 * BLOCK_BYTES / MIB);
+    report.compare_with("sent", "MiB", sent, ("changed blocks", changed));
+    let rates = samples(|round| round.rate);
+    let control_rates = samples(|round| round.control_rate);
+    report.compare_with("throughput", "/s", rates, ("no replica", control_rates));
+    let losses = samples(|round| 100.0 * (1.0 - round.rate / round.control_rate));
+    report.add("throughput_loss", "%", losses);
+    report
 }
 
 impl<'a> Cluster<'a> {
     fn form(hosts: &'a Hosts, options: &Options) -> Result<Self> {
         hosts.each(|host| {
-            // Room for three copies of the database with its write-ahead log.
-            host.create_volume_disk(options.file_system, 4 * (options.mib + 2048))?;
+            // Room for four copies of a database with its write-ahead log.
+            host.create_volume_disk(options.file_system, 5 * (options.mib + 2048))?;
             host.start_engine()?;
             host.import_postgres()?;
             host.start_daemon(&[])
@@ -178,11 +206,11 @@ impl<'a> Cluster<'a> {
         self.holder.swarmr(args)?.ok()
     }
 
-    fn start_database(&self, mib: u64) -> Result<Postgres<'a>> {
+    fn start_database(&self, service: &str, volume: &str, mib: u64) -> Result<Postgres<'a>> {
         let holder = self.holder.name();
         self.swarmr(&["node", "pause", holder])?;
-        let mount = format!("type=volume,src={VOLUME},dst=/data");
-        let mut create = vec!["service", "create", "--no-resolve-image", "--name", SERVICE];
+        let mount = format!("type=volume,src={volume},dst=/data");
+        let mut create = vec!["service", "create", "--no-resolve-image", "--name", service];
         create.extend([
             "--user",
             "postgres",
@@ -193,7 +221,7 @@ impl<'a> Cluster<'a> {
         ]);
         self.swarmr(&create)?;
         let server = eventually("the database answers", WAIT_LIMIT, || {
-            Postgres::find(self.source, SERVICE)
+            Postgres::find(self.source, service)
         })?;
         self.swarmr(&["node", "activate", holder])?;
         let scale = mib.div_ceil(MIB_PER_SCALE);
@@ -205,6 +233,8 @@ impl<'a> Cluster<'a> {
 
     fn update_replica(&self, server: &Postgres<'_>) -> Result<Update> {
         let received_before = self.received_bytes()?;
+        let source_cpu_before = daemon_cpu(self.source)?;
+        let holder_cpu_before = daemon_cpu(self.holder)?;
         let began = Instant::now();
         let mut pause = Duration::ZERO;
         thread::scope(|scope| {
@@ -225,6 +255,8 @@ impl<'a> Cluster<'a> {
             pause,
             total: began.elapsed(),
             received_bytes: self.received_bytes()? - received_before,
+            source_cpu: daemon_cpu(self.source)? - source_cpu_before,
+            holder_cpu: daemon_cpu(self.holder)? - holder_cpu_before,
         })
     }
 
@@ -285,10 +317,16 @@ impl<'a> Cluster<'a> {
     }
 }
 
+fn daemon_cpu(host: &Host) -> Result<Duration> {
+    Ok(host.daemon().context("the daemon has stopped")?.cpu)
+}
+
 /// Runs the load, and returns its transactions per second.
 fn pgbench(server: &Postgres<'_>, duration: Duration) -> Result<f64> {
     let seconds = duration.as_secs();
     let output = server.run_client(&format!("pgbench --no-vacuum --client 4 --time {seconds}"))?;
+    // Otherwise this database would write its pages while the other one is measured.
+    server.query("checkpoint")?;
     let line = output.lines().find_map(|line| line.strip_prefix("tps = "));
     let rate = line.and_then(|line| line.split(' ').next()?.parse().ok());
     rate.with_context(|| format!("pgbench reported no rate: {output}"))
