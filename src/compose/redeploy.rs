@@ -16,7 +16,7 @@ use crate::node::{Entry, Node, Value, path};
 use crate::variables::Variables;
 use crate::{Outcome, REDACTED_VARIABLE, finish, yaml};
 
-/// Stands in for the inline content of a secret, which a release does not store.
+/// A placeholder for the inline content of a secret, which a release does not store.
 const REDACTED: &str = "(the content of this secret is not stored)";
 
 impl Variables {

@@ -1,7 +1,7 @@
 //! A routed stack that is built from its source directory, and its history and rollbacks.
 //!
 //! Versions of the source differ only in a file of the build context, and all get the same tag. A comment in
-//! the Compose file tells which version a release in the history has.
+//! the Compose file records which version a release in the history has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -123,7 +123,7 @@ impl Run {
         let previous = self.builds.previous;
         self.builds.forget_outcomes();
         if !is_calm {
-            // Even a refusal can be for a lack of nodes, so only success tells anything.
+            // Even a refusal can be for a lack of nodes, so only a success is checked.
             self.builds.serving = previous.filter(|_| output.succeeded());
             return Ok(());
         }
@@ -216,7 +216,7 @@ impl Run {
 fn write_source(cluster: &Cluster, source: Source, version: usize) -> Result<()> {
     let directory = cluster.files.join("source");
     fs::create_dir_all(&directory)?;
-    // The fake engine's containers behave as their image's name says.
+    // The fake engine's containers take their behaviour from their image's name.
     let (image, instruction) = match source {
         Source::Good => ("built", r#"CMD ["httpd", "-f", "-h", "/www"]"#),
         Source::Unbuildable => ("built", "RUN false"),

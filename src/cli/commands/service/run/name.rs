@@ -18,7 +18,7 @@ pub(super) fn of_image(reference: &str) -> Result<String, Failure> {
     Ok(label(repository.rsplit('/').next().unwrap_or_default()))
 }
 
-/// Says what to run if a path is given in place of the image.
+/// Suggests what to run if a path is given in place of the image.
 pub(super) fn reject_directory(image: &str) -> Result<(), Failure> {
     if !image.starts_with(['.', '/']) {
         return Ok(());
