@@ -227,6 +227,14 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
             })
         };
         size(&mut terminal, "31 97").with_context(|| explain(&terminal))?;
+        // Docker's CLI misses changes until the response to its own first resize has arrived.
+        eventually("the client follows the size", WAIT_LIMIT, || {
+            terminal.resize((32, 98))?;
+            terminal.resize((33, 99))?;
+            terminal.press("busybox stty size\n")?;
+            terminal.wait_for("33 99", std::time::Duration::from_secs(1))
+        })
+        .with_context(|| explain(&terminal))?;
         terminal.resize((40, 120))?;
         size(&mut terminal, "40 120").with_context(|| explain(&terminal))?;
         // Ctrl-C must reach the command, not the client. The command owns the terminal before it

@@ -77,7 +77,8 @@ fn a_bare_pod_gains_a_toleration_in_place() {
     let node = &names(&cluster.admin.get("/api/v1/nodes").expect_status(200))[0];
     let running = format!("{PODS}/running");
     cluster.create(PODS, &pod("running"));
-    let before = cluster.wait_for(&running, "/status/phase", &json!("Running"));
+    // The phase is Running slightly before the container is ready.
+    let before = cluster.wait_for(&running, "/status/containerStatuses/0/ready", &json!(true));
     let taint = json!({"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}});
     let tainted = cluster
         .admin
