@@ -31,6 +31,12 @@ pub fn after(delay: Duration) -> Instant {
     rounded(Instant::now(), delay)
 }
 
+/// Returns the time until the last tick within `delay`. A delay of less than two ticks is returned
+/// unchanged.
+pub fn shortened(delay: Duration) -> Duration {
+    shortened_at(Instant::now(), delay)
+}
+
 /// Sleeps until [`after`]`(delay)`.
 pub fn sleep(delay: Duration) -> Sleep {
     sleep_until(after(delay))
@@ -39,6 +45,13 @@ pub fn sleep(delay: Duration) -> Sleep {
 /// Returns the first tick after `instant`.
 pub(crate) fn following(instant: Instant) -> Instant {
     first_after(instant, *ORIGIN, PERIOD)
+}
+
+fn shortened_at(now: Instant, delay: Duration) -> Duration {
+    if delay < 2 * PERIOD {
+        return delay;
+    }
+    following(now + delay - PERIOD) - now
 }
 
 fn rounded(now: Instant, delay: Duration) -> Instant {
@@ -79,6 +92,15 @@ mod tests {
         ] {
             assert_eq!(first_after(zero + ms(now), origin, PERIOD), zero + ms(tick));
         }
+    }
+
+    #[test]
+    fn a_shortened_delay_ends_on_a_tick_and_is_never_longer() {
+        let tick = next(PERIOD);
+        assert_eq!(shortened_at(tick, ms(1_000)), ms(1_000));
+        assert_eq!(shortened_at(tick + ms(2), ms(1_000)), ms(998));
+        assert_eq!(shortened_at(tick + ms(499), ms(1_000)), ms(501));
+        assert_eq!(shortened_at(tick + ms(499), ms(600)), ms(600));
     }
 
     #[test]

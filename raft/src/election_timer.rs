@@ -95,7 +95,10 @@ impl ElectionTimer {
             return self.status.changed().await.ok();
         }
         let timing = self.timing.current();
-        let interval = quiescence.quiet_interval().unwrap_or(timing.heartbeat);
+        let interval = match quiescence.quiet_interval() {
+            Some(interval) => self.network.align(interval),
+            None => timing.heartbeat,
+        };
         tokio::select! {
             biased;
             changed = self.status.changed() => {

@@ -91,6 +91,11 @@ impl Network {
         }
     }
 
+    /// See [`Transport::align`].
+    pub(crate) fn align(&self, delay: Duration) -> Duration {
+        self.transport.align(delay)
+    }
+
     pub(crate) fn pause_heartbeats(&self, are_paused: bool) {
         self.heartbeats_paused.store(are_paused, Ordering::Relaxed);
     }

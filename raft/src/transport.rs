@@ -51,4 +51,10 @@ pub trait Transport: Send + Sync + 'static {
     fn runtime(&self) -> Option<Handle> {
         None
     }
+
+    /// Shortens `delay` so that it ends when the application wakes up for other periodic work. A
+    /// quiet leader times its heartbeats with it.
+    fn align(&self, delay: Duration) -> Duration {
+        delay
+    }
 }

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarmr_net::in_words;
 use swarmr_net::quic::{CallError, Connection, Pool, serve_calls};
+use swarmr_net::tick;
 use swarmr_protocol::RAFT;
 use swarmr_raft::{CallKind, Member, Raft, Transport, TransportError};
 use tokio::runtime::Handle;
@@ -78,6 +79,10 @@ impl Transport for QuicTransport {
 
     fn runtime(&self) -> Option<Handle> {
         Some(self.runtime.clone())
+    }
+
+    fn align(&self, delay: Duration) -> Duration {
+        tick::shortened(delay)
     }
 }
 

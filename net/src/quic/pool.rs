@@ -56,7 +56,10 @@ enum Slot {
     #[default]
     New,
     Dialling(Shared),
-    Up(Connection),
+    Up {
+        connection: Connection,
+        used_at: Instant,
+    },
     Failed {
         error: DialError,
         backoff: Duration,
@@ -120,6 +123,24 @@ impl Pool {
     /// Forgets the node and drops its connections.
     pub fn remove(&self, node_id: &str) {
         let removed = self.shared.nodes.lock().remove(node_id);
+        drop(removed);
+    }
+
+    /// Drops the connections for `alpn` that have not been handed out for `unused_for`. One that a
+    /// caller still holds, as every call in progress does, closes when that caller drops it.
+    pub fn drop_unused(&self, alpn: &'static str, unused_for: Duration) {
+        let is_unused = |slot: &Slot| match slot {
+            Slot::Up { used_at, .. } => used_at.elapsed() >= unused_for,
+            _ => false,
+        };
+        let mut removed = Vec::new();
+        let mut nodes = self.shared.nodes.lock();
+        for node in nodes.values_mut() {
+            if node.slots.get(alpn).is_some_and(is_unused) {
+                removed.push(node.slots.remove(alpn));
+            }
+        }
+        drop(nodes);
         drop(removed);
     }
 
@@ -264,7 +285,10 @@ impl PoolShared {
             return;
         };
         let slot = match outcome {
-            Ok(connection) => Slot::Up(connection.clone()),
+            Ok(connection) => Slot::Up {
+                connection: connection.clone(),
+                used_at: Instant::now(),
+            },
             Err(error) => Slot::Failed {
                 error: error.clone(),
                 backoff,
@@ -289,9 +313,13 @@ impl PoolShared {
 
 impl Slot {
     /// Returns the next step, or `None` if it is time to dial.
-    fn next(&self, now: Instant) -> Option<Step> {
+    fn next(&mut self, now: Instant) -> Option<Step> {
         match self {
-            Self::Up(connection) if connection.lost().is_none() => {
+            Self::Up {
+                connection,
+                used_at,
+            } if connection.lost().is_none() => {
+                *used_at = now;
                 Some(Step::Use(connection.clone()))
             }
             // If the dial's task was dropped, the channel is closed and no result will arrive, so

@@ -42,7 +42,7 @@ use tokio_util::task::TaskTracker;
 use crate::STOP_DEADLINE;
 use crate::host::engine::Engine;
 use crate::peers::attachments::ManagerClient;
-use crate::peers::{gossip, paths};
+use crate::peers::{gossip, paths, unused};
 use crate::storage::disk::{Settings, StateDirectory};
 use crate::storage::{audit_log, keyring};
 
@@ -178,6 +178,10 @@ impl Node {
         node.serve_endpoint(proxy)?;
         node.tracker.spawn_critical(paths::follow(
             agent.clone(),
+            pool.clone(),
+            node.stopping.clone(),
+        ));
+        node.tracker.spawn_critical(unused::close_connections(
             pool.clone(),
             node.stopping.clone(),
         ));

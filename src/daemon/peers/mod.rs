@@ -5,3 +5,4 @@ pub(crate) mod engines;
 pub(crate) mod gossip;
 pub(crate) mod loads;
 pub(crate) mod paths;
+pub(crate) mod unused;

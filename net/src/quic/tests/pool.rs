@@ -43,6 +43,25 @@ async fn each_protocol_has_its_own_connection() {
 }
 
 #[tokio::test]
+async fn an_unused_connection_closes_once_nobody_holds_it_and_is_dialled_again() {
+    let cluster = Cluster::new("c1");
+    let server = cluster.serving_manager("m1");
+    let client = cluster.endpoint("m2", Role::Manager);
+    let pool = pool(&client);
+    pool.set_address("m1", address(&server));
+    let held = pool.get("m1", ECHO, WAIT_LIMIT).await.unwrap();
+    pool.get("m1", CONTROL, WAIT_LIMIT).await.unwrap();
+    pool.drop_unused(CONTROL, Duration::from_secs(3_600));
+    pool.drop_unused(ECHO, Duration::ZERO);
+    assert_eq!(held.lost(), None);
+    assert_eq!(client.stats().connections, 2);
+    drop(held);
+    assert_eq!(client.stats().connections, 1);
+    assert_eq!(request(&pool, "m1").await.unwrap(), "?");
+    assert_eq!(client.stats().connections, 2);
+}
+
+#[tokio::test]
 async fn a_node_without_an_address_is_an_error_at_once() {
     let cluster = Cluster::new("c1");
     let client = cluster.endpoint("w1", Role::Worker);
