@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use serde_json::{Value, json};
+use testhosts::LocalNode;
 
 use super::helpers::{RESPONSE_TIMEOUT, cluster, config, create_config, list, text};
 
@@ -105,6 +106,30 @@ fn of_two_updates_that_read_the_same_version_one_wins() {
     }
 }
 
+fn bytes_written_by_api(node: &LocalNode) -> usize {
+    let threads = fs::read_dir(format!("/proc/{}/task", node.pid().unwrap())).unwrap();
+    let written = threads.filter_map(|thread| {
+        let read = |file| fs::read_to_string(thread.as_ref().ok()?.path().join(file)).ok();
+        let io = read("io").filter(|_| read("comm").as_deref() == Some("api\n"))?;
+        io.lines()
+            .find_map(|line| line.strip_prefix("wchar: ")?.parse::<usize>().ok())
+    });
+    written.sum()
+}
+
+#[test]
+fn the_api_keeps_its_own_threads_after_init_and_join() {
+    const REQUESTS: usize = 200;
+    let local = cluster(1, 2).unwrap();
+    for node in local.iter() {
+        let before = bytes_written_by_api(node);
+        let responses = (0..REQUESTS).map(|_| node.api().get("/version").unwrap());
+        let received: usize = responses.map(|it| it.to_string().len()).sum();
+        let written = bytes_written_by_api(node) - before;
+        assert!(written > received, "{written} of {received} bytes");
+    }
+}
+
 #[test]
 fn a_long_list_is_written_by_the_threads_of_the_api() {
     let local = cluster(1, 1).unwrap();
@@ -113,17 +138,7 @@ fn a_long_list_is_written_by_the_threads_of_the_api() {
     for number in 0..5 {
         create_config(&node.api(), &format!("c{number}"), &data).unwrap();
     }
-    let written_by_api = || -> usize {
-        let threads = fs::read_dir(format!("/proc/{}/task", node.pid().unwrap())).unwrap();
-        let written = threads.filter_map(|thread| {
-            let read = |file| fs::read_to_string(thread.as_ref().ok()?.path().join(file)).ok();
-            let io = read("io").filter(|_| read("comm").as_deref() == Some("api\n"))?;
-            io.lines()
-                .find_map(|line| line.strip_prefix("wchar: ")?.parse::<usize>().ok())
-        });
-        written.sum()
-    };
     assert_eq!(list(&node.api(), "/configs").unwrap().len(), 5);
-    let written = written_by_api();
+    let written = bytes_written_by_api(node);
     assert!(written > 5 * data.len(), "{written} bytes");
 }

@@ -6,13 +6,16 @@ mod nodes;
 mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::service::Settled;
+use swarmr_control::compute;
 use swarmr_control::daemon::NodeRequestError;
 use swarmr_control::daemon::{
     Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
@@ -54,6 +57,14 @@ impl Daemon {
         TokioContext::new(work, self.runtime.clone())
     }
 
+    /// Like `in_node_runtime`, for work that also writes files. If it blocked within the node's
+    /// runtime, tokio would move the API's other tasks to one of that runtime's threads, where they
+    /// would keep the priority of heartbeats.
+    async fn change_node<F: Future>(&self, work: F) -> F::Output {
+        let mut work = pin!(self.in_node_runtime(work));
+        poll_fn(|context| compute::in_place(|| work.as_mut().poll(context))).await
+    }
+
     /// Returns the running node, or an error if this host is not in a cluster.
     fn local_node(&self) -> Result<Arc<Node>, String> {
         let local_node = self.node.borrow().clone();
@@ -80,6 +91,9 @@ impl Daemon {
     /// Like `manager`, but waits briefly. The manager restarts when the cluster version is raised,
     /// and clients should not notice that.
     async fn wait_for_manager(&self) -> Result<Arc<Manager>, Unavailable> {
+        if let Ok(manager) = self.manager() {
+            return Ok(manager);
+        }
         let node = self.node.borrow().clone();
         if let Some(node) = node.filter(|node| node.role() == Role::Manager) {
             let mut manager = node.watch_manager();
@@ -192,22 +206,22 @@ impl Control for Daemon {
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
         let is_member = self.node.borrow().is_some();
         if request.force_new_cluster && is_member {
-            self.in_node_runtime(self.recover_cluster(&request)).await
+            self.change_node(self.recover_cluster(&request)).await
         } else {
-            self.in_node_runtime(self.init_cluster(request)).await
+            self.change_node(self.init_cluster(request)).await
         }
     }
 
     async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError> {
-        self.in_node_runtime(self.join_cluster(request)).await
+        self.change_node(self.join_cluster(request)).await
     }
 
     async fn leave(&self, force: bool) -> Result<(), LifecycleError> {
-        self.in_node_runtime(self.leave_cluster(force)).await
+        self.change_node(self.leave_cluster(force)).await
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError> {
-        self.in_node_runtime(self.restore_cluster(request)).await
+        self.change_node(self.restore_cluster(request)).await
     }
 
     fn has_lost_state(&self) -> bool {
@@ -215,7 +229,7 @@ impl Control for Daemon {
     }
 
     async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError> {
-        self.in_node_runtime(self.unlock_cluster(key)).await
+        self.change_node(self.unlock_cluster(key)).await
     }
 
     async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
