@@ -16,7 +16,8 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct BuildFlags {
-    /// Build the images of the services that have "build" on a node, and deploy them
+    /// Build the images of the services that have "build" on a node, deploy them, and wait for the
+    /// certificates of their routes
     #[arg(long)]
     pub(super) build: bool,
     /// Set a build argument for all builds; without =VALUE, the value comes from your environment
