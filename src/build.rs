@@ -84,7 +84,8 @@ fn git(arguments: &[&str]) -> Option<String> {
 }
 
 /// Returns a linker script that puts the hot functions next to each other. The kernel maps code in
-/// blocks of 64 KiB or more, so scattered they would keep most of the program resident.
+/// blocks of 64 KiB or more, so scattered they would keep most of the program resident. A function
+/// goes where it matches first, and the list begins with those that run most, which saves TLB misses.
 ///
 /// Hashes change with the compiler and with a crate's dependencies. All other instances of the hot
 /// generic functions therefore come next, which keeps an outdated list useful.
