@@ -47,7 +47,7 @@ pub(crate) enum Disk {
 
 /// A formed cluster of managers.
 pub(crate) struct Store {
-    system: System,
+    pub(crate) system: System,
     pub(crate) hosts: Hosts,
 }
 
@@ -65,6 +65,10 @@ impl Store {
                 live_restore: false,
                 ..Setup::engines(hosts)
             },
+        };
+        let setup = Setup {
+            side_by_side: true,
+            ..setup
         };
         let store = Self {
             system,

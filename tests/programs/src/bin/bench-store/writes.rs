@@ -1,4 +1,5 @@
-//! Measures durable writes for each system in turn, with an increasing number of clients.
+//! Measures durable writes with an increasing number of clients. The systems take turns at each
+//! load, so that the machine's speed changes little between the figures that are compared.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,9 +15,14 @@ use crate::Options;
 use crate::load::{self, Load};
 use crate::store::{MANAGERS, Store, System};
 
-const CLIENTS: [usize; 4] = [1, 16, 64, 256];
-/// Number of clients that also write through a follower.
-const THROUGH_FOLLOWER: usize = 64;
+/// The number of clients of each load, and where they write.
+const LOADS: [(usize, WriteTarget); 5] = [
+    (1, WriteTarget::Leader),
+    (16, WriteTarget::Leader),
+    (64, WriteTarget::Leader),
+    (256, WriteTarget::Leader),
+    (64, WriteTarget::Follower),
+];
 /// All rows, with their units.
 const ROWS: [(&str, &str); 9] = [
     ("writes_1", "1/s"),
@@ -59,17 +65,28 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
     let mut samples = Samples::new();
     let mut flushes = Vec::new();
     for round in 1..=rounds {
+        let mut stores = Vec::new();
         for system in System::ALL.into_iter().filter(is_measured) {
-            eprintln!("round {round} of {rounds}, {}", system.name());
             let store = Store::on_disk(system, &options.swarmr, options.disk)?;
             let first = &store.hosts[0];
             let state = first.path(&store.state_directory(first).to_string_lossy())?;
             flushes.push(flush_ms(&state)?);
-            let done = write(&store, system, options.write, &mut samples);
-            store
-                .hosts
-                .explain(done)
-                .with_context(|| format!("round {round}, {}", system.name()))?;
+            stores.push(store);
+        }
+        if round.is_multiple_of(2) {
+            stores.reverse();
+        }
+        for (clients, target) in LOADS {
+            for store in &stores {
+                let turn = format!("round {round} of {rounds}, {}", store.system.name());
+                eprintln!("{turn}");
+                let measured = load_with(store, target, clients, options.write);
+                let measured = store.hosts.explain(measured).context(turn)?;
+                for (row, value) in rows(&measured, target, clients)? {
+                    eprintln!("  {row:<20} {value:>10.2}");
+                    samples.entry((row, store.system)).or_default().push(value);
+                }
+            }
         }
     }
     for (row, unit) in ROWS {
@@ -88,26 +105,22 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-fn write(store: &Store, system: System, time: Duration, samples: &mut Samples) -> Result<()> {
-    let mut add = |row: String, value: f64| {
-        eprintln!("  {row:<20} {value:>10.2}");
-        samples.entry((row, system)).or_default().push(value);
-    };
-    for clients in CLIENTS {
-        let Measured {
-            load,
-            micros_per_write,
-        } = load_with(store, WriteTarget::Leader, clients, time)?;
-        add(format!("cpu_per_write_{clients}"), micros_per_write);
-        add(format!("writes_{clients}"), load.rate());
-        for (part, name) in [(0.5, "p50"), (0.99, "p99")] {
-            let took = quantile(&load.took, part).context("nothing was written")?;
-            add(format!("latency_{name}_{clients}"), ms(took));
-        }
+/// Returns the names and values of one load's rows.
+fn rows(measured: &Measured, target: WriteTarget, clients: usize) -> Result<Vec<(String, f64)>> {
+    let load = &measured.load;
+    if matches!(target, WriteTarget::Follower) {
+        return Ok(vec![(format!("writes_{clients}_follower"), load.rate())]);
     }
-    let load = load_with(store, WriteTarget::Follower, THROUGH_FOLLOWER, time)?.load;
-    add(format!("writes_{THROUGH_FOLLOWER}_follower"), load.rate());
-    Ok(())
+    let latency = |share| quantile(&load.took, share).context("nothing was written");
+    Ok(vec![
+        (
+            format!("cpu_per_write_{clients}"),
+            measured.micros_per_write,
+        ),
+        (format!("writes_{clients}"), load.rate()),
+        (format!("latency_p50_{clients}"), ms(latency(0.5)?)),
+        (format!("latency_p99_{clients}"), ms(latency(0.99)?)),
+    ])
 }
 
 /// Runs the clients and prints the CPU usage.
