@@ -3,6 +3,9 @@
 //! Consensus has a higher priority than the threads that propose. If each proposal woke
 //! it, it would preempt them and start a batch of one, while more requests wait in their sockets.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -10,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 #[derive(Debug)]
 pub(crate) struct Sender<T> {
     items: mpsc::Sender<T>,
-    bursts: watch::Sender<()>,
+    end_of_burst: Waker,
 }
 
 #[derive(Debug)]
@@ -27,8 +30,24 @@ pub(crate) enum SendError {
     Full,
 }
 
-/// Wakes the receiver when it is dropped, so that a cancelled sender does not strand its item.
-struct EndOfBurst<'a, T>(&'a Sender<T>);
+/// Wakes the receiver.
+struct EndOfBurst(watch::Sender<()>);
+
+impl Wake for EndOfBurst {
+    fn wake(self: Arc<Self>) {
+        self.0.send_replace(());
+    }
+}
+
+/// Wakes `waker` when a task that yielded now would be woken: after the other ready tasks of this
+/// thread have run. Unlike yielding, this does not poll the calling task again, which is costly for
+/// an HTTP request's deeply nested future.
+pub fn wake_after_burst(waker: &Waker) {
+    let yielding = pin!(tokio::task::yield_now());
+    if yielding.poll(&mut Context::from_waker(waker)).is_ready() {
+        waker.wake_by_ref();
+    }
+}
 
 pub(crate) fn channel<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
     let (items, queued) = mpsc::channel(capacity);
@@ -38,7 +57,11 @@ pub(crate) fn channel<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
         bursts: ended,
         has_more: false,
     };
-    (Sender { items, bursts }, receiver)
+    let sender = Sender {
+        items,
+        end_of_burst: Arc::new(EndOfBurst(bursts)).into(),
+    };
+    (sender, receiver)
 }
 
 impl<T> Sender<T> {
@@ -49,7 +72,6 @@ impl<T> Sender<T> {
         item: T,
         timeout: impl FnOnce() -> Duration,
     ) -> Result<(), SendError> {
-        let _end = EndOfBurst(self);
         match self.items.try_send(item) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Closed(_)) => return Err(SendError::Closed),
@@ -59,7 +81,7 @@ impl<T> Sender<T> {
                     .map_err(|_| SendError::Closed)?;
             }
         }
-        tokio::task::yield_now().await;
+        wake_after_burst(&self.end_of_burst);
         Ok(())
     }
 }
@@ -68,17 +90,7 @@ impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
         Self {
             items: self.items.clone(),
-            bursts: self.bursts.clone(),
-        }
-    }
-}
-
-impl<T> Drop for EndOfBurst<'_, T> {
-    fn drop(&mut self) {
-        let Sender { items, bursts } = self.0;
-        // An empty queue means that the receiver has the item already.
-        if items.capacity() < items.max_capacity() {
-            bursts.send_replace(());
+            end_of_burst: self.end_of_burst.clone(),
         }
     }
 }
@@ -103,8 +115,6 @@ impl<T> Receiver<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use futures::poll;
 
     use super::*;
@@ -117,22 +127,22 @@ mod tests {
     async fn burst_is_delivered_at_once_when_it_ends() {
         let (sender, mut receiver) = channel(8);
         let mut received = pin!(receiver.receive(8));
-        let mut sends = [1, 2, 3].map(|item| Box::pin(sender.send(item, no_wait)));
-        for send in &mut sends {
-            assert!(poll!(send).is_pending());
+        for item in 1..=3 {
+            sender.send(item, no_wait).await.unwrap();
             assert!(poll!(&mut received).is_pending());
         }
-        sends[0].as_mut().await.unwrap();
         assert_eq!(received.await, Some(vec![1, 2, 3]));
     }
 
-    #[tokio::test]
-    async fn the_item_of_a_cancelled_sender_is_delivered() {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn the_item_of_a_task_that_has_ended_is_delivered() {
         let (sender, mut receiver) = channel(8);
-        let mut send = Box::pin(sender.send(1, no_wait));
-        assert!(poll!(&mut send).is_pending());
-        drop(send);
+        let other = sender.clone();
+        tokio::spawn(async move { other.send(1, no_wait).await });
         assert_eq!(receiver.receive(8).await, Some(vec![1]));
+        // This thread is not one of the runtime's workers.
+        sender.send(2, no_wait).await.unwrap();
+        assert_eq!(receiver.receive(8).await, Some(vec![2]));
     }
 
     #[tokio::test]

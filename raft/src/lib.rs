@@ -68,6 +68,8 @@ mod timing;
 mod transport;
 mod types;
 
+#[doc(hidden)]
+pub use burst_queue::wake_after_burst;
 pub use config::{Config, Timing};
 pub use error::{InitializeError, MembershipError, ProposeError, ReadError, StartError, WaitError};
 pub use log::LogStats;

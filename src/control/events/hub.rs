@@ -9,10 +9,10 @@ use swarmr_api_types::Event;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 use tokio::sync::watch;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
 use super::changes::{Batch, TASK, differences};
-use crate::compute;
 use crate::daemon::Control;
 
 /// Number of events buffered for clients that request past events or read slowly. The events of
@@ -24,9 +24,13 @@ const TASKS_KEPT: usize = 2048;
 /// Comparing states uses at most 1/`CPU_SHARE_DIVISOR` of one CPU.
 const CPU_SHARE_DIVISOR: u32 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+/// After this many log entries between two comparisons, the pause is at least `FLOOD_PAUSE`. A
+/// comparison reads every changed node of the state's trees, and more changes share each of them.
+const FLOOD_ENTRIES: u64 = 100;
+const FLOOD_PAUSE: Duration = Duration::from_millis(200);
 
 /// Maximum number of log entries between two states that are compared on the runtime's own thread.
-const SMALL_CHANGE_ENTRIES: u64 = 1024;
+const SMALL_CHANGE_ENTRIES: u64 = 16;
 
 /// A buffer of the latest events.
 #[derive(Debug, Default)]
@@ -230,7 +234,7 @@ fn steady_time(event: &Event, previous: &State, state: &State) -> Timestamp {
     before_jump.unwrap_or_else(|| state.to_steady_time(at))
 }
 
-/// Returns whether comparing two states costs less than handing the runtime to another thread. Only
+/// Returns whether comparing two states costs less than waking another thread for it. Only
 /// entries that concern services, tasks or nodes change many objects each.
 fn is_small_change(previous: &State, state: &State) -> bool {
     let touched = state.touched();
@@ -247,15 +251,24 @@ pub fn follow(
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + Send {
     let mut states = control.watch_state();
-    let mut previous = states.borrow_and_update().clone();
+    let mut latest = states.borrow_and_update().clone();
     // A starting manager replays its log, and those old changes must not become events.
     let started = control.now();
     let start = Instant::now();
     let followed = async move {
         while states.changed().await.is_ok() {
             let state = states.borrow_and_update().clone();
+            // The comparison drops the older state, which may free all of it.
+            let previous = std::mem::replace(&mut latest, state.clone());
             let is_small = is_small_change(&previous, &state);
-            let compare = || {
+            let shortest_pause = if state.index() > previous.index() + FLOOD_ENTRIES {
+                FLOOD_PAUSE
+            } else {
+                SHORTEST_PAUSE
+            };
+            let hub = hub.clone();
+            let control = control.clone();
+            let compare = move || {
                 let began = Instant::now();
                 let mut batch = differences(&previous, &state, TASKS_KEPT);
                 // The clock may have been set back since the start.
@@ -266,17 +279,22 @@ pub fn follow(
                 if !batch.events.is_empty() {
                     hub.publish(batch, |event| steady_time(event, &previous, &state));
                 }
-                let took = began.elapsed();
-                // This may free a whole state.
-                previous = state;
-                took
+                began.elapsed()
             };
             let took = if is_small {
                 compare()
             } else {
-                compute::in_place(compare)
+                match spawn_blocking(compare)
+                    .await
+                    .map_err(JoinError::try_into_panic)
+                {
+                    Ok(took) => took,
+                    Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                    // The runtime is shutting down.
+                    Err(Err(_)) => return,
+                }
             };
-            let pause = (took * CPU_SHARE_DIVISOR).max(SHORTEST_PAUSE);
+            let pause = (took * CPU_SHARE_DIVISOR).max(shortest_pause);
             tokio::time::sleep(pause).await;
         }
     };

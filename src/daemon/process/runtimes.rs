@@ -14,8 +14,9 @@ const NICE: i32 = -5;
 /// Maximum number of the API's threads for blocking work, such as backups and long computations.
 const API_BLOCKING_THREADS: usize = 32;
 /// Number of polls after which a busy API thread looks for I/O. That also ends a burst of
-/// proposals, so tokio's default of 61 would limit Raft's batches to about 20 writes.
-const API_EVENT_INTERVAL: u32 = 512;
+/// proposals, and a write takes two polls. Tokio's default of 61 would make Raft's batches small,
+/// and with a much larger value the thread would have no requests left while one is committed.
+const API_EVENT_INTERVAL: u32 = 160;
 
 pub(crate) fn node() -> io::Result<Runtime> {
     Builder::new_multi_thread()

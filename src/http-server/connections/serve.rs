@@ -82,7 +82,8 @@ impl Slot {
     ) -> Response<Body> {
         if let Err(refusal) = self.begin(Phase::Request) {
             let mut response = refuse(refusal);
-            discard_body(request, response.headers_mut()).await;
+            // Boxed, because every request copies this future several times.
+            Box::pin(discard_body(request, response.headers_mut())).await;
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
             return response;

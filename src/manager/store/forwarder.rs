@@ -2,10 +2,16 @@
 //!
 //! No proposal waits for an earlier call. A batch holds those that became ready at the same time.
 
+use std::sync::Arc;
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
 use bytes::Bytes;
 use parking_lot::Mutex;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::control::{ControlRequest, ControlResponse, PROPOSALS_MAX};
+use swarmr_raft::{Raft, wake_after_burst};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,13 +20,26 @@ use crate::peers::{PeerCallError, ask, encode_request, send_encoded};
 
 /// Maximum size of a batch. A larger proposal is sent alone.
 const BATCH_BYTES: usize = 1 << 20;
+/// How long the responses to a batch are held until this manager has applied it. Each caller waits
+/// for that too, and would otherwise be woken twice.
+const APPLY_WAIT: Duration = Duration::from_millis(10);
 
 type Outcome = Result<ControlResponse, PeerCallError>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Forwarder {
-    /// At most one for each caller of [`Self::ask`], plus those cancelled since the last call.
-    queued: Mutex<Vec<Queued>>,
+    pool: Pool,
+    raft: Raft,
+    burst: Mutex<Option<Burst>>,
+}
+
+/// The proposals that have not been sent yet.
+#[derive(Debug)]
+struct Burst {
+    /// The callers' runtime, to which a connection that is dialled for them must belong.
+    runtime: Handle,
+    /// At most one for each caller of [`Forwarder::ask`], including those that were cancelled.
+    queued: Vec<Queued>,
 }
 
 #[derive(Debug)]
@@ -32,28 +51,29 @@ struct Queued {
 }
 
 impl Forwarder {
+    pub(super) fn new(pool: Pool, raft: Raft) -> Self {
+        Self {
+            pool,
+            raft,
+            burst: Mutex::default(),
+        }
+    }
+
     /// Sends a `Propose` or `ProposeFor` request to `leader` and returns its response.
     pub(super) async fn ask(
-        &self,
-        pool: &Pool,
+        self: &Arc<Self>,
         leader: &Leader,
         control_request: &ControlRequest,
         deadline: Instant,
     ) -> Outcome {
         let request = encode_request(leader.node, &leader.addr, control_request)?;
         let (outcome, receiver) = oneshot::channel();
-        self.queued.lock().push(Queued {
+        self.enqueue(Queued {
             leader: leader.clone(),
             request,
             deadline,
             outcome,
         });
-        // Let this thread's other requests queue their proposals. The first to resume sends all.
-        tokio::task::yield_now().await;
-        let queued = std::mem::take(&mut *self.queued.lock());
-        for batch in batches(queued) {
-            tokio::spawn(send(pool.clone(), batch));
-        }
         let why = match timeout_at(deadline, receiver).await {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(_)) => "this node is shutting down",
@@ -64,6 +84,60 @@ impl Forwarder {
             addr: leader.addr.clone(),
             why: why.to_owned(),
         })
+    }
+
+    fn enqueue(self: &Arc<Self>, proposal: Queued) {
+        let new_burst = || Burst {
+            runtime: Handle::current(),
+            queued: Vec::new(),
+        };
+        let mut burst = self.burst.lock();
+        burst.get_or_insert_with(new_burst).queued.push(proposal);
+        drop(burst);
+        wake_after_burst(&Waker::from(self.clone()));
+    }
+
+    /// Makes the call for a batch, which is not empty, and delivers the outcomes.
+    async fn send(self: Arc<Self>, mut batch: Vec<Queued>) {
+        let Leader { node, addr } = batch[0].leader.clone();
+        let deadline = batch.iter().map(|it| it.deadline);
+        let remaining = deadline.fold(Instant::now(), Instant::max) - Instant::now();
+        let requests: Vec<Bytes> = batch.iter().map(|it| it.request.clone()).collect();
+        let call = async {
+            match <[Bytes; 1]>::try_from(requests) {
+                Ok([request]) => send_encoded(&self.pool, node, &addr, request, remaining).await,
+                Err(requests) => {
+                    let control_request = ControlRequest::ProposeBatch(requests);
+                    ask(&self.pool, node, &addr, &control_request, remaining).await
+                }
+            }
+        };
+        let abandoned = async {
+            for queued in &mut batch {
+                queued.outcome.closed().await;
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = abandoned => return,
+            outcome = call => outcome,
+        };
+        if let Some(index) = outcome.as_ref().ok().and_then(last_index) {
+            let _ = self.raft.wait_applied(index, APPLY_WAIT).await;
+        }
+        deliver(batch, outcome);
+    }
+}
+
+impl Wake for Forwarder {
+    /// Sends the burst that has just ended.
+    fn wake(self: Arc<Self>) {
+        let Some(burst) = self.burst.lock().take() else {
+            return;
+        };
+        for batch in batches(burst.queued) {
+            burst.runtime.spawn(self.clone().send(batch));
+        }
     }
 }
 
@@ -90,30 +164,12 @@ fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
     batches
 }
 
-/// Makes the call for a batch, which is not empty, and delivers the outcomes.
-async fn send(pool: Pool, mut batch: Vec<Queued>) {
-    let Leader { node, addr } = batch[0].leader.clone();
-    let deadline = batch.iter().map(|it| it.deadline);
-    let remaining = deadline.fold(Instant::now(), Instant::max) - Instant::now();
-    let requests: Vec<Bytes> = batch.iter().map(|it| it.request.clone()).collect();
-    let call = async {
-        match <[Bytes; 1]>::try_from(requests) {
-            Ok([request]) => send_encoded(&pool, node, &addr, request, remaining).await,
-            Err(requests) => {
-                let control_request = ControlRequest::ProposeBatch(requests);
-                ask(&pool, node, &addr, &control_request, remaining).await
-            }
-        }
-    };
-    let abandoned = async {
-        for queued in &mut batch {
-            queued.outcome.closed().await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = abandoned => {}
-        outcome = call => deliver(batch, outcome),
+/// Returns the highest log index among the proposals that `response` reports as committed.
+fn last_index(response: &ControlResponse) -> Option<u64> {
+    match response {
+        ControlResponse::Proposed { index, .. } => Some(*index),
+        ControlResponse::Batch(each) => each.iter().filter_map(last_index).max(),
+        _ => None,
     }
 }
 

@@ -66,12 +66,13 @@ impl Store {
         clock: Arc<dyn Clock>,
         missing: watch::Receiver<Missing>,
     ) -> Self {
+        let forwarder = Arc::new(Forwarder::new(pool.clone(), raft.clone()));
         Self {
             here,
             raft,
             state,
             pool,
-            forwarder: Arc::default(),
+            forwarder,
             clock: Arc::new(ClusterClock::new(clock)),
             missing,
             counters: Arc::default(),

@@ -74,10 +74,12 @@ impl Store {
         let requested_at = Instant::now();
         let mut lost = None;
         loop {
-            let timeout_after = if lost.is_some() {
-                self.timeouts().request
-            } else {
-                self.timeouts().leader
+            let timeout_after = || {
+                if lost.is_some() {
+                    self.timeouts().request
+                } else {
+                    self.timeouts().leader
+                }
             };
             let failed = match self.propose_once(&proposal, requested_at).await {
                 Attempt::Replied(reply) => {
@@ -89,7 +91,7 @@ impl Store {
                     };
                 }
                 Attempt::Failed(error) => error,
-                Attempt::NotApplied(_) if self.may_wait(requested_at, timeout_after) => {
+                Attempt::NotApplied(_) if self.may_wait(requested_at, timeout_after()) => {
                     self.wait_for_status_change().await;
                     continue;
                 }
@@ -123,7 +125,8 @@ impl Store {
         // A leader of an older release would accept an operation and ignore its unknown fields.
         // The local state may lag behind a raise of the level, so catch up before refusing.
         if self.state().permits(&proposal.op).is_err() {
-            match self.read().await.map(|state| state.permits(&proposal.op)) {
+            let caught_up = Box::pin(self.read()).await;
+            match caught_up.map(|state| state.permits(&proposal.op)) {
                 Ok(Ok(())) => {}
                 Ok(Err(why)) => return Attempt::Replied(Reply::Rejected(why)),
                 Err(unavailable) => return Attempt::Failed(unavailable.into()),
@@ -212,11 +215,17 @@ impl Store {
         let deadline = requested_at + self.timeouts().request;
         let call = async {
             if self.state().level() >= ClusterVersion::THIRD {
-                let forwarder = &self.forwarder;
-                return forwarder.ask(&self.pool, leader, &request, deadline).await;
+                return self.forwarder.ask(leader, &request, deadline).await;
             }
             let remaining = deadline.saturating_duration_since(Instant::now());
-            ask(&self.pool, leader.node, &leader.addr, &request, remaining).await
+            Box::pin(ask(
+                &self.pool,
+                leader.node,
+                &leader.addr,
+                &request,
+                remaining,
+            ))
+            .await
         };
         let lost = || {
             let node = leader.node;
@@ -266,7 +275,7 @@ impl Store {
         if self.state().permits(&proposal.op).is_err() || !self.clock.is_set() {
             // A new leader may not yet have applied the entry that permits this operation, or the
             // latest jump of the clock, so catch up and check again.
-            let caught_up = self.raft.read_barrier().await;
+            let caught_up = Box::pin(self.raft.read_barrier()).await;
             caught_up.map_err(|error| match error {
                 ReadError::NotLeader { .. } | ReadError::Stopped => LocalProposeError::NotLeader,
                 ReadError::NoQuorum | ReadError::TimedOut => LocalProposeError::NoQuorum,
