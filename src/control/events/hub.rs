@@ -27,7 +27,9 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 /// After this many log entries between two comparisons, the pause is at least `FLOOD_PAUSE`. A
 /// comparison reads every changed node of the state's trees, and more changes share each of them.
 const FLOOD_ENTRIES: u64 = 100;
-const FLOOD_PAUSE: Duration = Duration::from_millis(200);
+/// It must stay well below the 200 ms for which a stream holds back the events of containers, or
+/// those would overtake older ones, which a client that resumes by time would then miss.
+const FLOOD_PAUSE: Duration = Duration::from_millis(100);
 
 /// Maximum number of log entries between two states that are compared on the runtime's own thread.
 const SMALL_CHANGE_ENTRIES: u64 = 16;
