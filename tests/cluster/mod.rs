@@ -65,4 +65,5 @@ mod volume_archives;
 mod volume_deletion;
 mod volumes;
 mod waiting;
+mod watchdog;
 mod webhooks;
