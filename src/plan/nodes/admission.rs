@@ -38,7 +38,7 @@ impl<'a> Admission<'a> {
 
     /// Returns whether an agent below level 4 could not decode the spec.
     pub(crate) fn needs_fourth_level(self) -> bool {
-        self.spec.token_audiences().next().is_some()
+        self.spec.token_audiences().next().is_some() || self.spec.limits_scratch_on_disk()
     }
 
     /// Returns why a node admits no new task, or `None` if it does.

@@ -27,7 +27,7 @@ mod registries;
 mod registry_auth;
 mod releases;
 mod reports;
-mod required_level;
+pub(crate) mod required_level;
 mod restricted;
 mod rollback;
 mod rotation;

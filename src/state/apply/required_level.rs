@@ -145,6 +145,7 @@ pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
         _ if spec.snapshot_command().is_some() => ClusterVersion::FOURTH,
         _ if spec.named_volumes().any(Mount::has_protection_labels) => ClusterVersion::FOURTH,
         _ if spec.has_affinity_expressions() => ClusterVersion::FOURTH,
+        _ if spec.limits_scratch_on_disk() => ClusterVersion::FOURTH,
         _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
         _ if spec.routes().iter().any(HttpRoute::needs_fourth_level) => ClusterVersion::FOURTH,
         _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {

@@ -1,9 +1,11 @@
 //! Managers of several releases in one cluster.
 
+use serde_json::json;
 use swarmr_spec::{NodeSpec, TokenId};
 
 use super::rules::rejected;
 use super::*;
+use crate::apply::required_level::needs_of;
 use crate::command::{NodeObservation, RaiseLevel};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::NodeState;
@@ -128,6 +130,18 @@ fn a_taint_needs_the_third_level() {
     assert_eq!(update("gpu").needs(), ClusterVersion::FIRST);
     let taint = update("swarmr.taint.NoSchedule.gpu");
     assert_eq!(taint.needs(), ClusterVersion::THIRD);
+}
+
+#[test]
+fn a_size_of_a_scratch_volume_on_disk_needs_the_fourth_level() {
+    let needs = |volume| {
+        let spec = json!({"Swarmr": {"TaskVolumes": [volume]}});
+        needs_of(&serde_json::from_value(spec).unwrap())
+    };
+    let in_memory = json!({"Name": "data", "SizeBytes": 1024, "Memory": true});
+    assert_eq!(needs(in_memory), ClusterVersion::THIRD);
+    let on_disk = json!({"Name": "data", "SizeBytes": 1024});
+    assert_eq!(needs(on_disk), ClusterVersion::FOURTH);
 }
 
 #[test]

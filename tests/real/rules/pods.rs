@@ -22,6 +22,7 @@ const EXTENDED_RULES: &[Rule] = &[
     ("a task without its sandbox is replaced", lost_sandbox),
     ("network_mode: service forms a task", compose),
     ("containers restart without a quorum", without_quorum),
+    ("a full scratch volume evicts its task", eviction),
 ];
 
 #[test]
@@ -335,4 +336,16 @@ fn without_quorum(cluster: &TestCluster) -> Result<String> {
     result?;
     ensure!(task_ids(cluster, "pod")? == task, "the task was replaced");
     Ok("with its secrets, and also after a restart of the agent".to_owned())
+}
+
+fn eviction(cluster: &TestCluster) -> Result<String> {
+    cluster.create(
+        "writer",
+        "--restart-condition none --scratch data:/data,size=1m web:1",
+    )?;
+    let container = cluster.member("writer", "main")?;
+    cluster.exec(&container, "head -c 8000000 /dev/zero >/data/file")?;
+    let reason = cluster.wait_for_task_reason("writer", "its limit is 1.0 MiB")?;
+    cluster.wait_for_spread("writer", [0, 0, 0])?;
+    Ok(reason)
 }

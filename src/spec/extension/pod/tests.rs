@@ -68,8 +68,8 @@ fn every_syntax_reads_back_and_refuses_bad_input() {
         &["80=80", "a=0", "A=1", "a=1/icmp"],
     );
     check_syntax::<ScratchMount>(
-        &["a:/a", "a:/a,ro,memory,size=64m,subpath=b"],
-        &["a", "a:b", "a:/a:ro", "a:/a,size=1m"],
+        &["a:/a", "a:/a,size=1m", "a:/a,ro,memory,size=64m,subpath=b"],
+        &["a", "a:b", "a:/a:ro", "a:/a,size"],
     );
     check_syntax::<ConfigDirectory>(
         &["/etc/a,config=a:a.conf,secret=b:tls/key,key=k,mode=0400,optional"],

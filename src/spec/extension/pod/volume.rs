@@ -169,9 +169,6 @@ impl FromStr for ScratchMount {
                 _ => return Err(invalid(SYNTAX)),
             }
         }
-        if mount.size_bytes.is_some() && !mount.memory {
-            return Err(invalid("size only together with memory"));
-        }
         Ok(mount)
     }
 }

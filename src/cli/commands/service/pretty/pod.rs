@@ -154,7 +154,8 @@ fn kind(volume: &TaskVolume) -> String {
         _ if !volume.files.is_empty() => "config directory".to_owned(),
         (true, Some(bytes)) => format!("scratch, in memory, {}", size(bytes)),
         (true, None) => "scratch, in memory".to_owned(),
-        (false, _) => "scratch".to_owned(),
+        (false, Some(bytes)) => format!("scratch, {}", size(bytes)),
+        (false, None) => "scratch".to_owned(),
     }
 }
 
