@@ -343,7 +343,7 @@ fn eviction(cluster: &TestCluster) -> Result<String> {
         "writer",
         "--restart-condition none --scratch data:/data,size=1m web:1",
     )?;
-    let container = cluster.member("writer", "main")?;
+    let container = cluster.wait_for_only_container("writer")?;
     cluster.exec(&container, "head -c 8000000 /dev/zero >/data/file")?;
     let reason = cluster.wait_for_task_reason("writer", "its limit is 1.0 MiB")?;
     cluster.wait_for_spread("writer", [0, 0, 0])?;
