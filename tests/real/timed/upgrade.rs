@@ -2,6 +2,7 @@
 //! requests. `scripts/test upgrade` runs this.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,7 +12,7 @@ use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 use crate::cluster::upgrade::{ORDERS, current_binary, previous_binary, stored_level};
 use crate::real::networking::tasks_resolve_each_other;
 use crate::real::{
-    RATE, WAIT_LIMIT, check_no_failed_requests, form, leader, published, running, serve,
+    RATE, WAIT_LIMIT, check_no_failed_requests, form, leader, published, running, serve, sshd,
 };
 
 const REPLICAS: usize = 6;
@@ -76,6 +77,64 @@ fn upgrade_and_downgrade(hosts: &Hosts) -> Result<()> {
         "a rolling update afterwards: {}",
         check_no_failed_requests(&probe)?
     );
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the previous release: scripts/test upgrade"]
+fn upgrade_over_ssh_and_its_rollback_lose_no_container_or_request() {
+    let hosts = Hosts::with_engines(&Setup::swarmr(3, previous_binary())).unwrap();
+    hosts.explain(upgrade_over_ssh(&hosts)).unwrap();
+}
+
+fn upgrade_over_ssh(hosts: &Hosts) -> Result<()> {
+    let client = &hosts[0];
+    sshd::prepare_client(client)?;
+    for host in hosts.iter() {
+        // The upgrade replaces this file, so it must not be the one that other tests use.
+        let installed = host.folder().join("swarmr");
+        fs::copy(previous_binary(), &installed)?;
+        host.replace_program(&installed)?;
+        sshd::start(host, host.name(), client, &[])?;
+    }
+    hosts.each(|host| host.start_daemon(&[]))?;
+    form(hosts)?;
+    ensure_stable(hosts)?;
+    serve(hosts, REPLICAS)?;
+    let before = containers(hosts)?;
+    let previous_level = level(client)?;
+    let program = current_binary().display();
+    let publish = format!("cd && strip -o swarmr '{program}' && sha256sum swarmr >SHA256SUMS");
+    client.sh(&publish)?.ok()?;
+    let artifact = client.folder().join("home/swarmr");
+    let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
+
+    let upgrade = |arguments: &str, expected: &Path| -> Result<()> {
+        let addresses = "--ssh ssh://h1 --ssh ssh://h2 --ssh ssh://h3";
+        let command = format!("~/swarmr upgrade {arguments} {addresses}");
+        client.sh(&command)?.ok()?;
+        for host in hosts.iter() {
+            ensure_runs(host, expected)?;
+            ensure!(level(host)? == previous_level, "the level has risen");
+        }
+        let now = containers(hosts)?;
+        ensure!(now == before, "{now:?} run, not {before:?}");
+        tasks_resolve_each_other(hosts, "web", REPLICAS)?;
+        check_no_failed_requests(&probe).map(drop)
+    };
+    upgrade("--hold-level ~/swarmr", &artifact).context("after the upgrade")?;
+    let create = "echo new | swarmr config create written-before-rollback -";
+    client.sh(create)?.ok()?;
+    upgrade("--rollback", &previous_binary()).context("after the rollback")?;
+    let inspect = ["config", "inspect", "written-before-rollback"];
+    hosts.each(|host| host.swarmr(&inspect)?.ok()).map(drop)
+}
+
+fn ensure_runs(host: &Host, program: &Path) -> Result<()> {
+    let daemon = host.daemon().context("no daemon runs")?;
+    let size = fs::metadata(format!("/proc/{}/exe", daemon.pid))?.len();
+    let is_expected = size == fs::metadata(program)?.len();
+    ensure!(is_expected, "{} runs another program", host.name());
     Ok(())
 }
 
