@@ -158,6 +158,14 @@ fn token_volume(audience: &str) -> TaskVolume {
     }
 }
 
+fn scratch_volume(bytes: &str) -> TaskVolume {
+    TaskVolume {
+        name: "scratch".to_owned(),
+        size_bytes: Some(bytes.parse().expect("a number of bytes")),
+        ..TaskVolume::default()
+    }
+}
+
 /// Parses rules such as `near=app:db,topology:node.labels.zone,preferred`, separated by `;`.
 fn rules(settings: &Settings, key: &str) -> Vec<AffinityRule> {
     let rules = settings.get(key).into_iter().flat_map(|it| it.split(';'));
@@ -277,7 +285,10 @@ fn extension(settings: &Settings) -> Option<Extension> {
         priority: setting("priority").map_or(0, |text| text.parse().expect("a priority")),
         preempt: setting("preempt").map(|text| text == "yes"),
         containers: all("containers").map(container).collect(),
-        task_volumes: all("audience").map(token_volume).collect(),
+        task_volumes: all("audience")
+            .map(token_volume)
+            .chain(all("scratch-bytes").map(scratch_volume))
+            .collect(),
         ..Extension::default()
     };
     (extension != Extension::default()).then_some(extension)
