@@ -22,6 +22,13 @@ pub fn check_certificate(pem: &str, host: &str) -> Result<(), String> {
     Identity::load(pem, host).map(drop)
 }
 
+/// Blocks until the random number generator is seeded. For a process's first random number, AWS-LC
+/// measures CPU jitter, which takes seconds on a slow and busy host.
+pub(crate) fn seed_random_generator() {
+    // Setting up a TLS listener reports a failure.
+    let _ = aws_lc_rs::default_provider().secure_random.fill(&mut [0]);
+}
+
 /// A certificate chain and its key.
 #[derive(Clone)]
 pub(crate) struct Identity {

@@ -208,10 +208,13 @@ async fn watch_activity(
 ) {
     loop {
         let request = Request::Watch(activity.borrow().clone());
-        let Ok((Response::Activity(next), _)) =
-            exchange(&mut stream, &request, &[], DEADLINE).await
-        else {
-            break;
+        let next = match exchange(&mut stream, &request, &[], DEADLINE).await {
+            Ok((Response::Activity(next), _)) => next,
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                tracing::warn!(%error, socket = %socket.display(), "killing a hung proxy process");
+                break;
+            }
+            _ => break,
         };
         if *activity.borrow() != next {
             activity.send_replace(next);

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::launch::IDENTITY_VARIABLE;
 use super::message::{Activity, REQUEST_BYTES_MAX, Request, Response, receive, send};
 use super::{folder, privileges};
+use crate::tls::seed_random_generator;
 use crate::{Config, Proxy};
 
 /// How long a replaced process may keep its connections. It runs code that may lack security fixes.
@@ -176,8 +177,11 @@ impl Server {
         let mut listeners = self.listeners.lock().await;
         let proxy = self.proxy.clone();
         let https_port = config.https_port;
-        // Loading many keys takes long enough to delay the heartbeat.
-        let apply = move || proxy.configure(Arc::unwrap_or_clone(config));
+        // Seeding, and loading many keys, take long enough to delay requests and the heartbeat.
+        let apply = move || {
+            seed_random_generator();
+            proxy.configure(Arc::unwrap_or_clone(config))
+        };
         let mut problems = tokio::task::spawn_blocking(apply).await?;
         let mut unwanted = std::mem::take(&mut *listeners);
         for socket in sockets
