@@ -11,20 +11,24 @@ use super::helpers::{
 };
 
 /// Creates the files that make the fake engine fail.
-fn fail_engine(node: &LocalNode, markers: &[&str]) -> Result<()> {
+pub(super) fn fail_engine(node: &LocalNode, markers: &[&str]) -> Result<()> {
     for marker in markers {
         fs::write(node.state_dir().join(format!("fake-engine.{marker}")), "")?;
     }
     Ok(())
 }
 
-fn repair_engine(node: &LocalNode, marker: &str) -> Result<()> {
+pub(super) fn repair_engine(node: &LocalNode, marker: &str) -> Result<()> {
     Ok(fs::remove_file(
         node.state_dir().join(format!("fake-engine.{marker}")),
     )?)
 }
 
-fn wait_for_conditions(manager: &LocalNode, node: &str, expected: &Value) -> Result<Value> {
+pub(super) fn wait_for_conditions(
+    manager: &LocalNode,
+    node: &str,
+    expected: &Value,
+) -> Result<Value> {
     eventually("the node reports its conditions", WAIT_LIMIT, || {
         let node = inspect_node(manager, node)?;
         ensure!(node["Swarmr"]["Conditions"] == *expected, "{node}");

@@ -12,9 +12,11 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use testhosts::{Local, LocalNode, Output, eventually};
 
+use super::conditions::{fail_engine, repair_engine, wait_for_conditions};
 use super::helpers::{
     WAIT_LIMIT, containers_created_total, converged, id, leader, run, settled, text,
 };
@@ -109,6 +111,13 @@ impl Fixture {
         }
     }
 
+    fn daemon_pids(&self) -> Vec<Pid> {
+        self.local
+            .iter()
+            .map(|node| daemon_pid(node).unwrap())
+            .collect()
+    }
+
     fn holds_level(&self) -> bool {
         let swarm = self.local[0].api().get("/swarm").unwrap();
         swarm.pointer("/Spec/Swarmr/HoldLevel") == Some(&true.into())
@@ -154,8 +163,7 @@ fn assert_ends(output: &Output, code: i32, expected: &str) {
 fn nothing_is_replaced_unless_all_nodes_accept_and_can_run_the_artifact() {
     let fixture = Fixture::new(1, 2).unwrap();
     let worker = &fixture.local[1];
-    let pids = || Vec::from_iter(fixture.local.iter().map(|it| daemon_pid(it).unwrap()));
-    let before = pids();
+    let before = fixture.daemon_pids();
     let archive = fixture
         .release("echo needs a newer libc >&2; exit 1")
         .unwrap();
@@ -170,7 +178,7 @@ fn nothing_is_replaced_unless_all_nodes_accept_and_can_run_the_artifact() {
     fs::write(worker.state_dir().join("refuse-upgrades"), "").unwrap();
     assert_ends(&fixture.upgrade(&[&older]), 5, "refuses upgrades");
     // The node enforces that itself.
-    let step = serde_json::json!({
+    let step = json!({
         "Step": "Start",
         "Attempt": 1,
         "Artifact": {"Digest": format!("sha256:{}", "0".repeat(64)), "Format": "program"},
@@ -196,8 +204,50 @@ fn nothing_is_replaced_unless_all_nodes_accept_and_can_run_the_artifact() {
         format!("{refused:#}").contains("refuses upgrades"),
         "{refused:#}"
     );
-    assert_eq!(pids(), before);
+    assert_eq!(fixture.daemon_pids(), before);
     fixture.assert_all_run(current_binary());
+}
+
+#[test]
+fn nothing_is_replaced_while_an_engine_is_down() {
+    let fixture = Fixture::new(1, 2).unwrap();
+    let (manager, worker) = (&fixture.local[0], &fixture.local[1]);
+    let worker_id = id(worker).unwrap();
+    let pids = fixture.daemon_pids();
+    fail_engine(worker, &["crashed", "down"]).unwrap();
+    wait_for_conditions(manager, &worker_id, &json!(["engine-down"])).unwrap();
+
+    let archive = fixture.broken_release("exit 3").unwrap();
+    assert_ends(&fixture.upgrade(&[&archive]), 6, "the node is down");
+    assert_eq!(fixture.daemon_pids(), pids);
+    assert!(!fixture.holds_level());
+}
+
+#[test]
+fn extended_an_engine_that_dies_during_the_trial_stops_the_upgrade_until_it_is_repaired() {
+    let fixture = Fixture::new(1, 2).unwrap();
+    let (manager, worker) = (&fixture.local[0], &fixture.local[1]);
+    let worker_id = id(worker).unwrap();
+    let manager_pid = daemon_pid(manager).unwrap();
+    let daemon = format!(
+        r#"touch '{}/fake-engine.down'; exec '{}' "$@""#,
+        worker.state_dir().display(),
+        current_binary().display()
+    );
+    let archive = fixture.broken_release(&daemon).unwrap();
+    let output = fixture.upgrade(&[&archive, "--timeout", "10s"]);
+    assert_ends(&output, 1, "it waits for the container engine");
+    fixture.assert_all_run(current_binary());
+    assert_eq!(daemon_pid(manager).unwrap(), manager_pid);
+
+    repair_engine(worker, "down").unwrap();
+    wait_for_conditions(manager, &worker_id, &Value::Null).unwrap();
+    fixture.settle().unwrap();
+    let next = fixture.next_build().unwrap();
+    let artifact = fixture.publish("swarmr").unwrap();
+    assert_ends(&fixture.upgrade(&[&artifact]), 0, "Upgraded 2 nodes.");
+    fixture.assert_all_run(&next);
+    assert!(!fixture.holds_level());
 }
 
 #[test]
