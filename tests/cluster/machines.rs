@@ -11,6 +11,8 @@ use super::helpers::{RESPONSE_TIMEOUT, WAIT_LIMIT, check_converged, spread, text
 const MANAGERS: usize = 3;
 /// Where a daemon's disk is mounted on its host.
 const DISK: &str = "/var/lib/swarmr";
+/// The free space that a manager requires.
+const REQUIRED_MIB: u32 = 256;
 
 /// Forms a cluster of managers with separate disks, and a worker whose clock is wrong.
 fn form(hosts: &Hosts) -> Result<()> {
@@ -61,6 +63,16 @@ fn wait_for_status_text(host: &Host, words: &str) -> Result<()> {
 fn resize_disk(host: &Host, mib: u32) -> Result<()> {
     let resize = format!("mount -o remount,size={mib}m {DISK}");
     host.sh(&resize)?.ok().map(drop)
+}
+
+/// Waits until compaction has restored the free space that a manager requires.
+fn wait_for_required_space(host: &Host) -> Result<()> {
+    eventually("the log is compacted", WAIT_LIMIT, || {
+        let output = host.sh(&format!("df -k --output=avail {DISK} | tail -n 1"))?;
+        let free_kib: u32 = output.ok()?.trim().parse()?;
+        ensure!(free_kib >= REQUIRED_MIB * 1024, "{free_kib} KiB free");
+        Ok(())
+    })
 }
 
 fn leader(hosts: &Hosts) -> Result<&Host> {
@@ -144,13 +156,14 @@ fn removed_configs_give_their_disk_space_back() {
         api.post("/configs/create", &large).unwrap();
         api.delete("/configs/large").unwrap();
     }
-    eventually("the log is compacted", WAIT_LIMIT, || {
-        let used = host.sh(&format!("du -sm {DISK}/raft | cut -f1"))?.ok()?;
-        ensure!(used.parse::<u32>()? < 14, "{used} MiB");
-        Ok(())
-    })
-    .unwrap();
+    wait_for_required_space(host).unwrap();
     api.create_config("small").unwrap();
+
+    // What was written since the last compaction stays for as long as there is room for it. This
+    // leaves room for little more than the 4 MiB that the log preallocates.
+    resize_disk(host, REQUIRED_MIB + 7).unwrap();
+    wait_for_required_space(host).unwrap();
+    api.create_config("another").unwrap();
 }
 
 #[test]
