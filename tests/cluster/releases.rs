@@ -250,7 +250,7 @@ fn the_secret_of_a_rollback_target_does_not_vanish_silently() -> Result<()> {
     );
     run(
         node,
-        "service update -d --secret-rm old --image hang-start:2 web",
+        "service update -d --secret-rm old --image pulls-for-600:2 web",
     );
     let refused = node.swarmr(&["secret", "rm", "old"])?;
     assert!(
