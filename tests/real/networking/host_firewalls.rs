@@ -148,7 +148,20 @@ fn reports_closed_ports(cluster: &Cluster, command: &str) -> Result<()> {
         let advice = lines.find_map(|line| Some(&line[line.find(command)?..]));
         let advice = advice.with_context(|| format!("no command in {check}"))?;
         ensure!(!advice.contains("2377"), "it is open already: {check}");
+        wait_for_idle_network_removal(host)?;
         host.sh(advice)?.ok()?;
     }
     cluster.wait_until_healthy()
+}
+
+/// Waits until the networks of the previous check are gone. Docker 28.5 can deadlock if firewalld
+/// reloads while it removes a network.
+fn wait_for_idle_network_removal(host: &Host) -> Result<()> {
+    // The bridges show the removal's effect, whereas the engine's list may change before it.
+    until("only the route's network is left", || {
+        let bridges = host.sh("ip -brief link show type bridge")?.ok()?;
+        let overlays = bridges.lines().filter(|line| line.starts_with("swr-"));
+        ensure!(overlays.count() == 1, "bridges: {bridges}");
+        Ok(())
+    })
 }
