@@ -8,7 +8,9 @@ use thiserror::Error;
 
 use super::marks::OWN_SERVICE;
 use crate::dns::LISTEN_PORT;
-use crate::host_firewall::{FIREWALLD_TABLE, Hook, HostFirewall, Interface, Packet, Port};
+use crate::host_firewall::{
+    FIREWALLD_TABLE, Hook, HostFirewall, Interface, Packet, Port, firewalld_command,
+};
 
 /// A chain that drops traffic of swarmr's bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -64,10 +66,9 @@ fn describe(table: String, chain: String, hook: Hook, bridge: &str) -> Obstructi
         )
     };
     let command = match hook {
-        _ if table == FIREWALLD_TABLE => format!(
-            "firewall-cmd --permanent --zone=trusted --add-interface={} && firewall-cmd --reload",
-            pattern('+')
-        ),
+        _ if table == FIREWALLD_TABLE => {
+            firewalld_command(&format!("--zone=trusted --add-interface={}", pattern('+')))
+        }
         // Without the mark, the rule would open every port of the host.
         Hook::Input => format!(
             "{} meta mark and {OWN_SERVICE:#x} == {OWN_SERVICE:#x} accept",

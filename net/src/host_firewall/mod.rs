@@ -109,10 +109,7 @@ impl Frontend {
                 },
                 " && ",
             ),
-            Self::Firewalld => format!(
-                "firewall-cmd --permanent {} && firewall-cmd --reload",
-                each(&|it| format!("--add-port={it}"), " ")
-            ),
+            Self::Firewalld => firewalld_command(&each(&|it| format!("--add-port={it}"), " ")),
             Self::Nftables { table, chain } => by_protocol(&|protocol, numbers| {
                 let numbers = numbers.join(", ");
                 format!("nft insert rule {table} {chain} {protocol} dport '{{ {numbers} }}' accept")
@@ -128,14 +125,23 @@ impl Frontend {
             Self::Iptables => {
                 format!("iptables -I INPUT -i {device} -p udp --dport {vxlan_port} -j ACCEPT")
             }
-            Self::Firewalld => format!(
-                "firewall-cmd --permanent --zone=trusted --add-interface={device} && firewall-cmd --reload"
-            ),
+            Self::Firewalld => {
+                firewalld_command(&format!("--zone=trusted --add-interface={device}"))
+            }
             Self::Nftables { table, chain } => format!(
                 "nft insert rule {table} {chain} iifname {device} udp dport {vxlan_port} accept"
             ),
         }
     }
+}
+
+/// Returns the shell command that applies `options` to firewalld's permanent and runtime
+/// configurations.
+///
+/// It avoids a reload, which flushes the engine's rules and can deadlock Docker 28. The runtime
+/// change comes last, so that a rule that is in force is also known to be saved.
+pub fn firewalld_command(options: &str) -> String {
+    format!("firewall-cmd --permanent {options} && firewall-cmd {options}")
 }
 
 /// The ports that one chain blocks.

@@ -125,7 +125,7 @@ fn firewalld_zone_of_the_engine_does_not_open_ports() {
     assert_eq!(
         commands(&HostFirewall::parse("", listing), &NODE_PORTS),
         [
-            "firewall-cmd --permanent --add-port=2378/udp --add-port=4789/udp && firewall-cmd --reload"
+            "firewall-cmd --permanent --add-port=2378/udp --add-port=4789/udp && firewall-cmd --add-port=2378/udp --add-port=4789/udp"
         ]
     );
 }

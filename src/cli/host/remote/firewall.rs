@@ -5,7 +5,7 @@
 
 use std::net::Ipv4Addr;
 
-use swarmr_net::host_firewall::{Frontend, HostFirewall, Port};
+use swarmr_net::host_firewall::{Frontend, HostFirewall, Port, firewalld_command};
 use swarmr_spec::network::TUNNEL_PORT;
 
 use super::facts::Facts;
@@ -72,10 +72,9 @@ const fn is_supported(frontend: &Frontend) -> bool {
 fn admit(frontend: &Frontend, peer: Ipv4Addr, port: u16) -> String {
     match frontend {
         Frontend::Ufw => format!("ufw allow from {peer} to any port {port} proto udp"),
-        _ => format!(
-            "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 source address={peer} port port={port} \
-             protocol=udp accept' && firewall-cmd --reload"
-        ),
+        _ => firewalld_command(&format!(
+            "--add-rich-rule='rule family=ipv4 source address={peer} port port={port} protocol=udp accept'"
+        )),
     }
 }
 
