@@ -2,14 +2,17 @@
 //! ports that they block.
 
 use std::fs;
+use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::Signal;
+use swarmr_net::host_firewall::firewalld_command;
 use testhosts::Host;
 
 use super::addresses::Overlays;
 use super::cluster::{Cluster, swarmr};
 use super::container::{Container, Netns as _};
-use super::echo::PORT;
+use super::echo::{PORT, Server};
 use super::ports::publish;
 use super::selectors::run;
 use super::{Check, until};
@@ -17,7 +20,7 @@ use crate::real::packages::{enable_ufw, install};
 
 pub(super) const UFW_CHECKS: &[Check] = &[
     ("the documented ports are enough", |cluster| {
-        carries_traffic_across(cluster, "ufw reload")
+        carries_traffic_across(cluster, |host| host.sh("ufw reload")?.ok().map(drop))
     }),
     ("closed route ports are reported", |cluster| {
         reports_closed_ports(cluster, "ufw allow")
@@ -26,15 +29,29 @@ pub(super) const UFW_CHECKS: &[Check] = &[
 
 pub(super) const FIREWALLD_CHECKS: &[Check] = &[
     ("the documented ports are enough", |cluster| {
-        carries_traffic_across(cluster, "firewall-cmd --reload")
+        carries_traffic_across(cluster, reload_firewalld_with_slow_engine)
     }),
     ("closed route ports are reported", |cluster| {
-        reports_closed_ports(cluster, "firewall-cmd --permanent")
+        // A reload would discard this runtime rule.
+        let host = cluster.worker();
+        host.sh("firewall-cmd --add-port=9999/tcp")?.ok()?;
+        reports_closed_ports(cluster, "firewall-cmd --permanent")?;
+        host.sh("firewall-cmd --query-port=9999/tcp")?.ok()?;
+        host.sh("firewall-cmd --permanent --query-port=8443/tcp")?
+            .ok()
+            .map(drop)
     }),
+    (
+        "a flush by another program is repaired",
+        repairs_unannounced_flush,
+    ),
+    ("blocked bridges are reported", reports_blocked_bridges),
 ];
 
 /// The UDP ports that `docs/networking.md` lists for traffic between nodes.
 const NODE_PORTS: [u16; 3] = [2377, 2378, 4789];
+
+const WAITING_FOR_ENGINE: &str = "the engine has 30 s to restore them";
 
 const FIREWALLD_PACKAGES: &[&str] = &[
     "dbus-daemon",
@@ -87,9 +104,9 @@ pub(super) fn cluster_behind_firewalld() -> Result<Cluster> {
         let rules = NODE_PORTS.map(|port| {
             format!("--add-rich-rule='rule family=ipv4 source address={peer} port port={port} protocol=udp accept'")
         });
-        let rules = rules.join(" ");
-        let allow = format!("firewall-cmd --permanent {rules} && firewall-cmd --reload");
-        host.sh(&allow)?.ok().map(drop)
+        host.sh(&firewalld_command(&rules.join(" ")))?
+            .ok()
+            .map(drop)
     })
 }
 
@@ -107,7 +124,7 @@ fn cluster_behind(enable: impl Fn(&Host, &Host) -> Result<()> + Sync) -> Result<
     Ok(cluster)
 }
 
-fn carries_traffic_across(cluster: &Cluster, reload: &str) -> Result<()> {
+fn carries_traffic_across(cluster: &Cluster, reload: fn(&Host) -> Result<()>) -> Result<()> {
     let overlays = Overlays::create(cluster, "filtered")?;
     let options = format!(
         "--network filtered-encrypted {}",
@@ -129,7 +146,7 @@ fn carries_traffic_across(cluster: &Cluster, reload: &str) -> Result<()> {
         cluster.wait_until_healthy()
     };
     works().context("before the reload")?;
-    cluster.hosts.each(|host| host.sh(reload)?.ok())?;
+    cluster.hosts.each(reload)?;
     works().context("after the reload")
 }
 
@@ -148,20 +165,70 @@ fn reports_closed_ports(cluster: &Cluster, command: &str) -> Result<()> {
         let advice = lines.find_map(|line| Some(&line[line.find(command)?..]));
         let advice = advice.with_context(|| format!("no command in {check}"))?;
         ensure!(!advice.contains("2377"), "it is open already: {check}");
-        wait_for_idle_network_removal(host)?;
         host.sh(advice)?.ok()?;
     }
     cluster.wait_until_healthy()
 }
 
-/// Waits until the networks of the previous check are gone. Docker 28.5 can deadlock if firewalld
-/// reloads while it removes a network.
-fn wait_for_idle_network_removal(host: &Host) -> Result<()> {
-    // The bridges show the removal's effect, whereas the engine's list may change before it.
-    until("only the route's network is left", || {
-        let bridges = host.sh("ip -brief link show type bridge")?.ok()?;
-        let overlays = bridges.lines().filter(|line| line.starts_with("swr-"));
-        ensure!(overlays.count() == 1, "bridges: {bridges}");
-        Ok(())
-    })
+/// Holds the engine until swarmr has noticed the reload. The engine's restore fails if swarmr creates
+/// its chains at the same time.
+fn reload_firewalld_with_slow_engine(host: &Host) -> Result<()> {
+    let signal_engine = |signal| {
+        for process in host.processes_named(&["dockerd"]) {
+            process.signal(signal);
+        }
+    };
+    let reload = || {
+        host.sh("firewall-cmd --reload")?.ok()?;
+        until("swarmr notices the reload", || {
+            ensure!(host.logs(100).contains(WAITING_FOR_ENGINE), "not logged");
+            Ok(())
+        })?;
+        host.sh("iptables-save")?.ok()
+    };
+    signal_engine(Signal::SIGSTOP);
+    let rules = reload();
+    signal_engine(Signal::SIGCONT);
+    let rules = rules?;
+    ensure!(!rules.contains(":DOCKER"), "swarmr did not wait: {rules}");
+    Ok(())
+}
+
+/// firewalld does not tell the engine about this flush, so swarmr has to restore the rules.
+fn repairs_unannounced_flush(cluster: &Cluster) -> Result<()> {
+    let host = cluster.worker();
+    let client = cluster.hosts.client();
+    cluster.service_on(host, "outbound", "")?;
+    let task = Container::task(host, "outbound")?;
+    let _outside = Server::start(client, Ipv4Addr::UNSPECIFIED, PORT)?;
+    host.sh("iptables -F && iptables -t nat -F")?.ok()?;
+    cluster.wait_for_problem(&[host.name(), WAITING_FOR_ENGINE])?;
+    cluster.wait_until_healthy()?;
+    let source = task.wait_for_reachable(client.address(), PORT)?;
+    ensure!(source == host.address(), "the task left as {source}");
+    Ok(())
+}
+
+/// `status` reports bridges that are missing from the engine's zone, and its command admits them.
+fn reports_blocked_bridges(cluster: &Cluster) -> Result<()> {
+    let host = cluster.worker();
+    let overlays = Overlays::create(cluster, "blocked")?;
+    let interfaces = host
+        .sh("firewall-cmd --zone=docker --list-interfaces")?
+        .ok()?;
+    let removals: Vec<_> = interfaces
+        .split_whitespace()
+        .filter(|name| name.starts_with("swr-"))
+        .map(|name| format!("--remove-interface={name}"))
+        .collect();
+    host.sh(&format!(
+        "firewall-cmd --zone=docker {}",
+        removals.join(" ")
+    ))?
+    .ok()?;
+    let advice = firewalld_command("--zone=trusted --add-interface=swr-+");
+    cluster.wait_for_problem(&[host.name(), &advice])?;
+    host.sh(&advice)?.ok()?;
+    cluster.wait_until_healthy()?;
+    overlays.check_connectivity()
 }

@@ -3,6 +3,7 @@
 //! The engine writes its rules once and does not notice when they are flushed.
 //! Without them containers on its bridges have no outbound traffic, its published
 //! ports are not forwarded, and it cannot create networks until it is restarted.
+//! The exception is a reload of firewalld, which notifies the engine.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,10 @@ use crate::overlay::DesiredOverlay;
 /// starting engine removes its rules and writes them again, and a firewall reload may take several
 /// steps.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+/// Time that the engine gets to restore its own rules on a host that runs firewalld. The engine
+/// abandons its restore if another program creates one of its chains meanwhile. swarmr still
+/// restores them afterwards, because firewalld does not announce flushes by other programs.
+const FIREWALLD_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Time after a bridge appears during which every apply copies the engine's rules again, because
 /// the engine creates a bridge before it writes the bridge's rules. The periodic drift check finds
 /// rules that are written later. The bridge's first container ends this time early.
@@ -38,6 +43,8 @@ pub(crate) struct EngineRules {
     copied: Option<u32>,
     /// The nftables generation at which the last restore check completed, leaving no rules missing.
     checked: Option<u32>,
+    /// When the current [`FIREWALLD_GRACE_PERIOD`] began.
+    waiting_since: Option<Instant>,
     /// Whether iptables uses its legacy backend, whose changes do not increment the nftables
     /// generation.
     is_legacy: bool,
@@ -87,6 +94,17 @@ impl EngineRules {
             .is_some_and(|at| at.elapsed() < NEW_BRIDGE_WINDOW)
     }
 
+    /// Returns why missing rules are not being restored yet, if that is the case.
+    pub(crate) fn waiting_reason(&self) -> Option<String> {
+        self.waiting_since.map(|_| {
+            format!(
+                "the engine's iptables rules were flushed: firewalld is running, so the engine has \
+                 {} s to restore them before swarmr does",
+                FIREWALLD_GRACE_PERIOD.as_secs()
+            )
+        })
+    }
+
     /// Refreshes the copies, unless the nftables `generation` is the same as at the last copy.
     /// Restores nothing.
     pub(crate) async fn copy(&mut self, generation: Option<u32>) -> Result<(), FirewallError> {
@@ -116,6 +134,9 @@ impl EngineRules {
             return Ok(());
         }
         if !self.refresh().await?.is_empty() {
+            if self.should_wait_for_engine().await {
+                return Ok(());
+            }
             tokio::time::sleep(CONFIRM_AFTER).await;
             if engine_uses_nftables().await {
                 (self.v4, self.v6) = Default::default();
@@ -125,8 +146,19 @@ impl EngineRules {
                 restored.push(describe(&lost));
             }
         }
+        self.waiting_since = None;
         self.checked = generation;
         Ok(())
+    }
+
+    /// Starts the grace period if firewalld runs, and returns whether it is still in progress.
+    async fn should_wait_for_engine(&mut self) -> bool {
+        if self.waiting_since.is_none() && is_firewalld_running().await {
+            self.waiting_since = Some(Instant::now());
+            self.checked = None;
+        }
+        self.waiting_since
+            .is_some_and(|since| since.elapsed() < FIREWALLD_GRACE_PERIOD)
     }
 
     /// Updates the copies from the kernel and returns what has to be restored.
@@ -150,6 +182,15 @@ impl EngineRules {
 fn describe((family, lost): &(Family, Restore)) -> String {
     let table = &lost.table;
     format!("restore the Docker engine's rules in table {table} ({family})")
+}
+
+async fn is_firewalld_running() -> bool {
+    // firewalld does not answer while it reloads, so a timeout counts as running.
+    let state = command::run("firewall-cmd", &["--state"], "", DEADLINE).await;
+    !matches!(
+        state,
+        Err(CommandError::Missing { .. } | CommandError::Failed { .. })
+    )
 }
 
 /// Returns whether the engine uses its nftables backend. An engine that was switched to that

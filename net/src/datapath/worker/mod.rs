@@ -189,7 +189,8 @@ impl Worker {
                     self.reconcile().await;
                 }
                 _ = poll.tick(), if self.desired.is_some() => {
-                    if !self.has_ruleset_changed().await {
+                    let is_waiting = self.engine_rules.waiting_reason().is_some();
+                    if !is_waiting && !self.has_ruleset_changed().await {
                         continue;
                     }
                     self.reconcile().await;
@@ -295,7 +296,8 @@ impl Worker {
 
     /// Publishes the problems if they changed, and logs the new ones.
     fn publish_problems(&self, problems: &[Problem]) {
-        let texts: Vec<String> = problems.iter().map(Problem::explain).collect();
+        let mut texts: Vec<String> = problems.iter().map(Problem::explain).collect();
+        texts.extend(self.engine_rules.waiting_reason());
         self.problems.send_if_modified(|before| {
             let changed = *before != texts;
             if changed {
