@@ -56,7 +56,7 @@ pub use conntrack::{Balanced, ConntrackError, Flows, Unanswered, callers};
 pub use desired::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, Protocol};
 use family::{Address, Family};
 pub(crate) use firewall::EngineRules;
-pub use firewall::{Firewall, FirewallError};
+pub use firewall::{EngineRulesCache, Firewall, FirewallError};
 pub use hold::{HeldSocket, HoldProblem, Holds};
 pub use holder::Holder;
 pub use nft::{NftError, Outcome};

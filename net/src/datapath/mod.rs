@@ -20,7 +20,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::balance::{DesiredBalancing, DesiredPolicies};
+use crate::balance::{DesiredBalancing, DesiredPolicies, EngineRulesCache};
 use crate::critical::exit_on_panic;
 use crate::dataplane::{Launch, Plane, PlaneHandle, Remote};
 use crate::dns::Table;
@@ -81,25 +81,37 @@ impl DataPath {
     /// changes before the first [`apply`](Self::apply). `upstreams` are the DNS servers for
     /// external names. This process serves DNS and holds the ports.
     pub fn start(upstreams: &[SocketAddr]) -> Result<Self, StartError> {
-        Self::start_with(PlaneHandle::InProcess {
+        let plane = PlaneHandle::InProcess {
             plane: Plane::default(),
             upstreams: upstreams.to_vec(),
-        })
+        };
+        Self::start_with(plane, None)
     }
 
     /// Like [`start`](Self::start), but a separate process that outlives this one serves DNS and
     /// holds the ports.
     pub fn start_beside(upstreams: &[SocketAddr], launch: Launch) -> Result<Self, StartError> {
-        Self::start_with(PlaneHandle::Subprocess(Remote::new(
-            launch,
-            upstreams.to_vec(),
-        )))
+        Self::start_with_cache(upstreams, launch, None)
     }
 
-    fn start_with(services: PlaneHandle) -> Result<Self, StartError> {
+    /// Like [`start_beside`](Self::start_beside), and uses `cache` to restore engine rules that were
+    /// flushed while no data path was running.
+    pub fn start_with_cache(
+        upstreams: &[SocketAddr],
+        launch: Launch,
+        cache: Option<EngineRulesCache>,
+    ) -> Result<Self, StartError> {
+        let remote = Remote::new(launch, upstreams.to_vec());
+        Self::start_with(PlaneHandle::Subprocess(remote), cache)
+    }
+
+    fn start_with(
+        services: PlaneHandle,
+        cache: Option<EngineRulesCache>,
+    ) -> Result<Self, StartError> {
         let (problems_tx, problems) = watch::channel(Vec::new());
         let (activations_tx, called) = watch::channel(BTreeSet::new());
-        let worker = Worker::new(services, problems_tx, activations_tx)?;
+        let worker = Worker::new(services, cache, problems_tx, activations_tx)?;
         let (requests, inbox) = mpsc::channel(QUEUE_CAPACITY);
         Ok(Self {
             requests,

@@ -10,7 +10,9 @@ use swarmr_agent::{
     Agent, AgentConfig, FakeNetworkDriver, ImageSharing, Inventory, NetDriver, NetworkDriver,
     TaskSockets, TaskStorage, clear_memory, described_volumes, remove_everything,
 };
+use swarmr_io::clock::boot_id;
 use swarmr_io::engine_address::EngineAddress;
+use swarmr_net::balance::EngineRulesCache;
 use swarmr_net::datapath::DataPath;
 use swarmr_net::quic::Pool;
 use swarmr_proxy::process::Client as ProxyClient;
@@ -67,11 +69,12 @@ impl Engine {
             Some(socket) => {
                 let launch =
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
+                let cache = boot_id().map(|id| EngineRulesCache::new(disk.engine_rules(), id));
                 let path = {
                     let _runtime = netlink.enter();
                     // No upstream name servers are given here, because the agent passes them with
                     // each DNS table.
-                    DataPath::start_beside(&[], launch)
+                    DataPath::start_with_cache(&[], launch, cache)
                 };
                 let path = path.context(
                     "cannot access the kernel's network configuration: swarmr must run as root",

@@ -1,6 +1,8 @@
 //! Tasks regain their connectivity after the host's firewall is reloaded.
 
+use std::fs;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::Host;
@@ -14,15 +16,46 @@ use super::ports::publish;
 // Each check has a host of its own, whose engine's rules are still intact.
 pub(super) const CHECKS: &[Check] = &[
     ("traffic returns after iptables -F", |cluster| {
-        let flush = "iptables -F && iptables -t nat -F";
-        recovers(cluster, cluster.manager(), flush)
+        recovers(cluster, cluster.manager(), |host| {
+            host.sh("iptables -F && iptables -t nat -F")?.ok().map(drop)
+        })
     }),
     ("traffic returns after nft flush ruleset", |cluster| {
-        recovers(cluster, cluster.worker(), "nft flush ruleset")
+        recovers(cluster, cluster.worker(), |host| {
+            host.sh("nft flush ruleset")?.ok().map(drop)
+        })
     }),
 ];
 
-fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
+pub(super) const FAULT_CHECKS: &[Check] = &[
+    (
+        "traffic returns after a flush without a daemon",
+        |cluster| {
+            recovers(cluster, cluster.worker(), |host| {
+                host.kill_daemon()?;
+                host.sh("nft flush ruleset")?.ok()?;
+                host.start_daemon(&[])
+            })
+        },
+    ),
+    ("a failed repair of a flush is reported", |cluster| {
+        recovers(cluster, cluster.manager(), |host| {
+            let program = host.folder().join("bin/iptables-restore");
+            fs::write(
+                &program,
+                "#!/bin/sh\ncat >/dev/null\necho table is locked >&2\nexit 4\n",
+            )?;
+            fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
+            // Only the engine has rules in this table.
+            host.sh("iptables -t nat -F")?.ok()?;
+            let reported = cluster.wait_for_problem(&[host.name(), "table is locked"]);
+            fs::remove_file(program)?;
+            reported
+        })
+    }),
+];
+
+fn recovers(cluster: &Cluster, host: &Host, flush: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
     let client = cluster.hosts.client();
     let network = format!("reload-{}", host.name());
     cluster.overlay(&network, "")?;
@@ -48,7 +81,7 @@ fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
         Ok(())
     };
     is_connected().context("before the flush")?;
-    host.sh(flush)?.ok()?;
+    flush(host)?;
     // The sockets belong to the original containers, so an engine restart cannot pass this.
     is_connected().context("after the flush")?;
     cluster.wait_until_healthy()

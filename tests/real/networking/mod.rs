@@ -110,6 +110,11 @@ fn extended_firewall_checks_with_the_administrators_rules() {
 }
 
 #[test]
+fn extended_firewall_checks_with_faults_during_the_repair() {
+    run(Cluster::new, &[firewall::FAULT_CHECKS]);
+}
+
+#[test]
 fn extended_checks_behind_one_to_one_nat() {
     run(addresses::cluster_behind_nat, &[addresses::NAT]);
 }

@@ -11,7 +11,7 @@ use nix::net::if_::if_nametoindex;
 
 use super::engine_rules::{Restore, Snapshot, is_legacy};
 use super::rules::{Bridges, bridges};
-use super::{DEADLINE, FirewallError};
+use super::{DEADLINE, EngineRulesCache, FirewallError};
 use crate::balance::Family;
 use crate::command::{self, CommandError};
 use crate::overlay::DesiredOverlay;
@@ -50,14 +50,39 @@ pub(crate) struct EngineRules {
     is_legacy: bool,
     v4: Snapshot,
     v6: Snapshot,
+    /// Whether the kernel lacked rules of the copies when it was last read.
+    has_missing_rules: bool,
+    cache: Option<EngineRulesCache>,
+    /// Whether the last write to the cache failed.
+    is_cache_outdated: bool,
 }
 
 impl EngineRules {
+    /// Starts with the copies that the previous daemon left in `cache`.
+    pub(crate) fn new(cache: Option<EngineRulesCache>) -> Self {
+        let snapshots = cache.as_ref().and_then(EngineRulesCache::load);
+        let (v4, v6) = snapshots.unwrap_or_default();
+        Self {
+            v4,
+            v6,
+            cache,
+            ..Self::default()
+        }
+    }
+
     /// Records the bridges of the desired state that was just applied. Discards the copies if
     /// `is_enabled` is false, which means that restoring is disabled.
-    pub(crate) fn sync(&mut self, is_enabled: bool, overlay: &DesiredOverlay) {
+    pub(crate) async fn sync(&mut self, is_enabled: bool, overlay: &DesiredOverlay) {
         if !is_enabled {
-            *self = Self::default();
+            *self = Self {
+                cache: self.cache.take(),
+                ..Self::default()
+            };
+            if let Some(cache) = &mut self.cache
+                && let Err(error) = cache.clear().await
+            {
+                tracing::warn!(%error, "cannot delete the saved copy of the engine's iptables rules");
+            }
             return;
         }
         self.set_bridges(bridges(Family::V4, overlay));
@@ -94,9 +119,14 @@ impl EngineRules {
             .is_some_and(|at| at.elapsed() < NEW_BRIDGE_WINDOW)
     }
 
+    /// Whether [`restore`](Self::restore) has work to do even if the ruleset does not change again.
+    pub(crate) fn needs_restore(&self) -> bool {
+        self.has_missing_rules || self.waiting_since.is_some()
+    }
+
     /// Returns why missing rules are not being restored yet, if that is the case.
     pub(crate) fn waiting_reason(&self) -> Option<String> {
-        self.waiting_since.map(|_| {
+        self.is_in_grace_period().then(|| {
             format!(
                 "the engine's iptables rules were flushed: firewalld is running, so the engine has \
                  {} s to restore them before swarmr does",
@@ -130,7 +160,8 @@ impl EngineRules {
         generation: Option<u32>,
         restored: &mut Vec<String>,
     ) -> Result<(), FirewallError> {
-        if generation.is_some() && generation == self.checked && !self.is_legacy {
+        let is_unchanged = generation.is_some() && generation == self.checked && !self.is_legacy;
+        if is_unchanged && !self.needs_restore() && !self.is_cache_outdated {
             return Ok(());
         }
         if !self.refresh().await?.is_empty() {
@@ -146,6 +177,7 @@ impl EngineRules {
                 restored.push(describe(&lost));
             }
         }
+        self.has_missing_rules = false;
         self.waiting_since = None;
         self.checked = generation;
         Ok(())
@@ -155,8 +187,11 @@ impl EngineRules {
     async fn should_wait_for_engine(&mut self) -> bool {
         if self.waiting_since.is_none() && is_firewalld_running().await {
             self.waiting_since = Some(Instant::now());
-            self.checked = None;
         }
+        self.is_in_grace_period()
+    }
+
+    fn is_in_grace_period(&self) -> bool {
         self.waiting_since
             .is_some_and(|since| since.elapsed() < FIREWALLD_GRACE_PERIOD)
     }
@@ -175,7 +210,23 @@ impl EngineRules {
             let tables = copy.update(&saved, |bridge| if_nametoindex(bridge).ok());
             lost.extend(tables.into_iter().map(|table| (family, table)));
         }
+        self.has_missing_rules = !lost.is_empty();
+        self.update_cache().await;
         Ok(lost)
+    }
+
+    /// A failure is only logged, so that a full disk does not prevent repairs from the copy in memory.
+    async fn update_cache(&mut self) {
+        let Some(cache) = &mut self.cache else {
+            return;
+        };
+        let result = cache.store(&self.v4, &self.v6).await;
+        if let Err(error) = &result
+            && !self.is_cache_outdated
+        {
+            tracing::warn!(%error, "cannot save the copy of the engine's iptables rules");
+        }
+        self.is_cache_outdated = result.is_err();
     }
 }
 
@@ -222,6 +273,18 @@ mod tests {
 
     fn named(names: &[&str]) -> Bridges {
         names.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[test]
+    fn wait_is_not_reported_after_the_grace_period() {
+        let mut rules = EngineRules {
+            waiting_since: Some(Instant::now()),
+            ..EngineRules::default()
+        };
+        assert!(rules.waiting_reason().is_some());
+        rules.waiting_since = Instant::now().checked_sub(FIREWALLD_GRACE_PERIOD);
+        assert_eq!(rules.waiting_reason(), None);
+        assert!(rules.needs_restore());
     }
 
     #[test]

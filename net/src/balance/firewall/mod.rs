@@ -7,6 +7,7 @@
 //! traffic. A drop by another nftables table cannot be overridden, so it is reported instead.
 
 mod engine;
+mod engine_cache;
 mod engine_rules;
 mod rules;
 
@@ -16,6 +17,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 pub(crate) use self::engine::EngineRules;
+pub use self::engine_cache::EngineRulesCache;
 use self::rules::{FilterTable, Traffic, bridges};
 use super::obstruction::{self, Obstruction};
 use super::{Family, PortBinding};

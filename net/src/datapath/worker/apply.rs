@@ -48,7 +48,9 @@ impl Worker {
             self.name(&desired, &mut problems).await;
             outcome
         };
-        self.engine_rules.sync(desired.restore_engine_rules, &ready);
+        self.engine_rules
+            .sync(desired.restore_engine_rules, &ready)
+            .await;
         if let Some(plan) = plan {
             let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));

@@ -15,7 +15,7 @@ use super::conntrack_cleanup::ConntrackCleanup;
 use super::drift::RepairHistory;
 use super::tunnel_backend::TunnelBackend;
 use super::{Comparison, DesiredState, Problem, StartError, Stats};
-use crate::balance::{EngineRules, Firewall, Tables};
+use crate::balance::{EngineRules, EngineRulesCache, Firewall, Tables};
 use crate::dataplane::PlaneHandle;
 use crate::fence::DesiredFence;
 use crate::overlay::{LinkEvents, Overlay};
@@ -83,6 +83,8 @@ pub(super) struct Worker {
     unbound_ports: Vec<String>,
     /// Descriptions of the problems of the last apply.
     problems: watch::Sender<Vec<String>>,
+    /// Why the last reconcile could not repair firewall rules.
+    repair_errors: Vec<String>,
     /// Whether the last apply of the overlays succeeded completely.
     is_overlay_complete: bool,
     /// The history of repaired drift.
@@ -98,6 +100,7 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn new(
         services: PlaneHandle,
+        cache: Option<EngineRulesCache>,
         problems: watch::Sender<Vec<String>>,
         called: watch::Sender<BTreeSet<Ipv4Addr>>,
     ) -> Result<Self, StartError> {
@@ -106,7 +109,7 @@ impl Worker {
             events: LinkEvents::open()?,
             tables: Tables::default(),
             firewall: Firewall::default(),
-            engine_rules: EngineRules::default(),
+            engine_rules: EngineRules::new(cache),
             foreign_generation: None,
             firewall_generation: None,
             services,
@@ -117,6 +120,7 @@ impl Worker {
             balanced_udp: BTreeSet::new(),
             unbound_ports: Vec::new(),
             problems,
+            repair_errors: Vec::new(),
             is_overlay_complete: false,
             repair_history: RepairHistory::default(),
             changes: 0,
@@ -189,8 +193,8 @@ impl Worker {
                     self.reconcile().await;
                 }
                 _ = poll.tick(), if self.desired.is_some() => {
-                    let is_waiting = self.engine_rules.waiting_reason().is_some();
-                    if !is_waiting && !self.has_ruleset_changed().await {
+                    let needs_repair = self.engine_rules.needs_restore() || !self.repair_errors.is_empty();
+                    if !needs_repair && !self.has_ruleset_changed().await {
                         continue;
                     }
                     self.reconcile().await;
@@ -260,9 +264,12 @@ impl Worker {
         }
         let restored = self.restore_engine_rules().await;
         let plane_result = self.services.reconcile().await;
+        let mut failed_repairs = Vec::new();
+        failed_repairs.extend(repaired.err().map(Problem::from));
+        failed_repairs.extend(restored.err().map(Problem::from));
+        self.repair_errors = failed_repairs.iter().map(Problem::explain).collect();
         let mut problems = self.reapply().await;
-        problems.extend(repaired.err().map(Problem::from));
-        problems.extend(restored.err().map(Problem::from));
+        problems.extend(failed_repairs);
         problems.extend(plane_result.err().map(Problem::from));
         problems
     }
@@ -297,6 +304,11 @@ impl Worker {
     /// Publishes the problems if they changed, and logs the new ones.
     fn publish_problems(&self, problems: &[Problem]) {
         let mut texts: Vec<String> = problems.iter().map(Problem::explain).collect();
+        for error in &self.repair_errors {
+            if !texts.contains(error) {
+                texts.push(error.clone());
+            }
+        }
         texts.extend(self.engine_rules.waiting_reason());
         self.problems.send_if_modified(|before| {
             let changed = *before != texts;

@@ -242,6 +242,11 @@ impl StateDirectory {
         self.root.join("memory")
     }
 
+    /// Returns the file with the copy of the engine's iptables rules.
+    pub(crate) fn engine_rules(&self) -> PathBuf {
+        self.root.join("engine-rules")
+    }
+
     /// Returns the directory of the tasks' scratch volumes.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.root.join("scratch")

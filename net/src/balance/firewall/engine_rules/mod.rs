@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use serde::{Deserialize, Serialize};
+
 use super::rules::{COMMENT, USER_CHAIN};
 
 /// The built-in chains that the engine writes to. Rules for its bridges in INPUT
@@ -11,7 +13,7 @@ use super::rules::{COMMENT, USER_CHAIN};
 const BUILT_IN: [&str; 4] = ["PREROUTING", "FORWARD", "OUTPUT", "POSTROUTING"];
 
 /// The engine's rules of one address family, as they were last seen intact.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Snapshot {
     tables: BTreeMap<String, Table>,
     /// The engine's bridges with their interface indexes, which distinguish a bridge from
@@ -72,6 +74,15 @@ impl Snapshot {
             }
         }
         lost
+    }
+
+    /// Returns a copy that has only the permanent rules.
+    pub(super) fn without_container_rules(&self) -> Self {
+        let mut copy = self.clone();
+        for rules in copy.tables.values_mut().flat_map(Table::values_mut) {
+            rules.retain(|rule| is_permanent(rule));
+        }
+        copy
     }
 
     fn forget_removed_bridges(&mut self, index_of: impl Fn(&str) -> Option<u32>) {
