@@ -1,5 +1,4 @@
-//! Anti-entropy: two nodes whose views differ find and repair the differences. Also probes dead
-//! nodes.
+//! Anti-entropy: two nodes whose views differ find and repair the differences.
 
 use super::bounded_vec::BoundedVec;
 use super::message::{Kernel, Message, NodeSummary};
@@ -13,11 +12,6 @@ const SUMMARIES_PER_MESSAGE: usize = 24;
 /// Maximum number of node summaries sent in response to one comparison. The next comparison finds
 /// the remaining differences.
 const MAX_SUMMARIES: usize = 4 * SUMMARIES_PER_MESSAGE;
-/// Expected number of probes that a dead node receives per interval, from all nodes together.
-const DEAD_NODE_PROBES: u64 = 8;
-/// One in this many attempts to reach a dead node pings its daemon directly. The others probe its
-/// kernel first, which a firewall may block.
-const SKIP_KERNEL_PROBE_EVERY: u64 = 6;
 
 impl Gossip {
     /// Records a neighbour's view hash, and schedules a comparison if it differs.
@@ -161,29 +155,6 @@ impl Gossip {
                 self.enqueue(from, &Message::News(news));
             }
         }
-    }
-
-    /// Probes a random dead node, so that the sides of a partition find each other again.
-    pub(super) fn probe_dead_nodes(&mut self) {
-        let dead = self.table.dead() as u64;
-        let up = self.table.up() as u64;
-        // Scale the probability, so that a dead node is not probed more often in a larger cluster.
-        if dead == 0 || self.rng.below(up) >= DEAD_NODE_PROBES * dead {
-            return;
-        }
-        let chosen = self.rng.below(dead) as usize;
-        let indexes = 0..self.table.member_rings.len() as MemberIndex;
-        let found = indexes.filter(|it| !self.table.is_up(*it)).nth(chosen);
-        let Some(index) = found else { return };
-        if self.rng.below(SKIP_KERNEL_PROBE_EVERY) == 0 {
-            self.probe_dead_node(index);
-        } else {
-            self.probe_kernel(index);
-        }
-    }
-
-    pub(super) fn probe_dead_node(&mut self, index: MemberIndex) {
-        self.enqueue(index, &Message::Ping { number: 0 });
     }
 
     fn summary_of(&self, index: MemberIndex) -> NodeSummary {

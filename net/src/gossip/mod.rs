@@ -19,6 +19,8 @@
 //! - Updates are pushed along both rings as they occur (`update.rs`). Heartbeats carry a hash of
 //!   the sender's view. If two hashes still differ after 50 ms, the nodes compare and repair their
 //!   views (`compare.rs`).
+//! - Every second, a node pings the dead nodes next to it on the rings and repeats its suspicions,
+//!   so that a partition of any length ends (`reconnect.rs`).
 //! - A process that was paused does not count that time ([`time`]). One that was late or wrongly
 //!   suspected uses longer timeouts for a while (`health.rs`).
 
@@ -32,6 +34,7 @@ mod message;
 mod node;
 mod output;
 mod probe;
+mod reconnect;
 mod record;
 mod rings;
 mod rng;

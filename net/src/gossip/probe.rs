@@ -109,9 +109,12 @@ impl Gossip {
         }
     }
 
-    /// Probes the member `index` if it is a neighbour of the local node. Otherwise requests a probe
-    /// from some of that member's own neighbours.
+    /// Probes the member `index` if it is dead or a neighbour of the local node. Otherwise requests
+    /// a probe from some of that member's own neighbours.
     pub(super) fn verify_liveness(&mut self, index: MemberIndex) {
+        if !self.table.is_up(index) {
+            return self.probe_dead_node(index);
+        }
         if self.link(index).is_some() {
             return self.start_probe(index);
         }
@@ -150,10 +153,7 @@ impl Gossip {
         }
         self.expire_suspicions(now);
         self.asked.retain(|it| it.until > now);
-        if now >= self.knock {
-            self.knock = now + self.timing.knock;
-            self.probe_dead_nodes();
-        }
+        self.reconnect_if_due(now);
         if now >= self.health_recovered_at + HEALTH_RECOVERY_INTERVAL {
             self.health_recovered_at = now;
             self.health.improve();
@@ -171,8 +171,7 @@ impl Gossip {
                 (link.kernel.probes_left > 0).then_some(link.kernel.next),
             ]
         });
-        let knock = (self.table.dead() > 0).then_some(self.knock);
-        let others = [self.suspicions.next(), knock];
+        let others = [self.suspicions.next(), self.reconnect_deadline()];
         let next = of_links.chain(others).flatten().min();
         next.unwrap_or(Time::NEVER)
     }
@@ -242,7 +241,7 @@ impl Gossip {
 
     /// Returns the latest slot that is not after `time`. Unprompted heartbeats are sent in two
     /// slots per period, so that a node wakes twice for them instead of once for each neighbour.
-    fn slot_before(&self, time: Time) -> Time {
+    pub(super) fn slot_before(&self, time: Time) -> Time {
         let step = ((self.timing.beat / 2).as_micros() as u64).max(1);
         let phase = self.clock.to_real(time).as_micros() % step;
         let since_slot = (phase + step - self.slot_origin.as_micros() % step) % step;

@@ -97,6 +97,24 @@ impl MemberRings {
         found.sort_unstable();
         found
     }
+
+    /// Returns the dead members between `index` and its nearest live neighbours. Every dead member
+    /// is in this list for at least one live member, and for at most four.
+    pub(super) fn adjacent_dead(
+        &self,
+        index: MemberIndex,
+        up: impl Fn(MemberIndex) -> bool,
+    ) -> Vec<MemberIndex> {
+        let mut seen = BTreeSet::new();
+        let mut found = Vec::new();
+        for ring in &self.rings {
+            for forward in [true, false] {
+                let dead = ring.walk(index, forward).take_while(|other| !up(*other));
+                found.extend(dead.filter(|other| seen.insert(*other)));
+            }
+        }
+        found
+    }
 }
 
 impl Ring {

@@ -42,7 +42,10 @@ pub struct Gossip {
     pub(super) health_recovered_at: Time,
     pub(super) budget: TokenBucket,
     pub(super) compared_at: Time,
-    pub(super) knock: Time,
+    /// When to ping dead nodes and repeat suspicions next.
+    pub(super) next_reconnect: Time,
+    /// The number of pings sent to dead nodes, which selects the next ones.
+    pub(super) dead_node_pings: usize,
     /// When the local node last notified each member that the member is suspected or considered
     /// dead.
     pub(super) notified: BTreeMap<MemberIndex, Time>,
@@ -93,7 +96,8 @@ impl Gossip {
             health_recovered_at: now,
             budget: TokenBucket::new(timing.bytes_per_second, timing.burst_bytes, now),
             compared_at: Time::ZERO,
-            knock: now + timing.knock,
+            next_reconnect: now + timing.knock,
+            dead_node_pings: 0,
             notified: BTreeMap::new(),
             neighbours_changed: false,
             load: (None, now),
@@ -136,8 +140,8 @@ impl Gossip {
         });
     }
 
-    /// Reports evidence from outside gossip that `node` may have failed. The node is probed
-    /// immediately, without waiting for the silence timeout.
+    /// Reports evidence from outside gossip that its state of `node` may be wrong. The node is
+    /// probed immediately, whether it counts as alive or as dead.
     pub fn doubt(&mut self, now: Time, node: NodeId) {
         self.step(now, |gossip| {
             if let Some(index) = gossip.index(node).filter(|it| Some(*it) != gossip.me) {
@@ -326,7 +330,8 @@ impl Gossip {
         if let (Some(_), due) = self.load {
             wake = wake.min(due);
         }
-        self.wake_at = if self.links.is_empty() {
+        // A node without neighbours needs its timer too: only its pings can end the outage.
+        self.wake_at = if self.me.is_none() {
             Time::NEVER
         } else {
             self.clock.schedule_wakeup(wake)

@@ -13,7 +13,7 @@ use super::timing::Timing;
 #[derive(Debug)]
 pub(super) struct Suspicion {
     pub(super) life: Life,
-    since: Time,
+    pub(super) since: Time,
     accusers: Vec<(MemberIndex, Kernel)>,
     /// Deadline of the final check, in which the local node queries its neighbours for a refutation
     /// before it declares the suspect dead. `None` until that check starts.
@@ -109,6 +109,11 @@ pub(super) struct Suspicions {
 impl Suspicions {
     pub(super) fn get(&self, index: MemberIndex) -> Option<&Suspicion> {
         self.about.get(&index).map(|(suspicion, _)| suspicion)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (MemberIndex, &Suspicion)> {
+        let about = self.about.iter();
+        about.map(|(index, (suspicion, _))| (*index, suspicion))
     }
 
     pub(super) fn next(&self) -> Option<Time> {

@@ -62,10 +62,6 @@ impl Table {
         self.dead
     }
 
-    pub(super) fn up(&self) -> usize {
-        self.records.len() - self.dead
-    }
-
     /// Modifies a record and updates the hashes. All changes must go through this method.
     pub(super) fn change<T>(
         &mut self,
@@ -200,6 +196,6 @@ mod tests {
         table.change(4, |record| record.advance_incarnation(Life::of_start(9)));
         table.remap_indexes(Arc::new(MemberRings::new((3..8).map(NodeId))));
         assert_eq!(table.get(1).life, Life::of_start(9));
-        assert_eq!(table.up(), 5);
+        assert_eq!((table.records.len(), table.dead()), (5, 0));
     }
 }

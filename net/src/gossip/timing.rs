@@ -21,7 +21,7 @@ pub struct Timing {
     pub patience: Duration,
     /// Suspicion timeout while no other neighbour agrees.
     pub lone_timeout: Duration,
-    /// Interval between attempts to reach dead nodes.
+    /// Interval between attempts to reach dead nodes, and between repetitions of a suspicion.
     pub knock: Duration,
     /// Time for which a neighbour's view hash may differ before the views are compared. This lets
     /// updates in flight arrive.
@@ -49,7 +49,7 @@ impl Default for Timing {
             confirmers: 3,
             patience: Duration::from_secs(5),
             lone_timeout: Duration::from_secs(10),
-            knock: Duration::from_secs(5),
+            knock: Duration::from_secs(1),
             settle: Duration::from_millis(50),
             compare: Duration::from_millis(250),
             remember: Duration::from_secs(60),

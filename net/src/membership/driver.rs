@@ -24,7 +24,7 @@ pub(super) enum Input {
     NotConnected(NodeId),
     Datagram { from: Arc<Peer>, datagram: Bytes },
     KernelAnswered(NodeId),
-    SuspectedFailure(NodeId),
+    Verify(NodeId),
 }
 
 pub(super) struct Driver {
@@ -162,7 +162,7 @@ impl Driver {
                 self.hosts.answered(node);
                 self.publish();
             }
-            Input::SuspectedFailure(node) => self.gossip.doubt(now, node),
+            Input::Verify(node) => self.gossip.doubt(now, node),
         }
     }
 

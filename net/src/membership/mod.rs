@@ -97,11 +97,11 @@ impl Membership {
         self.view.clone()
     }
 
-    /// Reports evidence from outside gossip that `node` has failed, so that its neighbours probe it
-    /// immediately.
+    /// Reports evidence from outside gossip that `node` has failed, or that it is alive although it
+    /// counts as dead, so that it is probed immediately.
     pub fn doubt(&self, node: NodeId) {
         // Dropping the hint only delays detection until gossip notices by itself.
-        let _ = self.inputs.try_send(Input::SuspectedFailure(node));
+        let _ = self.inputs.try_send(Input::Verify(node));
     }
 
     /// Serves a connection that another node has opened. Use it as the router's handler.

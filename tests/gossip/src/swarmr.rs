@@ -38,6 +38,10 @@ impl Swarmr {
         Self { gossip, changes: 0 }
     }
 
+    pub fn id(node: usize) -> NodeId {
+        id(node)
+    }
+
     pub fn member_rings(count: usize) -> Arc<MemberRings> {
         Arc::new(MemberRings::new((0..count).map(id)))
     }

@@ -1,7 +1,7 @@
 //! The simulator: an event queue and the network between the nodes.
 
 use std::cmp::Ordering;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use crate::cost::{self, Transport, Wire};
@@ -41,12 +41,14 @@ pub struct World<M: Machine> {
     /// The view changes as (time, observer, change), recorded if `record_events` is set.
     pub events: Vec<(u64, usize, MemberEvent)>,
     pub record_events: bool,
+    /// Unset to model firewalls that drop kernel probes.
+    pub kernels_answer: bool,
     nodes: Vec<Node<M>>,
     queue: BinaryHeap<ScheduledEvent<M::Packet>>,
     last_sequence: u64,
     rng: SeededRng,
-    /// The side of the partition that each node is on.
-    sides: Vec<u8>,
+    /// The links that lose every packet, as (sender, receiver).
+    cuts: BTreeSet<(usize, usize)>,
     actions: Vec<Action<M::Packet>>,
 }
 
@@ -102,11 +104,12 @@ impl<M: Machine> World<M> {
             network,
             events: Vec::new(),
             record_events: true,
+            kernels_answer: true,
             nodes: nodes.collect(),
             queue: BinaryHeap::new(),
             last_sequence: 0,
             rng: SeededRng::new(seed),
-            sides: vec![0; count],
+            cuts: BTreeSet::new(),
             actions: Vec::new(),
         };
         for node in 0..count {
@@ -215,11 +218,26 @@ impl<M: Machine> World<M> {
 
     /// Partitions the network. Only nodes on the same side can reach each other.
     pub fn partition(&mut self, side: impl Fn(usize) -> u8) {
-        self.sides = (0..self.nodes.len()).map(side).collect();
+        self.cut(|from, to| side(from) != side(to));
+    }
+
+    /// Cuts exactly the links for which `is_cut(sender, receiver)` holds.
+    pub fn cut(&mut self, mut is_cut: impl FnMut(usize, usize) -> bool) {
+        let count = self.nodes.len();
+        let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+        self.cuts = links.filter(|(from, to)| is_cut(*from, *to)).collect();
     }
 
     pub fn heal(&mut self) {
-        self.partition(|_| 0);
+        self.cuts.clear();
+    }
+
+    /// Lets time pass without simulating it, as if every host were suspended.
+    pub fn skip(&mut self, time: u64) {
+        let nodes = 0..self.nodes.len();
+        nodes.clone().for_each(|node| self.stop(node));
+        self.run_for(time);
+        nodes.for_each(|node| self.resume(node));
     }
 
     pub fn run_until(&mut self, end: u64) {
@@ -277,7 +295,10 @@ impl<M: Machine> World<M> {
             Action::Send { to, packet } => self.send(node, to, packet),
             Action::AskKernel(about) => {
                 self.nodes[node].wire.sent += cost::KERNEL_PACKET;
-                let responds = self.is_reachable(node, about) && !self.is_crashed(about);
+                let responds = self.is_reachable(node, about)
+                    && self.is_reachable(about, node)
+                    && !self.is_crashed(about)
+                    && self.kernels_answer;
                 if responds && !self.lost() {
                     self.nodes[about].wire.sent += cost::KERNEL_PACKET;
                     if !self.lost() {
@@ -338,8 +359,8 @@ impl<M: Machine> World<M> {
         (time < cost::DIAL_DEADLINE).then_some(time)
     }
 
-    fn is_reachable(&self, one: usize, other: usize) -> bool {
-        self.sides[one] == self.sides[other]
+    fn is_reachable(&self, from: usize, to: usize) -> bool {
+        !self.cuts.contains(&(from, to))
     }
 
     fn lost(&mut self) -> bool {
