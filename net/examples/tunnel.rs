@@ -54,6 +54,7 @@ fn desired_tunnel(
         port: PORT,
         keys: vec![key(own)?],
         peers: vec![TunnelPeer {
+            mtu: None,
             address: inner(other),
             endpoint: SocketAddrV4::new(Ipv4Addr::new(192, 168, 77, other), PORT),
             keys: vec![key(other)?.public()],

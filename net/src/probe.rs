@@ -1,12 +1,13 @@
-//! ICMP echo probes, which show whether an overlay carries packets to another host.
+//! Probes that show whether packets reach another host: ICMP echo requests and TCP handshakes.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::UdpSocket;
-use tokio::time::{Instant, timeout_at};
+use rustix::net::sockopt::{Ipv4PathMtuDiscovery, ip_mtu, set_ip_mtu_discover};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use tokio::net::{TcpSocket, UdpSocket};
+use tokio::time::{Instant, timeout, timeout_at};
 
 const IP_HEADER: usize = 20;
 const ICMP_HEADER: usize = 8;
@@ -18,6 +19,10 @@ const ECHO_REPLY: u8 = 0;
 const ATTEMPTS: u32 = 3;
 /// Maximum number of outstanding requests, so that the replies fit into the socket's buffer.
 const BATCH: usize = 64;
+/// Requested size of the socket's receive buffer, for a batch of full-size replies.
+const RECEIVE_BUFFER: usize = 1 << 20;
+/// The discard port, for sockets that need a destination but expect no listener.
+pub const DISCARD_PORT: u16 = 9;
 
 /// One echo request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +37,9 @@ pub struct Echo {
 pub async fn echo(requests: &[Echo], within: Duration) -> io::Result<Vec<bool>> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_nonblocking(true)?;
+    socket.set_recv_buffer_size(RECEIVE_BUFFER)?;
+    // A hop that reports its MTU is not a fault, so it may fragment the requests.
+    set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::DONT)?;
     // A raw socket sends and receives datagrams like a UDP socket.
     let socket = UdpSocket::from_std(socket.into())?;
     let mut answered = Vec::with_capacity(requests.len());
@@ -39,6 +47,29 @@ pub async fn echo(requests: &[Echo], within: Duration) -> io::Result<Vec<bool>> 
         answered.extend(echo_batch(&socket, batch, within).await?);
     }
     Ok(answered)
+}
+
+/// Waits for the answer to a SYN, and then resets the connection. The handshake's last packet is
+/// held back, so the server's application does not see a connection.
+pub async fn tcp_syn(to: SocketAddr, within: Duration) -> io::Result<()> {
+    let socket = match to {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    let options = SockRef::from(&socket);
+    options.set_tcp_quickack(false)?;
+    options.set_linger(Some(Duration::ZERO))?;
+    match timeout(within, socket.connect(to)).await {
+        Ok(connected) => connected.map(drop),
+        Err(_) => Err(io::ErrorKind::TimedOut.into()),
+    }
+}
+
+/// Returns the MTU of this host's route to an address. Sends nothing.
+pub fn route_mtu(to: Ipv4Addr) -> io::Result<u32> {
+    let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect((to, DISCARD_PORT))?;
+    Ok(ip_mtu(&socket)?)
 }
 
 async fn echo_batch(socket: &UdpSocket, batch: &[Echo], within: Duration) -> io::Result<Vec<bool>> {
@@ -102,6 +133,23 @@ mod tests {
         let requests: Vec<Echo> = (0..70).map(|n| Echo { to, bytes: n * 21 }).collect();
         let answered = echo(&requests, Duration::from_secs(30)).await.unwrap();
         assert_eq!(answered, [true; 70]);
+    }
+
+    #[tokio::test]
+    async fn a_tcp_probe_finds_a_listener_that_accepts_nothing() {
+        let within = Duration::from_secs(30);
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        for _ in 0..20 {
+            tcp_syn(address, within).await.unwrap();
+        }
+        // The kernel completes the handshake if this process stalls for tens of milliseconds.
+        let accepted = std::iter::from_fn(|| listener.accept().ok()).count();
+        assert!(accepted < 10, "{accepted} of 20 were accepted");
+        drop(listener);
+        let error = tcp_syn(address, within).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[test]

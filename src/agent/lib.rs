@@ -34,7 +34,7 @@ pub use node::engine::EngineState;
 
 pub use handle::{Agent, AgentConfig, AssignOutcome};
 pub use images::{CollectError, ImageSharing};
-pub use network::gossip_health::{GossipHealth, PeerFailure, tasks_to_announce};
+pub use network::gossip_health::{GossipHealth, PeerFailure, disputed_nodes, tasks_to_announce};
 
 pub use leave::remove_everything;
 pub use node::inventory::Inventory;

@@ -73,7 +73,14 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Opens and closes a TCP connection. `None` if this driver carries no packets.
+    /// Returns the MTU of this host's route to an address. `None` if there is no route, or this
+    /// driver carries no packets.
+    fn route_mtu(&self, _to: Ipv4Addr) -> Option<u16> {
+        None
+    }
+
+    /// Tests whether a TCP port answers, unnoticed by its application. `None` if this driver carries
+    /// no packets.
     async fn connect(&self, _to: SocketAddr) -> Option<io::Result<()>> {
         None
     }

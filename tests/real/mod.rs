@@ -21,6 +21,7 @@ mod mounts;
 mod narrow;
 mod network;
 mod networking;
+mod outages;
 mod packages;
 mod page;
 mod postgres;

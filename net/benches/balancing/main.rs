@@ -107,6 +107,7 @@ fn desired() -> DesiredState {
                 local_vtep: Ipv4Addr::new(192, 168, 77, 1),
                 underlay: None,
                 mtu: 1450,
+                path_mtu: None,
                 subnet: Subnet::new(Ipv4Addr::new(10, 0, 0, 0), 8).expect("a subnet"),
                 subnet6: None,
                 gateway: Ipv4Addr::new(10, 0, 0, 1),

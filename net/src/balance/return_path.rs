@@ -7,10 +7,6 @@ use super::render::{declare, quoted};
 use super::segment::{FamilyInputs, Segment};
 use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 
-/// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
-/// larger one.
-const DEFAULT_MTU: u32 = 1390;
-
 /// The base chain that runs before conntrack. The return path and the tunnel guard share it, because
 /// every packet pays for each base chain.
 pub(super) const RAW_PREROUTING: &str = "raw_prerouting";
@@ -134,16 +130,17 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
 }
 
 /// Clamps the TCP MSS on networks with an unusually small MTU. Containers that were created before
-/// the path MTU was known have a larger MTU, and would send packets that get lost.
+/// the path MTU was known have a larger MTU, and would send packets that get lost. So do those on a
+/// network with IPv6, whose MTU has a minimum.
 pub(super) fn add_mss_clamping<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let headers = match ruleset.family {
         Family::V4 => 40,
         Family::V6 => 60,
     };
-    let small_mtu = segments.iter().filter(|segment| segment.mtu < DEFAULT_MTU);
-    let rules = small_mtu.flat_map(|segment| {
+    let narrow = segments.iter().filter_map(|it| Some((it, it.path_mtu?)));
+    let rules = narrow.flat_map(|(segment, mtu)| {
         let bridge = quoted(&segment.bridge);
-        let max_mss = segment.mtu.saturating_sub(headers);
+        let max_mss = mtu.saturating_sub(headers);
         ["iifname", "oifname"].map(|side| {
             format!(
                 "{side} {bridge} tcp flags & (syn | rst) == syn \

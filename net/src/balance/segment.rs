@@ -8,14 +8,18 @@ use super::family::{Address, Family};
 use super::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, PortBinding, Protocol};
 use crate::overlay::{DesiredNetwork, DesiredOverlay, Mac, mac_of};
 
+/// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
+/// larger one.
+const DEFAULT_MTU: u32 = 1390;
+
 /// One overlay network, with its addresses in one address family.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment<A> {
     pub(super) bridge: String,
     pub(super) vni: u32,
     pub(super) internal: bool,
-    /// The network's MTU in bytes.
-    pub(super) mtu: u32,
+    /// The largest packet that reaches every peer, if containers may have a larger MTU.
+    pub(super) path_mtu: Option<u32>,
     /// This host's own address.
     pub(super) gateway: A,
     /// The subnet's first address. The next fields hold its last address and its CIDR notation.
@@ -197,11 +201,12 @@ fn segment<A>(
             gateway: address(peer.gateway)?,
         })
     });
+    let small_mtu = (network.mtu < DEFAULT_MTU).then_some(network.mtu);
     Some(Segment {
         bridge: network.bridge.clone(),
         vni: network.vni,
         internal: network.internal,
-        mtu: network.mtu,
+        path_mtu: network.path_mtu.or(small_mtu),
         gateway: address(network.gateway)?,
         first,
         last,

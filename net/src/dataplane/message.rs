@@ -18,7 +18,7 @@ use crate::tunnel::{DesiredTunnel, HandoverSettings, Traffic};
 /// The version of this program's data plane. The daemon replaces a running data plane process whose
 /// generation differs. Increment it whenever the messages change, and for any other change that
 /// justifies replacing a running process.
-pub(super) const GENERATION: u32 = 9;
+pub(super) const GENERATION: u32 = 10;
 /// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const MAX_MESSAGE_BYTES: u32 = 64 << 20;
 

@@ -33,6 +33,7 @@ fn desired(host: u8, key: &PrivateKey, peer_key: &PrivateKey) -> DesiredTunnel {
         port: TUNNEL_PORT,
         keys: vec![key.clone()],
         peers: vec![TunnelPeer {
+            mtu: None,
             address: inner(peer),
             endpoint: SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, peer), TUNNEL_PORT),
             keys: vec![peer_key.public()],

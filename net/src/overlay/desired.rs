@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Mac, Range, Subnet, Subnet6, mac_of};
 
+/// A device with a smaller MTU loses its IPv6 addresses.
+pub const MIN_IPV6_MTU: u32 = 1_280;
+
 /// Every overlay that this host is on. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DesiredOverlay {
@@ -33,6 +36,10 @@ pub struct DesiredNetwork {
     pub underlay: Option<String>,
     /// MTU of the VXLAN device and the bridge, in bytes: 50 less than the underlay's.
     pub mtu: u32,
+    /// The largest packet that reaches every peer, if the path to one of them is unusually narrow.
+    /// It lowers the bridge's MTU and the TCP MSS.
+    #[serde(default)]
+    pub path_mtu: Option<u32>,
     pub subnet: Subnet,
     /// The IPv6 subnet of a dual-stack network. Each IPv4 address has a derived address in it.
     #[serde(default)]
@@ -84,6 +91,16 @@ impl DesiredRemote {
 }
 
 impl DesiredNetwork {
+    /// Returns the MTU of the bridge, in bytes.
+    pub fn bridge_mtu(&self) -> u32 {
+        let min_mtu = if self.subnet6.is_some() {
+            MIN_IPV6_MTU
+        } else {
+            0
+        };
+        self.path_mtu.map_or(self.mtu, |mtu| mtu.max(min_mtu))
+    }
+
     /// Returns the network's subnets.
     pub(crate) fn range(&self) -> Range {
         Range {

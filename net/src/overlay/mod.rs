@@ -23,7 +23,7 @@ mod sysctl;
 mod watch;
 
 pub use address::{Mac, Subnet, SubnetError, mac_of};
-pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote};
+pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, MIN_IPV6_MTU};
 pub use diff::{Plan, Step, diff, tunnel_name};
 pub use kernel::NetlinkError;
 pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};

@@ -36,6 +36,10 @@ pub struct TunnelPeer {
     pub endpoint: SocketAddrV4,
     /// The peer's keys, newest first. If empty, nothing can be sent to it yet.
     pub keys: Vec<PublicKey>,
+    /// The largest packet that reaches this peer through the tunnel, if that is below the device's
+    /// MTU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u16>,
 }
 
 impl DesiredTunnel {

@@ -12,9 +12,9 @@ use rtnetlink::{Handle, LinkUnspec, LinkWireguard};
 use tokio_util::task::AbortOnDropHandle;
 use tun_rs::DeviceBuilder;
 
-use super::DesiredTunnel;
 use super::ioctl::enable_tunnel_offload;
 use super::virtio::Offload;
+use super::{DesiredTunnel, routes};
 use crate::overlay::NetlinkError;
 
 /// The device's name on every host.
@@ -46,8 +46,12 @@ pub(super) fn create(mtu: u16) -> io::Result<(File, Offload)> {
     Ok((file, offload))
 }
 
-/// Assigns the device's address and brings it up.
-pub(super) async fn set_up(desired: &DesiredTunnel) -> Result<(), NetlinkError> {
+/// Assigns the device's address and routes, and brings it up. `before` is the state that was last
+/// applied, if that is known.
+pub(super) async fn set_up(
+    desired: &DesiredTunnel,
+    before: Option<&DesiredTunnel>,
+) -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     let link = find(&handle).await?;
     let index = link
@@ -62,9 +66,15 @@ pub(super) async fn set_up(desired: &DesiredTunnel) -> Result<(), NetlinkError> 
     let address = IpAddr::V4(desired.address);
     let added = handle.address().add(index, address, desired.prefix);
     match added.execute().await.map_err(NetlinkError::from) {
-        Err(NetlinkError::Refused(Errno::EEXIST)) => Ok(()),
-        other => other,
+        Ok(()) | Err(NetlinkError::Refused(Errno::EEXIST)) => {}
+        Err(error) => return Err(error),
     }
+    let routes = routes::desired_routes(desired);
+    // Reading a large routing table is slow, and most tunnels never have a route.
+    if routes.is_empty() && before.is_some_and(|it| routes::desired_routes(it).is_empty()) {
+        return Ok(());
+    }
+    routes::reconcile(&handle, index, &routes).await
 }
 
 /// Creates the kernel WireGuard device, replacing any other device of that name.

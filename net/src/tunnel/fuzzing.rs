@@ -27,6 +27,7 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
         port: 2378,
         keys: vec![key("1")],
         peers: vec![TunnelPeer {
+            mtu: None,
             address: Ipv4Addr::new(240, 83, 0, 2),
             endpoint: SocketAddrV4::new(host(2), 2378),
             keys: vec![key("2").public()],

@@ -25,6 +25,7 @@ mod pair;
 mod peers;
 mod polling;
 mod pump;
+mod routes;
 mod segment;
 mod send_batch;
 mod traffic;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use boringtun::noise::errors::WireGuardError;
 use boringtun::noise::{Tunn, TunnResult};
@@ -37,12 +38,19 @@ pub(super) struct Pair {
     /// The receiver index that the peer puts in its messages to this host.
     pub(super) index: u32,
     session: Mutex<Tunn>,
+    /// Whether a packet has had to wait for a handshake since the last `retry_handshake`.
+    is_waiting: AtomicBool,
 }
 
 impl Pair {
     pub(super) fn new(id: PairId, index: u32) -> Self {
         let session = Mutex::new(new_session(&id, index));
-        Self { id, index, session }
+        Self {
+            id,
+            index,
+            session,
+            is_waiting: AtomicBool::new(false),
+        }
     }
 
     /// Returns whether packets can be sent without a handshake first.
@@ -57,6 +65,10 @@ impl Pair {
     pub(super) fn seal(&self, packet: &[u8], buffer: &mut [u8]) -> usize {
         match self.session.lock().encapsulate(packet, buffer) {
             TunnResult::WriteToNetwork(message) => message.len(),
+            TunnResult::Done => {
+                self.is_waiting.store(true, Relaxed);
+                0
+            }
             _ => 0,
         }
     }
@@ -96,6 +108,16 @@ impl Pair {
         {
             TunnResult::WriteToNetwork(message) => message.len(),
             _ => 0,
+        }
+    }
+
+    /// Repeats a handshake that packets are waiting for, and returns the number of bytes to send.
+    /// WireGuard's own timer takes 5 s, which would prolong an outage that has outlasted the session.
+    pub(super) fn retry_handshake(&self, buffer: &mut [u8]) -> usize {
+        if self.is_waiting.swap(false, Relaxed) && !self.is_ready() {
+            self.initiate_handshake(buffer)
+        } else {
+            0
         }
     }
 

@@ -38,6 +38,7 @@ impl TestHost {
             port: 2378,
             keys: self.keys.clone(),
             peers: vec![TunnelPeer {
+                mtu: None,
                 address,
                 endpoint,
                 keys,
@@ -215,4 +216,25 @@ fn handshake_flood_gets_cookie_replies() {
         );
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+#[test]
+fn a_lost_handshake_is_repeated_only_while_packets_wait() {
+    let mut a = TestHost::new(1);
+    let mut b = TestHost::new(2);
+    a.set_peer(b.peer_info());
+    b.set_peer(a.peer_info());
+    let retry = || {
+        let mut buffer = vec![0; 2048];
+        let pair = a.peers.at(b.address).unwrap().pair().unwrap();
+        let length = pair.retry_handshake(&mut buffer);
+        buffer[..length].to_vec()
+    };
+    let packets = [packet(&a, &b, "first"), packet(&a, &b, "second")];
+    let lost_handshake = a.seal(&b, &packets[0]);
+    assert!(!lost_handshake.is_empty() && retry().is_empty());
+    assert!(a.seal(&b, &packets[1]).is_empty());
+    let handshake = retry();
+    assert!(retry().is_empty());
+    assert_eq!(exchange(&a, &b, handshake), packets);
 }

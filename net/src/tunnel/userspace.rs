@@ -75,7 +75,9 @@ impl Tunnel {
     /// runtime.
     pub async fn start(desired: &DesiredTunnel) -> Result<Self, TunnelError> {
         let (device, offload) = device::create(desired.mtu).map_err(TunnelError::Device)?;
-        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        device::set_up(desired, None)
+            .await
+            .map_err(TunnelError::SetUp)?;
         let socket = open(desired.port).map_err(|source| TunnelError::Port {
             port: desired.port,
             source,
@@ -174,7 +176,9 @@ impl Tunnel {
     /// Applies `desired`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer
     /// and keys are unchanged are not interrupted.
     pub async fn change(&mut self, desired: &DesiredTunnel) -> Result<(), TunnelError> {
-        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        device::set_up(desired, Some(&self.desired))
+            .await
+            .map_err(TunnelError::SetUp)?;
         if self.desired != *desired {
             set_peers(&self.shared, desired);
             self.desired = desired.clone();
@@ -239,14 +243,18 @@ async fn run_timers(shared: Arc<Shared>) {
     loop {
         ticks.tick().await;
         let peers = shared.peers.load_full();
+        count += 1;
+        let is_full_second = count.is_multiple_of(4);
         for (peer, pair) in peers.pairs() {
-            let length = pair.tick(&mut buffer);
+            let length = match pair.tick(&mut buffer) {
+                0 if is_full_second => pair.retry_handshake(&mut buffer),
+                length => length,
+            };
             if length > 0 {
                 shared.socket.send(peer.endpoint(), &buffer[..length], None);
             }
         }
-        count += 1;
-        if count.is_multiple_of(4) {
+        if is_full_second {
             peers.reset_rate_limiters();
         }
     }

@@ -89,6 +89,7 @@ impl Overlay {
             local_vtep: self.vtep(host),
             underlay: Some(self.underlay().to_owned()),
             mtu: if self.encrypted { 1390 } else { 1450 },
+            path_mtu: None,
             subnet: Subnet::new(self.ip(0), 24).unwrap(),
             subnet6: self.subnet6(),
             gateway: self.gateway(host),
@@ -121,6 +122,7 @@ impl Overlay {
             keys: vec![key(host)],
             peers: peers
                 .map(|peer| TunnelPeer {
+                    mtu: None,
                     address: inner(peer),
                     endpoint: SocketAddrV4::new(outer(peer), TUNNEL_PORT),
                     keys: vec![key(peer).public()],

@@ -189,6 +189,15 @@ impl Agent {
         });
     }
 
+    /// Waits until the path MTUs that probes of the overlays have found differ from `known`, and
+    /// returns them.
+    pub async fn path_limits_changed(&self, known: &Paths) -> Paths {
+        let mut reachability = self.drift_checker.prober.reachability.subscribe();
+        let changed = reachability.wait_for(|it| it.path_limits != *known).await;
+        // The prober owns the sender, so the channel is open.
+        changed.map(|it| it.path_limits.clone()).unwrap_or_default()
+    }
+
     /// Returns whether this node has tasks of strict services, which may run only while the node
     /// holds a lease from the leader.
     pub(crate) fn needs_lease(&self) -> bool {

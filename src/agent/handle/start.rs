@@ -385,6 +385,8 @@ impl Components {
             assignment: assignment.subscribe(),
             progress: progress.subscribe(),
             gossip: gossip.clone(),
+            paths: paths.clone(),
+            reachability: watch::Sender::default(),
             node_description: watcher.node_description.subscribe(),
         });
         let (scan, scans) = watch::channel(Arc::default());
@@ -402,6 +404,7 @@ impl Components {
             underlay: config.underlay.clone(),
             keys: key_rotator.keys.subscribe(),
             paths,
+            reachability: prober.reachability.subscribe(),
             runtime,
             driver,
             statuses: statuses.clone(),

@@ -16,7 +16,8 @@ use swarmr_state::assignment::{AssignedNetwork, Assignment};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::desired::{Paths, Underlay, overlay_mtu};
+use super::desired::{Paths, Underlay};
+use super::path_mtu::container_mtu;
 use crate::backoff::Backoff;
 
 /// Initial and maximum backoff after a failure.
@@ -151,7 +152,7 @@ impl EngineNetworks {
             subnet: network.subnet,
             gateway: network.gateway,
             ipv6: network.subnet6.zip(network.twin(network.gateway)),
-            mtu: overlay_mtu(network, &self.underlay),
+            mtu: container_mtu(network, &self.underlay),
             internal: network.internal,
         }
     }

@@ -10,11 +10,11 @@ use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::assignment::{Assignment, NetworkEndpoint};
 use swarmr_state::objects::host_network::Prefix;
 
-/// The failure detector's state for an unresponsive node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The failure detector's state for an unresponsive node. Its tasks get no new connections, unless
+/// the other backends are on nodes in the same state or a later one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerFailure {
-    /// Unresponsive for about a second. Its tasks get no new connections unless there are no other
-    /// backends.
+    /// Unresponsive for about a second, or not reachable across an overlay.
     Suspected,
     /// Declared dead.
     Gone,
@@ -36,7 +36,7 @@ pub struct Exclusions {
     pub dead: BTreeSet<TaskId>,
     /// This node's tasks that are no longer ready. They keep their connections and their own names.
     pub unready: BTreeSet<TaskId>,
-    /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
+    /// Unresponsive nodes. Existing connections to their tasks are kept.
     pub silent: BTreeMap<NodeId, PeerFailure>,
     /// The subnets of this node's local container networks, to which no manual endpoint may lead.
     pub engine_subnets: Vec<Prefix>,
@@ -69,30 +69,44 @@ impl Exclusions {
         }
     }
 
-    /// Returns the backends that are neither dead nor on a dead node. Those on suspected nodes are
-    /// returned only if there are no others. `locate` gives a backend's task and node.
+    /// Adds the nodes that probes cannot reach across the overlays.
+    pub(crate) fn add_unreachable(&mut self, nodes: &BTreeSet<NodeId>) {
+        for node in nodes {
+            self.silent.entry(*node).or_insert(PeerFailure::Suspected);
+        }
+    }
+
+    /// Returns the backends that get new connections. `locate` gives a backend's task and node.
     pub(crate) fn reachable<T>(
         &self,
         backends: impl Iterator<Item = T>,
         locate: impl Fn(&T) -> (TaskId, NodeId),
     ) -> Vec<T> {
-        let mut responsive = Vec::new();
-        let mut suspected = Vec::new();
-        for backend in backends {
-            let (task, node) = locate(&backend);
-            match self.silent.get(&node) {
-                _ if self.dead.contains(&task) => {}
-                None => responsive.push(backend),
-                Some(PeerFailure::Suspected) => suspected.push(backend),
-                Some(PeerFailure::Gone) => {}
-            }
-        }
-        if responsive.is_empty() {
-            suspected
-        } else {
-            responsive
-        }
+        let running = backends.filter(|it| !self.dead.contains(&locate(it).0));
+        least_failed(running, |it| self.silent.get(&locate(it).1).copied())
     }
+}
+
+/// Returns the backends whose nodes are in the best state. If all nodes look dead, all are tried,
+/// because it may be the failure detector that is cut off.
+pub(super) fn least_failed<T>(
+    backends: impl Iterator<Item = T>,
+    failure: impl Fn(&T) -> Option<PeerFailure>,
+) -> Vec<T> {
+    let mut backends: Vec<T> = backends.collect();
+    let best = backends.iter().map(&failure).min().flatten();
+    backends.retain(|it| failure(it) == best);
+    backends
+}
+
+/// Returns the nodes that gossip has declared dead although the leader lists serving tasks on them,
+/// which it does only for nodes that it sees alive.
+pub fn disputed_nodes(assignment: &Assignment, gossip: &GossipHealth) -> BTreeSet<NodeId> {
+    let serving = endpoints(assignment).filter(|it| it.serving);
+    serving
+        .map(|endpoint| endpoint.node)
+        .filter(|node| gossip.nodes.get(node) == Some(&PeerFailure::Gone))
+        .collect()
 }
 
 /// Returns this node's dead tasks that should be announced by gossip: those that are endpoints.
@@ -103,7 +117,7 @@ pub fn tasks_to_announce(assignment: &Assignment, dead: &BTreeSet<TaskId>) -> BT
         .collect()
 }
 
-fn endpoints(assignment: &Assignment) -> impl Iterator<Item = &NetworkEndpoint> {
+pub(super) fn endpoints(assignment: &Assignment) -> impl Iterator<Item = &NetworkEndpoint> {
     let services = assignment.networks.iter().flat_map(|it| &it.services);
     services.flat_map(|service| &service.endpoints)
 }

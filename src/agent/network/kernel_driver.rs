@@ -15,9 +15,7 @@ use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
 use swarmr_net::probe::{self, Echo};
 use swarmr_net::thaw::DesiredThaw;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use crate::network_driver::{
     Comparison, Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants, Stats,
@@ -100,13 +98,13 @@ impl NetworkDriver for NetDriver {
         Some(HostFirewall::read().await)
     }
 
+    fn route_mtu(&self, to: Ipv4Addr) -> Option<u16> {
+        let mtu = probe::route_mtu(to).ok()?;
+        Some(u16::try_from(mtu).unwrap_or(u16::MAX))
+    }
+
     async fn connect(&self, to: SocketAddr) -> Option<io::Result<()>> {
-        Some(
-            match timeout(PROBE_DEADLINE, TcpStream::connect(to)).await {
-                Ok(connected) => connected.map(drop),
-                Err(_) => Err(io::ErrorKind::TimedOut.into()),
-            },
-        )
+        Some(probe::tcp_syn(to, PROBE_DEADLINE).await)
     }
 }
 

@@ -11,6 +11,7 @@ mod idle;
 pub mod kernel_driver;
 mod manual_endpoints;
 mod names;
+mod path_mtu;
 pub(crate) mod progress;
 pub(crate) mod proxy;
 pub(crate) mod reconciler;

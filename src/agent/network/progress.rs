@@ -32,6 +32,8 @@ pub(crate) struct Progress {
     pub(crate) present: BTreeSet<NetworkId>,
     /// Networks whose overlay is active on their bridge.
     pub(crate) in_force: BTreeSet<NetworkId>,
+    /// For each assigned network, the size of the largest packets that it sends between nodes.
+    pub(crate) packet_sizes: BTreeMap<NetworkId, u32>,
     /// Why a network is not present or not active.
     pub(crate) problems: BTreeMap<NetworkId, String>,
     /// Networks that are not installed because they conflict with the host. `problems` has the

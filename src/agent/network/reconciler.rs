@@ -23,7 +23,9 @@ use super::conflicts::{refused_networks, without_refused};
 use super::desired::{Paths, Underlay, desired_state, policies};
 use super::engine_networks::EngineNetworks;
 use super::gossip_health::{Exclusions, GossipHealth};
+use super::health::peers::Reachability;
 use super::idle::IdleNetworks;
+use super::path_mtu::{PathMtus, packet_size};
 use super::progress::{Progress, Signals};
 use super::proxy::Submitter;
 use super::resolver::{self, LocalContainers};
@@ -43,6 +45,7 @@ pub(crate) struct NetworkReconciler {
     pub(crate) underlay: Underlay,
     pub(crate) keys: watch::Receiver<Arc<TunnelKeys>>,
     pub(crate) paths: watch::Receiver<Arc<Paths>>,
+    pub(crate) reachability: watch::Receiver<Reachability>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) driver: Arc<dyn NetworkDriver>,
     pub(crate) statuses: Arc<TaskStatusTable>,
@@ -100,25 +103,34 @@ impl NetworkReconciler {
             reconcile: false,
         };
         let mut epoch = 0;
+        let mut path_mtus = PathMtus::default();
         let mut status_changes = self.statuses.changes();
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
             status_changes.mark_unchanged();
             let gossip = self.gossip.borrow_and_update().clone();
-            self.underlay.paths = self.paths.borrow_and_update().clone();
-            engine_networks.set_paths(self.underlay.paths.clone());
+            let measured_paths = self.paths.borrow_and_update().clone();
+            let reachability = self.reachability.borrow_and_update().clone();
             let node_description = self.node_description.borrow_and_update().clone();
             let scan = self.standalone.borrow_and_update().clone();
             let assignment = assignment.as_ref();
             let assignment =
                 assignment.map(|it| self.select_networks(it, &node_description, &mut data_path));
             if let Some(assignment) = &assignment {
+                self.underlay.paths = path_mtus.combine(
+                    assignment,
+                    &measured_paths,
+                    &reachability.path_limits,
+                    |address| self.driver.route_mtu(address),
+                );
+                engine_networks.set_paths(self.underlay.paths.clone());
                 self.follow_engine(&mut epoch, &mut engine_networks, &mut data_path);
                 engine_networks.follow(assignment);
                 // Publish early, so that workers can create containers while the data path is being
                 // updated.
                 self.publish(&engine_networks, &data_path, assignment, None);
                 let mut exclusions = Exclusions::new(self.statuses.dead(), &gossip, assignment);
+                exclusions.add_unreachable(&reachability.unreachable);
                 exclusions.unready = self.statuses.unready();
                 exclusions.engine_subnets =
                     node_description.host_network.engine_subnets().collect();
@@ -158,6 +170,7 @@ impl NetworkReconciler {
                 Ok(()) = self.gossip.changed() => {}
                 Ok(()) = self.keys.changed() => {}
                 Ok(()) = self.paths.changed() => {}
+                Ok(()) = self.reachability.changed() => {}
                 Ok(()) = self.node_description.changed() => {}
                 Ok(()) = self.standalone.changed() => {}
                 Ok(()) = self.engine.changed() => {}
@@ -348,12 +361,15 @@ impl NetworkReconciler {
             .as_ref()
             .filter(|_| data_path.error.is_none());
         let unprotected = policies::unprotected(assignment, applied.map(|it| &it.policies));
+        let networks = assignment.networks.iter();
+        let packet_sizes = networks.map(|it| (it.id, packet_size(it, &self.underlay)));
         self.progress.send_if_modified(|progress| {
             let next = Progress {
                 applied: stamp.unwrap_or(progress.applied),
                 apply_error: data_path.error.clone(),
                 present,
                 in_force,
+                packet_sizes: packet_sizes.collect(),
                 problems,
                 refused: data_path.refused.keys().copied().collect(),
                 tracked: engine_networks.tracked(),

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarmr_agent::{Agent, GossipHealth, PeerFailure, tasks_to_announce};
+use rand::seq::IteratorRandom as _;
+use swarmr_agent::{Agent, GossipHealth, PeerFailure, disputed_nodes, tasks_to_announce};
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::gossip::{self, Phase, Timing};
 use swarmr_net::membership::{Absence, LocalFacts, Member, Members, Membership, Settings, View};
 use swarmr_net::quic::Pool;
+use swarmr_net::tick;
 use swarmr_protocol::GOSSIP;
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::assignment::Assignment;
@@ -24,6 +26,9 @@ use tokio_util::task::TaskTracker;
 const LINGER: Duration = Duration::from_secs(10);
 /// Maximum number of dead tasks that are announced.
 const DEAD_TASKS_MAX: usize = 2_000;
+/// Interval between pings of the nodes on which gossip and the leader disagree, and their number.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+const VERIFIED_NODES_MAX: usize = 8;
 
 /// Starts gossip with the membership known from before a restart.
 pub(crate) fn start(
@@ -54,6 +59,11 @@ pub(crate) fn start(
         membership.view(),
         stopping.clone(),
     ));
+    let verifier = verify_disputed_nodes(agent.clone(), membership.clone());
+    let verifier = stopping.clone().run_until_cancelled_owned(verifier);
+    tracker.spawn_critical(async move {
+        verifier.await;
+    });
     let announcer = Announcer {
         agent: agent.clone(),
         listed: ClusterMembers::default(),
@@ -84,6 +94,23 @@ async fn forward_view(
         tokio::select! {
             () = stopping.cancelled() => return,
             changed = view.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Keeps pinging the nodes that gossip has declared dead and the leader sees alive. Gossip's own
+/// retries depend on a dead node's neighbours, which may be unable to reach it.
+async fn verify_disputed_nodes(agent: Arc<Agent>, membership: Arc<Membership>) {
+    let mut view = membership.view();
+    while view.wait_for(|it| !it.absent.is_empty()).await.is_ok() {
+        tick::sleep(VERIFY_INTERVAL).await;
+        let health = health_of(&view.borrow());
+        let Some(assignment) = agent.assignment() else {
+            continue;
+        };
+        let disputed = disputed_nodes(&assignment, &health).into_iter();
+        for node in disputed.sample(&mut rand::rng(), VERIFIED_NODES_MAX) {
+            membership.doubt(gossip::NodeId(node.bits()));
         }
     }
 }

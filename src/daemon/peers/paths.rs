@@ -28,11 +28,13 @@ const DEFAULT_MTU: u16 = 1_500;
 pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: CancellationToken) {
     let mut assignments = agent.assignments();
     let mut paths = Paths::new();
+    let mut limits = Paths::new();
     let mut due: BTreeMap<NodeId, Instant> = BTreeMap::new();
     loop {
         let assignment = assignments.borrow_and_update().clone();
         let others = assignment.as_deref().map(others).unwrap_or_default();
         paths.retain(|node, _| others.contains(node));
+        agent.set_paths(paths.clone());
         due.retain(|node, _| others.contains(node));
         let now = Instant::now();
         let is_due = |node: &NodeId| due.get(node).is_none_or(|at| *at <= now);
@@ -64,6 +66,11 @@ pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
         tokio::select! {
             () = stopping.cancelled() => return,
             changed = assignments.changed() => if changed.is_err() { return },
+            // The agent lifts a limit when the measurement rises, so it must first have fallen.
+            latest = agent.path_limits_changed(&limits) => {
+                due.retain(|node, _| latest.get(node) == limits.get(node));
+                limits = latest;
+            }
             () = tokio::time::sleep_until(next.unwrap_or(now + MEASURE_INTERVAL)) => {}
         }
     }

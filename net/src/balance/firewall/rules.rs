@@ -254,6 +254,7 @@ mod tests {
             local_vtep: Ipv4Addr::LOCALHOST,
             underlay: None,
             mtu: 1450,
+            path_mtu: None,
             subnet: "10.0.1.0/24".parse().unwrap(),
             subnet6: None,
             gateway: Ipv4Addr::new(10, 0, 1, 1),

@@ -23,6 +23,7 @@ fn network() -> DesiredNetwork {
         local_vtep: Ipv4Addr::new(192, 0, 2, 1),
         underlay: Some("tun-a".to_owned()),
         mtu: 1450,
+        path_mtu: None,
         subnet: Subnet::new(ip(0), 24).unwrap(),
         subnet6: None,
         gateway: ip(1),

@@ -161,11 +161,11 @@ pub(super) fn is_bridge_ready(desired: &DesiredNetwork, observed: &ObservedBridg
 fn diff_bridge(desired: &DesiredNetwork, observed: &ObservedBridge, plan: &mut Plan) {
     let bridge = || desired.bridge.clone();
     let mac = mac_of(desired.gateway);
-    if observed.mac != mac || observed.mtu != desired.mtu || !observed.up {
+    if observed.mac != mac || observed.mtu != desired.bridge_mtu() || !observed.up {
         plan.grow.push(Step::SetBridge {
             bridge: bridge(),
             mac: (observed.mac != mac).then_some(mac),
-            mtu: desired.mtu,
+            mtu: desired.bridge_mtu(),
         });
     }
     let addresses = desired.vips.iter().flat_map(|vip| desired.both(*vip));

@@ -25,6 +25,7 @@ fn network() -> DesiredNetwork {
         local_vtep: Ipv4Addr::new(192, 0, 2, 1),
         underlay: None,
         mtu: 1450,
+        path_mtu: None,
         subnet: "10.0.1.0/24".parse().unwrap(),
         subnet6: None,
         gateway: Ipv4Addr::new(10, 0, 1, 1),

@@ -64,7 +64,9 @@ impl KernelTunnel {
         self.handshake_watcher = None;
         let created = device::create_kernel_device().await;
         created.map_err(|error| TunnelError::Device(std::io::Error::other(error)))?;
-        device::set_up(desired).await.map_err(TunnelError::SetUp)?;
+        device::set_up(desired, self.desired.as_ref())
+            .await
+            .map_err(TunnelError::SetUp)?;
         let before = self.desired.replace(desired.clone());
         let reconciled = reconcile_device(&self.wireguard, desired, before.as_ref()).await;
         reconciled.map_err(|error| to_tunnel_error(error, desired.port))?;

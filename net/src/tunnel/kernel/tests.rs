@@ -18,6 +18,7 @@ fn address(peer: u8) -> Ipv4Addr {
 
 fn peer(number: u8, keys: &[u8]) -> TunnelPeer {
     TunnelPeer {
+        mtu: None,
         address: address(number),
         endpoint: SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, number), 2378),
         keys: keys.iter().map(|it| key(*it).public()).collect(),

@@ -33,8 +33,8 @@ use swarmr_state::assignment::{
     AssignedNetwork, Assignment, DesiredPhase, NetworkEndpoint, NetworkService, PublishedPort,
 };
 
-use super::gossip_health::{Exclusions, PeerFailure};
-use super::{backend_selection, names, tunnel};
+use super::gossip_health::{Exclusions, PeerFailure, endpoints, least_failed};
+use super::{backend_selection, names, path_mtu, tunnel};
 use crate::network_driver::NetworkWants;
 
 /// The path MTU to each node, in bytes.
@@ -45,7 +45,7 @@ pub type Paths = BTreeMap<NodeId, u16>;
 pub struct Underlay {
     /// The MTU of overlays that specify none, in bytes: the underlay's MTU minus 50.
     pub overlay_mtu: u32,
-    /// The measured path MTUs to other nodes, in bytes.
+    /// The path MTUs to other nodes, in bytes.
     pub paths: Arc<Paths>,
     /// The interface that receives packets of unencrypted overlays, or `None` for any.
     pub device: Option<String>,
@@ -119,14 +119,13 @@ fn balancing(
     let dead = addresses_of(assignment, |endpoint| {
         exclusions.dead.contains(&endpoint.task)
     });
-    let suspected = addresses_of(assignment, |it| {
-        peer_failure(it, exclusions) == Some(PeerFailure::Suspected)
-    });
-    let unavailable = addresses_of(assignment, |it| {
-        exclusions.unready.contains(&it.task)
-            || peer_failure(it, exclusions) == Some(PeerFailure::Gone)
-    });
-    let excluded = [&dead | &unavailable, suspected];
+    let unready = addresses_of(assignment, |it| exclusions.unready.contains(&it.task));
+    let on_failed_nodes =
+        endpoints(assignment).filter_map(|it| Some((it.address, peer_failure(it, exclusions)?)));
+    let excluded = ExcludedAddresses {
+        unusable: &dead | &unready,
+        on_failed_nodes: on_failed_nodes.collect(),
+    };
     let services = backend_selection::services(assignment);
     DesiredBalancing {
         vips: assignment
@@ -173,9 +172,7 @@ fn addresses_of(
     assignment: &Assignment,
     predicate: impl Fn(&NetworkEndpoint) -> bool,
 ) -> BTreeSet<Ipv4Addr> {
-    let services = assignment.networks.iter().flat_map(|it| &it.services);
-    services
-        .flat_map(|service| &service.endpoints)
+    endpoints(assignment)
         .filter(|endpoint| predicate(endpoint))
         .map(|endpoint| endpoint.address)
         .collect()
@@ -203,7 +200,8 @@ fn overlay(
         } else {
             underlay.device.clone()
         },
-        mtu: overlay_mtu(network, underlay),
+        mtu: path_mtu::vxlan_mtu(network, underlay),
+        path_mtu: path_mtu::narrow_path_mtu(network, underlay),
         subnet: net_subnet(network.subnet),
         subnet6: network.subnet6.map(net_subnet6),
         gateway: network.gateway,
@@ -249,26 +247,6 @@ fn local_vtep(network: &AssignedNetwork, assignment: &Assignment, underlay: &Und
         (true, Some(tunnel)) => tunnel.addr,
         (true, None) => Ipv4Addr::UNSPECIFIED,
     }
-}
-
-/// Returns the MTU of a network's bridge and tunnel: the user's setting, or else the largest that
-/// reaches all its peers.
-pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32 {
-    if let Some(mtu) = network.mtu {
-        return mtu.into();
-    }
-    let peers = network.peers.iter();
-    let paths = peers.filter_map(|peer| underlay.paths.get(&peer.node));
-    let max_payload = paths.map(|path| u32::from(*path).saturating_sub(tunnel::OVERLAY_OVERHEAD));
-    let max_payload = max_payload.fold(underlay.overlay_mtu, u32::min);
-    let mtu = if network.encrypted {
-        max_payload.saturating_sub(tunnel::OVERHEAD)
-    } else {
-        max_payload
-    };
-    // IPv6 requires an MTU of at least 1280.
-    let min_mtu = if network.subnet6.is_some() { 1_280 } else { 0 };
-    mtu.max(min_mtu)
 }
 
 pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
@@ -326,23 +304,21 @@ fn vips<'a>(
     })
 }
 
-/// Builds a published port. Addresses in the first set of `excluded` are never used, and those in
-/// the second only if no other backend remains.
+/// [`Exclusions`] by address, for published ports, whose backends name neither task nor node.
+struct ExcludedAddresses {
+    unusable: BTreeSet<Ipv4Addr>,
+    on_failed_nodes: BTreeMap<Ipv4Addr, PeerFailure>,
+}
+
 fn published(
     port: &PublishedPort,
-    excluded: &[BTreeSet<Ipv4Addr>; 2],
+    excluded: &ExcludedAddresses,
     service: Option<&NetworkService>,
     local_node: NodeId,
 ) -> DesiredPort {
-    let [never, last_resort] = excluded;
-    let backends = port.backends.iter().filter(|it| !never.contains(it));
-    let (suspected, responsive): (Vec<_>, Vec<_>) =
-        backends.copied().partition(|it| last_resort.contains(it));
-    let best = if responsive.is_empty() {
-        suspected
-    } else {
-        responsive
-    };
+    let backends = port.backends.iter().copied();
+    let usable = backends.filter(|it| !excluded.unusable.contains(it));
+    let best = least_failed(usable, |it| excluded.on_failed_nodes.get(it).copied());
     let backends = match service {
         Some(service) => backend_selection::select_backends(best, service, local_node),
         None => best,

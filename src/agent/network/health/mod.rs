@@ -1,9 +1,11 @@
-//! The background check of the data path. It probes other nodes across the overlays, and adds
+//! The background check of the data path. It probes other nodes and their ports, and adds
 //! persistent faults, also those of the proxy, to the node's description, from which `swarmr status`
 //! reports them.
 
 mod open_ports;
+pub(crate) mod peers;
 pub(crate) mod probes;
+mod published_ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,15 +19,15 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::open_ports::{PortsInUse, RemotePort};
-use self::probes::{PeerTarget, Prober};
+use self::probes::Prober;
+use self::published_ports::PortCheck;
 
 const INTERVAL: Duration = Duration::from_secs(4);
 /// A fault is reported only after it has lasted this long, because peers need time to install a new
 /// network.
 const GRACE: Duration = Duration::from_secs(8);
-/// Number of peers probed per check on encrypted overlays, and again on unencrypted ones. The limit
-/// keeps the cost independent of the cluster's size. Successive checks cover all peers.
-const SAMPLE: usize = 8;
+/// Probes that cost more than an echo request are sent in every fifth round while nothing fails.
+const SLOW_ROUNDS: usize = 5;
 /// Interval between checks of the firewalls while they block nothing and the ports stay the same.
 const FIREWALL_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of nodes whose TCP ports this node probes.
@@ -42,25 +44,25 @@ pub(crate) struct HealthCheck {
 
 impl HealthCheck {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.check()).await;
+        let checks = async { tokio::join!(self.check(), peers::monitor(&self.prober)) };
+        stop.run_until_cancelled(checks).await;
     }
 
     async fn check(&self) {
-        let mut failing: Vec<PeerTarget> = Vec::new();
         let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
         let mut first_seen_in_proxy: BTreeMap<String, Instant> = BTreeMap::new();
         let mut firewalls = FirewallCheck::default();
+        let mut ports = PortCheck::default();
         for round in 0_usize.. {
             tick::sleep(INTERVAL).await;
-            let targets = sample(self.prober.peer_targets(), &failing, round);
-            let (failures, ()) = tokio::join!(
-                self.prober.probe_peers(targets),
+            tokio::join!(
+                ports.update(&self.prober, round),
                 firewalls.update(&self.prober)
             );
             let mut faults = self.prober.local_faults();
             faults.extend(firewalls.faults.iter().cloned());
-            faults.extend(failures.iter().map(|(_, fault)| fault.clone()));
-            failing = failures.into_iter().map(|(target, _)| target).collect();
+            faults.extend(self.prober.reachability.borrow().faults.iter().cloned());
+            faults.extend(ports.faults().cloned());
             self.publish(persistent_faults(&mut first_seen, faults, Instant::now()));
             let problems = self.proxy.borrow().clone().unwrap_or_default().problems;
             let problems = problems.into_iter().collect();
@@ -121,19 +123,6 @@ impl FirewallCheck {
     }
 }
 
-/// Selects the targets of check number `round`: those that failed the previous check, and the next
-/// `SAMPLE` encrypted and unencrypted ones in rotation.
-fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<PeerTarget> {
-    let retried = all.iter().filter(|target| failing.contains(target));
-    let mut chosen: BTreeSet<&PeerTarget> = retried.take(FAULTS_MAX).collect();
-    for encrypted in [false, true] {
-        let kind: Vec<_> = all.iter().filter(|it| it.encrypted == encrypted).collect();
-        let start = round.wrapping_mul(SAMPLE) % kind.len().max(1);
-        chosen.extend(kind.iter().cycle().skip(start).take(SAMPLE));
-    }
-    chosen.into_iter().cloned().collect()
-}
-
 /// Records when each of the current `faults` began, and returns those that have lasted at least
 /// `GRACE`.
 fn persistent_faults(
@@ -156,36 +145,7 @@ fn persistent_faults(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
-    use swarmr_spec::NodeId;
-
     use super::*;
-
-    fn target(number: u8, encrypted: bool) -> PeerTarget {
-        PeerTarget {
-            network: "app".to_owned(),
-            encrypted,
-            port: 4789,
-            peer: NodeId::from_bits(number.into()),
-            address: Ipv4Addr::new(10, 57, 0, number),
-        }
-    }
-
-    #[test]
-    fn rounds_are_small_cover_every_peer_and_repeat_failures() {
-        let mut all: Vec<_> = (0..30).map(|number| target(number, true)).collect();
-        all.push(target(1, false));
-        let failing = [target(29, true)];
-        let mut covered = BTreeSet::new();
-        for round in 0..4 {
-            let chosen = sample(all.clone(), &failing, round);
-            assert!(chosen.len() <= SAMPLE + 2);
-            assert!(chosen.contains(&failing[0]) && chosen.contains(&target(1, false)));
-            covered.extend(chosen);
-        }
-        assert_eq!(covered.len(), all.len());
-    }
 
     #[test]
     fn a_fault_is_reported_only_while_it_lasts() {

@@ -1,25 +1,30 @@
-//! Tests with real packets: echo requests to other nodes across each overlay, and connections to
-//! published ports.
+//! Probes of other nodes across each overlay, with full-size echo requests and with TCP.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use swarmr_net::probe::Echo;
+use swarmr_net::probe::{DISCARD_PORT, Echo};
 use swarmr_spec::NodeId;
-use swarmr_spec::service::Protocol;
-use swarmr_state::assignment::{AssignedSelector, Assignment, PublishedPort};
+use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::members::ClusterMember;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 
-use crate::network::desired::selectors::serving_members;
-use crate::network::gossip_health::{Exclusions, GossipHealth};
+use super::peers::Reachability;
+use crate::network::desired::Paths;
+use crate::network::gossip_health::GossipHealth;
 use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
 
-const PROBE_BYTES: u16 = 64;
+/// The size of a packet that every working path carries.
+const SMALL_BYTES: u16 = 64;
+/// The smallest size to which a network's MTU is lowered. Every IPv4 host must accept it.
+pub(super) const MIN_MTU: u16 = 576;
+/// The number of sizes that are tried at once to find the largest that passes.
+const SIZE_STEPS: u16 = 60;
 pub(super) const CONCURRENT_CONNECTIONS: usize = 64;
 
 /// Another node's address on one overlay.
@@ -31,27 +36,50 @@ pub(crate) struct PeerTarget {
     pub(super) port: u16,
     pub(super) peer: NodeId,
     pub(super) address: Ipv4Addr,
+    /// The size of the overlay's largest packets.
+    pub(super) packet_size: u16,
 }
 
-/// A published TCP port, with the words that describe it in a fault.
-struct PortTarget {
-    to: SocketAddr,
-    owner: String,
-    listener: String,
+/// How an overlay fails to carry packets to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PathFault {
+    NoReply,
+    NoTcp,
+    /// Small packets pass. `largest` is the size of the largest that did, once that is known.
+    LargePacketsLost {
+        largest: Option<u16>,
+    },
 }
 
-/// Returns a selector service's published TCP ports that have a serving member.
-fn selector_ports(selector: &AssignedSelector) -> impl Iterator<Item = PortTarget> {
-    let ports = selector.ports.iter().enumerate();
-    ports.filter_map(move |(position, port)| {
-        let published = port.published.filter(|_| port.protocol == Protocol::Tcp)?;
-        let members = serving_members(selector, Some(position), &Exclusions::default());
-        (!members.is_empty()).then(|| PortTarget {
-            to: (Ipv4Addr::LOCALHOST, published).into(),
-            owner: format!("selector service {}", selector.name),
-            listener: format!("the target of port {}", port.port),
-        })
-    })
+impl PeerTarget {
+    pub(super) fn describe(&self, fault: PathFault) -> String {
+        let Self {
+            peer,
+            network,
+            port,
+            packet_size,
+            ..
+        } = self;
+        let kind = if self.encrypted { "encrypted" } else { "plain" };
+        let path = format!("node {peer} across the {kind} network {network}");
+        match fault {
+            PathFault::NoReply => {
+                format!(
+                    "no reply from {path}; check that UDP port {port} is open between the nodes"
+                )
+            }
+            PathFault::NoTcp => format!(
+                "TCP does not reach {path}, although pings do; check the firewalls of both nodes, \
+                 and whether their interfaces corrupt checksums (ethtool -K DEVICE tx off)"
+            ),
+            PathFault::LargePacketsLost { largest } => format!(
+                "packets of {packet_size} bytes do not reach {path}, although those of {} bytes \
+                 do; raise the MTU between the nodes, or create the network with a smaller \
+                 com.docker.network.driver.mtu",
+                largest.unwrap_or(SMALL_BYTES)
+            ),
+        }
+    }
 }
 
 /// Probes this node's data path.
@@ -61,7 +89,10 @@ pub(crate) struct Prober {
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
     pub(crate) gossip: watch::Receiver<Arc<GossipHealth>>,
+    /// The path MTUs that the daemon has measured.
+    pub(crate) paths: watch::Receiver<Arc<Paths>>,
     pub(crate) node_description: watch::Receiver<NodeDescription>,
+    pub(crate) reachability: watch::Sender<Reachability>,
 }
 
 impl Prober {
@@ -73,12 +104,14 @@ impl Prober {
         };
         let progress = self.progress.borrow();
         let gossip = self.gossip.borrow();
-        let is_member = |node| assignment.members.0.iter().any(|it| it.node == node);
+        let members = &assignment.members.0;
+        let is_member = |node| members.binary_search_by_key(&node, |it| it.node).is_ok();
         let mut targets = Vec::new();
         for network in &assignment.networks {
-            if !progress.in_force.contains(&network.id) {
+            let size = progress.packet_sizes.get(&network.id);
+            let Some(size) = size.filter(|_| progress.in_force.contains(&network.id)) else {
                 continue;
-            }
+            };
             let peers = network.peers.iter();
             let peers =
                 peers.filter(|it| !gossip.nodes.contains_key(&it.node) && is_member(it.node));
@@ -92,37 +125,100 @@ impl Prober {
                 },
                 peer: peer.node,
                 address: peer.gateway,
+                packet_size: u16::try_from(*size).unwrap_or(u16::MAX),
             }));
         }
         targets
     }
 
-    /// Returns the targets that do not reply, each with a description of the fault.
-    pub(crate) async fn probe_peers(&self, targets: Vec<PeerTarget>) -> Vec<(PeerTarget, String)> {
-        if targets.is_empty() {
-            return Vec::new();
-        }
-        let requests = targets.iter().map(|target| Echo {
-            to: target.address,
-            bytes: PROBE_BYTES,
+    /// Returns the `count` reachable nodes that follow this one in the list of members. If each node
+    /// probes those, every node is probed by that many others, whatever the size of the cluster.
+    pub(super) fn following_members(
+        &self,
+        assignment: &Assignment,
+        count: usize,
+    ) -> Vec<ClusterMember> {
+        let gossip = self.gossip.borrow();
+        let members = &assignment.members.0;
+        let (before, rest) =
+            members.split_at(members.partition_point(|it| it.node < assignment.node));
+        let others = rest.iter().chain(before).filter(|member| {
+            member.node != assignment.node && !gossip.nodes.contains_key(&member.node)
         });
-        let replied = self.driver.echo(&requests.collect::<Vec<_>>()).await;
-        let results = targets.into_iter().zip(replied.unwrap_or_default());
-        let failed = results.filter(|(_, replied)| !replied);
-        let described = failed.map(|(target, _)| {
-            let kind = if target.encrypted {
-                "encrypted"
-            } else {
-                "plain"
-            };
-            let fault = format!(
-                "no reply from node {} across the {kind} network {}; check that UDP port {} is \
-                 open between the nodes",
-                target.peer, target.network, target.port
-            );
-            (target, fault)
+        others.take(count).copied().collect()
+    }
+
+    /// Returns the targets that fail any probe, each with a description of the fault.
+    pub(crate) async fn probe_peers(&self, targets: Vec<PeerTarget>) -> Vec<(PeerTarget, String)> {
+        let faults = self.find_faults(&targets, true).await;
+        let results = targets.into_iter().zip(faults);
+        let described = results.filter_map(|(target, fault)| {
+            let description = target.describe(fault?);
+            Some((target, description))
         });
         described.collect()
+    }
+
+    /// Returns the fault of each target, in the same order. Only the first that loses large packets
+    /// has its limit measured, because that takes many probes and usually fixes the others too.
+    pub(super) async fn find_faults(
+        &self,
+        targets: &[PeerTarget],
+        with_tcp: bool,
+    ) -> Vec<Option<PathFault>> {
+        let full_size = targets.iter().map(|it| (it.address, it.packet_size));
+        let tcp_targets = if with_tcp { targets } else { &[] };
+        let (replied, tcp_answered) = tokio::join!(self.echo(full_size), self.tcp(tcp_targets));
+        let lost = targets.iter().zip(&replied).filter(|(_, it)| !**it);
+        let small = lost.map(|(target, _)| (target.address, SMALL_BYTES));
+        let mut small_replied = self.echo(Vec::from_iter(small)).await.into_iter();
+        let mut faults = Vec::new();
+        let mut has_measured = false;
+        for (at, target) in targets.iter().enumerate() {
+            faults.push(if replied[at] {
+                (tcp_answered.get(at) == Some(&false)).then_some(PathFault::NoTcp)
+            } else if small_replied.next() == Some(false) {
+                Some(PathFault::NoReply)
+            } else if std::mem::replace(&mut has_measured, true) {
+                Some(PathFault::LargePacketsLost { largest: None })
+            } else {
+                self.measure(target).await
+            });
+        }
+        faults
+    }
+
+    /// Finds the largest packet that reaches a target. Returns `None` if a full-size one does now.
+    async fn measure(&self, target: &PeerTarget) -> Option<PathFault> {
+        let full = target.packet_size;
+        let step = full.saturating_sub(MIN_MTU).div_ceil(SIZE_STEPS).max(1);
+        let sizes = Vec::from_iter((MIN_MTU..full).step_by(step.into()).chain([full]));
+        let requests = sizes.iter().map(|size| (target.address, *size));
+        let replied = self.echo(requests).await;
+        let passed = sizes.iter().zip(replied).filter(|(_, replied)| *replied);
+        let largest = passed.map(|(size, _)| *size).max();
+        (largest != Some(full)).then_some(PathFault::LargePacketsLost { largest })
+    }
+
+    /// Returns whether each request was answered. A driver that cannot probe reports no failure.
+    async fn echo(&self, requests: impl IntoIterator<Item = (Ipv4Addr, u16)>) -> Vec<bool> {
+        let requests = requests.into_iter().map(|(to, bytes)| Echo { to, bytes });
+        let requests = Vec::from_iter(requests);
+        if requests.is_empty() {
+            return Vec::new();
+        }
+        let replied = self.driver.echo(&requests).await;
+        replied.unwrap_or_else(|| vec![true; requests.len()])
+    }
+
+    /// Returns whether each target answers a SYN. A gateway refuses it, which is an answer.
+    async fn tcp(&self, targets: &[PeerTarget]) -> Vec<bool> {
+        let probes = targets.iter().map(|target| async {
+            let result = self.driver.connect((target.address, DISCARD_PORT).into());
+            !matches!(result.await, Some(Err(error)) if error.kind() == ErrorKind::TimedOut)
+        });
+        let probes = futures::stream::iter(Vec::from_iter(probes));
+        probes.buffered(CONCURRENT_CONNECTIONS).collect().await
     }
 
     /// Returns the faults that are known without probing, such as a network that could not be
@@ -133,58 +229,5 @@ impl Prober {
         faults.extend(progress.problems.values().cloned());
         faults.extend(progress.apply_error.clone());
         faults
-    }
-
-    /// Connects to every published TCP port that has a serving task, and describes the failures.
-    /// This is done only on request, because applications see the connections.
-    pub(crate) async fn probe_ports(&self) -> Vec<String> {
-        let Some(assignment) = self.assignment.borrow().clone() else {
-            return Vec::new();
-        };
-        let served = assignment.published.iter();
-        let served = served.filter(|it| it.protocol == Protocol::Tcp && !it.backends.is_empty());
-        let mut targets = Vec::from_iter(served.filter_map(|port| {
-            Some(PortTarget {
-                to: SocketAddr::new(self.local_address_of(port)?, port.published),
-                owner: format!("service {}", port.service_name),
-                listener: format!("port {}", port.target),
-            })
-        }));
-        targets.extend(
-            assignment
-                .selectors
-                .iter()
-                .flat_map(|it| selector_ports(it)),
-        );
-        let probe = |target| self.probe_port(target, assignment.has_policies);
-        let probes: Vec<_> = targets.into_iter().map(probe).collect();
-        let results = futures::stream::iter(probes).buffered(CONCURRENT_CONNECTIONS);
-        results.filter_map(std::future::ready).collect().await
-    }
-
-    async fn probe_port(&self, target: PortTarget, has_policies: bool) -> Option<String> {
-        let error = self.driver.connect(target.to).await?.err()?;
-        // A network policy on the task's node may drop connections from nodes.
-        let may_be_denied = has_policies && error.kind() == ErrorKind::TimedOut;
-        (!may_be_denied).then(|| {
-            format!(
-                "published port {} of {} does not accept connections ({error}); check that its \
-                 tasks listen on {}",
-                target.to.port(),
-                target.owner,
-                target.listener
-            )
-        })
-    }
-
-    /// An address of this node at which the port is published.
-    fn local_address_of(&self, port: &PublishedPort) -> Option<IpAddr> {
-        let node_description = self.node_description.borrow();
-        let own = &node_description.host_network.addresses;
-        let is_own = |ip: &IpAddr| ip.is_loopback() || own.iter().any(|it| it.address == *ip);
-        match port.host_ips.as_slice() {
-            [] => Some(Ipv4Addr::LOCALHOST.into()),
-            addresses => addresses.iter().copied().find(is_own),
-        }
     }
 }

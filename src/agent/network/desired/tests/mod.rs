@@ -17,7 +17,7 @@ use swarmr_state::objects::members::ClusterMembers;
 use swarmr_state::objects::task::{Attachment, Slot};
 use swarmr_state::objects::tunnel::{AssignedTunnel, TunnelEnd, TunnelKey, TunnelPeer};
 
-use super::super::gossip_health::{GossipHealth, tasks_to_announce};
+use super::super::gossip_health::{GossipHealth, disputed_nodes, tasks_to_announce};
 use super::*;
 
 const LOCAL_NODE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
@@ -272,19 +272,64 @@ fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
 }
 
 #[test]
-fn suspected_nodes_are_a_last_resort_and_dead_ones_are_not() {
-    let out = |peer_failure| Exclusions {
-        dead: BTreeSet::from([TaskId::from_bits(1)]),
-        silent: BTreeMap::from([(REMOTE_NODE, peer_failure)]),
+fn failed_nodes_are_a_last_resort() {
+    for peer_failure in [PeerFailure::Suspected, PeerFailure::Gone] {
+        let exclusions = Exclusions {
+            dead: BTreeSet::from([TaskId::from_bits(1)]),
+            silent: BTreeMap::from([(REMOTE_NODE, peer_failure)]),
+            ..Exclusions::default()
+        };
+        let desired = desired_state(&assignment(), &exclusions, &Underlay::default());
+        assert_eq!(desired.balance.vips[0].backends, [ip(1, 22)]);
+        assert_eq!(desired.balance.published[0].backends, [ip(1, 22)]);
+    }
+}
+
+#[test]
+fn a_suspected_node_is_preferred_to_a_dead_one() {
+    let mut exclusions = Exclusions {
+        silent: BTreeMap::from([(REMOTE_NODE, PeerFailure::Gone)]),
         ..Exclusions::default()
     };
-    for (peer_failure, expected) in [
-        (PeerFailure::Suspected, vec![ip(1, 22)]),
-        (PeerFailure::Gone, Vec::new()),
-    ] {
-        let desired = desired_state(&assignment(), &out(peer_failure), &Underlay::default());
-        assert_eq!(desired.balance.vips[0].backends, expected);
-        assert_eq!(desired.balance.published[0].backends, expected);
+    exclusions.add_unreachable(&BTreeSet::from([LOCAL_NODE, REMOTE_NODE]));
+    let desired = desired_state(&assignment(), &exclusions, &Underlay::default());
+    assert_eq!(desired.balance.vips[0].backends, [ip(1, 21)]);
+    assert_eq!(desired.balance.published[0].backends, [ip(1, 21)]);
+}
+
+#[test]
+fn a_dead_node_is_disputed_while_the_leader_lists_its_tasks_as_serving() {
+    let gossip = GossipHealth {
+        nodes: BTreeMap::from([(REMOTE_NODE, PeerFailure::Gone)]),
+        ..GossipHealth::default()
+    };
+    let mut assignment = assignment();
+    assert_eq!(disputed_nodes(&assignment, &gossip), [REMOTE_NODE].into());
+    let services = assignment
+        .networks
+        .iter_mut()
+        .flat_map(|it| &mut it.services);
+    for endpoint in services.flat_map(|it| &mut it.endpoints) {
+        endpoint.serving = endpoint.node != REMOTE_NODE;
+    }
+    assert_eq!(disputed_nodes(&assignment, &gossip), BTreeSet::new());
+}
+
+#[test]
+fn a_path_below_the_minimum_of_ipv6_limits_packets_but_not_devices() {
+    let underlay = Underlay {
+        paths: Arc::new(Paths::from([(REMOTE_NODE, 1280)])),
+        ..Underlay::default()
+    };
+    for (encrypted, vxlan_mtu, path_mtu) in [(true, 1390, 1170), (false, 1280, 1230)] {
+        let mut assignment = assignment();
+        assignment.networks[0].encrypted = encrypted;
+        assignment.networks[0].subnet6 = Some("fd00:1::/64".parse().unwrap());
+        let desired = desired_state(&assignment, &Exclusions::default(), &underlay);
+        let network = &desired.overlay.networks[0];
+        assert_eq!(network.mtu, vxlan_mtu);
+        assert_eq!(network.bridge_mtu(), 1280);
+        assert_eq!(network.path_mtu, Some(path_mtu));
     }
 }
 
