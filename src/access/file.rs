@@ -18,25 +18,30 @@ impl Policy<'_> {
             };
             return Err(Denied::admin_required(why));
         }
-        if self.dns_secret() == Some(name) {
-            let why = "it holds the credentials of the cluster's DNS provider";
-            return Err(Denied::admin_required(why.to_owned()));
+        if let Some((_, user)) = self.cluster_secrets().find(|it| it.0 == name) {
+            let why = format!("it holds the credentials of {user}");
+            return Err(Denied::admin_required(why));
         }
         self.file_users(&self.state.secret_users(name), self.state.uses_secret(name))
     }
 
-    /// The secret's variables can change the DNS zone, and reach a program that runs as root.
-    fn dns_secret(&self) -> Option<&str> {
-        self.state.cluster()?.spec.routing().dns_secret()
+    /// Returns the secrets of the cluster's settings, each with its user. Their variables control an
+    /// account at a provider, and reach a program that runs as root.
+    fn cluster_secrets(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        let cluster = self.state.cluster();
+        let dns = cluster.and_then(|it| it.spec.routing().dns_secret());
+        let floating_ip = self.state.floating_ip_secret();
+        (dns.map(|name| (name, "the cluster's DNS provider"))
+            .into_iter())
+        .chain(floating_ip.map(|name| (name, "the cluster's --floating-ip-command")))
     }
 
-    /// Refuses a spec whose tasks could read the credentials of the cluster's DNS provider.
-    pub(crate) fn dns_secret_unused(&self, spec: &ServiceSpec) -> Verdict {
-        match self.dns_secret() {
-            Some(name) if self.state.uses_secret(name)(spec) => Err(format!(
-                "secret {name} holds the credentials of the cluster's DNS provider"
-            )),
-            _ => Ok(()),
+    /// Refuses a spec whose tasks could read a secret of the cluster's settings.
+    pub(crate) fn cluster_secrets_unused(&self, spec: &ServiceSpec) -> Verdict {
+        let mut secrets = self.cluster_secrets();
+        match secrets.find(|(name, _)| self.state.uses_secret(name)(spec)) {
+            Some((name, user)) => Err(format!("secret {name} holds the credentials of {user}")),
+            None => Ok(()),
         }
     }
 

@@ -75,7 +75,7 @@ fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {
     if let Some(own) = swarmr {
         extension(own, policy, &mut reasons);
     }
-    reasons.record("Secrets", policy.dns_secret_unused(spec));
+    reasons.record("Secrets", policy.cluster_secrets_unused(spec));
     reasons.record("ServiceAccount", policy.service_account(spec));
     for attachment in spec.networks() {
         // Cluster networks appear here by ID, so only the host network needs checking.

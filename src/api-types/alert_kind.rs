@@ -108,6 +108,14 @@ kinds! {
         "A node's data path is not working: probes of other nodes fail, or a port is not served."
     PROXY_FAILING    "proxy-failing"    Warning  30     60
         "A node's proxy cannot serve HTTP routes, for example because another program uses its port."
+    FLOATING_IP_UNHELD "floating-ip-unheld" Critical 10 10
+        "No node holds a floating IP address, so requests to it fail."
+    FLOATING_IP_DUPLICATE "floating-ip-duplicate" Critical 15 30
+        "Several nodes hold the same floating IP address, usually because a firewall drops VRRP."
+    FLOATING_IP_FAILING "floating-ip-failing" Warning 10 30
+        "A node cannot run keepalived, or the command that moves a floating IP address fails there."
+    KEEPALIVED_MISSING "keepalived-missing" Warning 30 0
+        "A node could hold a floating IP address, but lacks keepalived or runs an older swarmr."
     ROUTE_ERRORS     "route-errors"     Warning  60     60
         "On at least one node, 10% or more of the responses of a service's route have a 5xx status."
     ROUTE_WITHOUT_BACKENDS "route-without-backends" Warning 60 30

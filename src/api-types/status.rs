@@ -1,5 +1,7 @@
 //! The response to `GET /swarmr/v1/status`.
 
+use std::net::IpAddr;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
@@ -27,6 +29,8 @@ pub struct StatusReport {
     pub autopilot: Option<String>,
     pub managers: Vec<StatusNode>,
     pub workers: Vec<StatusNode>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating_ips: Vec<StatusFloatingIp>,
     /// Changes in progress, such as `web: 4/6 running, update in progress (2 of 6 tasks)`.
     pub converging: Vec<String>,
     /// Current problems, each with a suggested fix.
@@ -71,6 +75,17 @@ pub struct StatusNode {
 pub struct StatusProblem {
     pub what: String,
     pub next: String,
+}
+
+/// A floating IP address, with the names of its nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StatusFloatingIp {
+    pub address: IpAddr,
+    /// The VRRP router ID.
+    pub router_id: u8,
+    /// Exactly one, unless something is wrong.
+    pub holders: Vec<String>,
+    pub candidates: Vec<String>,
 }
 
 /// A volume whose data is lost with the disk of its node.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 /// Deadline for the first response of a new process.
 const START_DEADLINE: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(5);
-/// The most descriptors in one message. The proxy's two ports over two address families need four.
+/// The most descriptors in one message. The proxy's three ports over two address families need six.
 const DESCRIPTORS_MAX: usize = 8;
 
 /// Starts a process that holds none of the daemon's files except its standard error.

@@ -11,12 +11,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Each process reports this, so that it gets no route with an option that it does not know. Version 0
-/// lacks [`Options`], [`BackendTls`] and the PROXY protocol.
-pub(crate) const VERSION: u32 = 1;
+/// lacks [`Options`], [`BackendTls`] and the PROXY protocol, and version 1 lacks [`Readiness`].
+pub(crate) const VERSION: u32 = 2;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
+    /// Both ports are 0 while there are no routes.
     pub http_port: u16,
     pub https_port: u16,
     /// Addresses or CIDRs of the peers whose forwarding headers are believed.
@@ -28,6 +29,16 @@ pub struct Config {
     pub certificates: Vec<Certificate>,
     /// The answers to ACME HTTP-01 challenges, by token.
     pub challenges: BTreeMap<String, String>,
+    pub readiness: Option<Readiness>,
+}
+
+/// The answer to `GET /ready`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Readiness {
+    pub port: u16,
+    /// Why the node should get no requests. `None` while it is ready.
+    pub unready_reason: Option<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,13 +166,22 @@ pub struct Certificate {
 }
 
 impl Config {
+    pub(crate) fn ready_port(&self) -> Option<u16> {
+        self.readiness.as_ref().map(|it| it.port)
+    }
+
+    /// Returns whether a process of `version` may get the socket of `port`. An older one would serve
+    /// the routes on the readiness port.
+    pub(crate) fn may_pass_port(&self, port: u16, version: u32) -> bool {
+        version >= 2 || self.ready_port() != Some(port)
+    }
+
     /// What a process of an older `version` may serve, or `None` if that is this configuration.
     pub(crate) fn for_version(&self, version: u32) -> Option<Self> {
         let is_new = |route: &Route| {
             route.options != Options::default() || route.targets.iter().any(|it| it.tls.is_some())
         };
-        if version >= VERSION
-            || (self.proxy_protocol_from.is_empty() && !self.routes.iter().any(is_new))
+        if version >= 1 || (self.proxy_protocol_from.is_empty() && !self.routes.iter().any(is_new))
         {
             return None;
         }

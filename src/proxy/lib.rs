@@ -5,7 +5,7 @@
 //!
 //! `tls` chooses certificates, `passwords` checks basic authentication, `rate_limit` counts each client's
 //! requests, and `hold` keeps requests for a service that is scaled to zero. `refusal` has the proxy's
-//! own responses, and `process` its process and supervisor.
+//! own responses, `readiness` answers the checks of load balancers, and `process` has its process and supervisor.
 
 mod access_log;
 mod backend;
@@ -20,6 +20,7 @@ mod path;
 pub mod process;
 mod proxy;
 mod rate_limit;
+mod readiness;
 mod refusal;
 mod repair;
 mod request;
@@ -32,7 +33,7 @@ mod timer;
 mod tls;
 
 pub use backend::check_roots;
-pub use config::{Backend, Certificate, Config, Route, Target};
+pub use config::{Backend, Certificate, Config, Readiness, Route, Target};
 pub use passwords::check_passwords;
 pub use proxy::Proxy;
 pub use stats::{LATENCY_BOUNDS_MS, Stats, TargetStats, TaskStats};

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::autopilot::Autopilot;
+use crate::entry_point::EntryPoint;
 use crate::nullable::{is_default, nullable};
 use crate::protection::BackupPolicy;
 use crate::remote::{ClusterExtension, RemoteApi};
@@ -106,6 +107,28 @@ impl ClusterSpec {
     /// Returns whether the spec has settings for HTTP routes.
     pub fn sets_routing(&self) -> bool {
         self.swarmr.as_ref().is_some_and(|it| it.routing.is_some())
+    }
+
+    /// Returns the settings of the entry point, or their defaults if none are set.
+    pub fn entry_point(&self) -> &EntryPoint {
+        static DEFAULT: LazyLock<EntryPoint> = LazyLock::new(EntryPoint::default);
+        let entry_point = self.swarmr.as_ref().and_then(|it| it.entry_point.as_ref());
+        entry_point.unwrap_or(&DEFAULT)
+    }
+
+    /// Returns whether the spec has settings for the entry point.
+    pub fn sets_entry_point(&self) -> bool {
+        let extension = self.swarmr.as_ref();
+        extension.is_some_and(|it| it.entry_point.is_some())
+    }
+
+    /// Returns the names for the certificate of an API: its `own`, and the floating IP addresses.
+    pub fn certificate_names(&self, own: &[String]) -> Vec<String> {
+        let floating = self.entry_point().floating_ips.iter();
+        let floating = floating
+            .map(ToString::to_string)
+            .filter(|it| !own.contains(it));
+        own.iter().cloned().chain(floating).collect()
     }
 
     /// Returns the host paths that operators may mount.

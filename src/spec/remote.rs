@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ClientId;
 use crate::autopilot::Autopilot;
+use crate::entry_point::EntryPoint;
 use crate::kubernetes::KubernetesApi;
 use crate::nullable::{is_default, nullable};
 use crate::protection::BackupPolicy;
@@ -110,6 +111,9 @@ pub struct ClusterExtension {
     /// The managers' TLS listener for Kubernetes clients. Disabled by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubernetes_api: Option<KubernetesApi>,
+    /// The readiness endpoint and the floating IP addresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entry_point: Option<EntryPoint>,
     /// Fields that are unknown to this version. They are rejected in requests but preserved in
     /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
@@ -143,7 +147,7 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, VolumeRetention, Backup, Routing or KubernetesApi";
+            let allowed = "expected RemoteAPI, OperatorMounts, OperatorLogDestinations, Autopilot, HoldLevel, DenyTaskHostAccess, DaemonTimeout, VolumeRetention, Backup, Routing, KubernetesApi or EntryPoint";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
         for (name, duration) in [
@@ -192,6 +196,7 @@ impl ClusterExtension {
             found.push(problem(field, format!("{address:?}"), allowed));
         }
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));
+        found.extend(self.entry_point.iter().flat_map(|it| it.problems(self)));
         let api_port = self.remote_api.as_ref().map(|api| api.port);
         found.extend(self.routing.iter().flat_map(|it| it.problems(api_port)));
         if let Some(api) = &self.kubernetes_api
@@ -242,7 +247,7 @@ fn is_log_destination(text: &str) -> bool {
     is_host(host.trim_start_matches('[').trim_end_matches(']'))
 }
 
-fn is_plain_path(path: &str) -> bool {
+pub(crate) fn is_plain_path(path: &str) -> bool {
     path.strip_prefix('/').is_some_and(|rest| {
         let mut parts = rest.split('/');
         parts.all(|part| !matches!(part, "" | "." | ".."))

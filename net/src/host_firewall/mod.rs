@@ -117,6 +117,18 @@ impl Frontend {
         }
     }
 
+    /// Returns the shell command that admits VRRP, which is IP protocol 112.
+    pub fn open_vrrp_command(&self) -> String {
+        match self {
+            Self::Ufw => "ufw allow proto vrrp from any to any".to_owned(),
+            Self::Iptables => "iptables -I INPUT -p 112 -j ACCEPT".to_owned(),
+            Self::Firewalld => firewalld_command("--add-protocol=vrrp"),
+            Self::Nftables { table, chain } => {
+                format!("nft insert rule {table} {chain} meta l4proto 112 accept")
+            }
+        }
+    }
+
     /// Returns the shell command that admits VXLAN packets from the encrypted tunnel.
     pub fn open_tunnel_command(&self, vxlan_port: u16) -> String {
         let device = tunnel::DEVICE;
@@ -211,6 +223,15 @@ impl HostFirewall {
     pub fn closed_tunnel(&self, vxlan_port: u16) -> Vec<Frontend> {
         let packet = Packet::to(Port::udp(vxlan_port), Interface::Named(tunnel::DEVICE));
         let blocking = self.blocking_nftables(Hook::Input, packet);
+        blocking
+            .map(|(table, chain)| Frontend::of(table, chain))
+            .collect()
+    }
+
+    /// Returns the firewalls that drop the VRRP advertisements of other machines.
+    pub fn closed_vrrp(&self) -> Vec<Frontend> {
+        let chains = self.base_chains(Hook::Input);
+        let blocking = chains.filter(|(table, chain)| table.blocks(chain, &Packet::VRRP));
         blocking
             .map(|(table, chain)| Frontend::of(table, chain))
             .collect()

@@ -26,7 +26,8 @@ pub(crate) enum Interface<'a> {
 /// The first IPv4 packet of a connection. If it is forwarded, it leaves by its input interface.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Packet<'a> {
-    port: Port,
+    /// `None` for VRRP, which has no ports.
+    port: Option<Port>,
     interface: Interface<'a>,
     /// Whether swarmr's rules have translated its destination and marked it.
     pub(crate) is_redirected: bool,
@@ -35,11 +36,17 @@ pub(crate) struct Packet<'a> {
 impl<'a> Packet<'a> {
     pub(crate) const fn to(port: Port, interface: Interface<'a>) -> Self {
         Self {
-            port,
+            port: Some(port),
             interface,
             is_redirected: false,
         }
     }
+
+    pub(super) const VRRP: Self = Self {
+        port: None,
+        interface: Interface::External,
+        is_redirected: false,
+    };
 }
 
 /// Whether a rule applies to a packet, ordered so that the minimum is the conjunction.
@@ -127,9 +134,13 @@ impl Condition {
         match self {
             Self::Constant(result) => *result,
             Self::Not(condition) => condition.evaluate(packet).negated(),
-            Self::Protocol(names) => Match::of(names.contains(&packet.port.protocol.to_string())),
+            Self::Protocol(names) => Match::of(match packet.port {
+                Some(port) => names.contains(&port.protocol.to_string()),
+                None => names.iter().any(|it| it == "vrrp" || it == "112"),
+            }),
             Self::DestinationPort(ranges) => {
-                Match::of(ranges.iter().any(|it| it.contains(&packet.port.number)))
+                let is_listed = |port: Port| ranges.iter().any(|it| it.contains(&port.number));
+                Match::of(packet.port.is_some_and(is_listed))
             }
             Self::Interface(patterns) => {
                 let results = patterns

@@ -146,3 +146,17 @@ fn engine_and_swarmr_tables_are_ignored() {
     let native = HostFirewall::parse("", &dropping("ip filter", "input"));
     assert!(native.active_frontend().is_some());
 }
+
+#[test]
+fn vrrp_is_open_only_by_its_protocol() {
+    for (rule, is_open) in [
+        ("-p udp --dport 112", false),
+        ("-d 224.0.0.18/32 -p vrrp", false),
+        ("-p vrrp", true),
+        ("-s 192.0.2.2/32 -p 112", true),
+    ] {
+        let listing = format!("-P INPUT DROP\n-A INPUT {rule} -j ACCEPT\n");
+        let closed = HostFirewall::parse(&listing, "").closed_vrrp();
+        assert_eq!(closed.is_empty(), is_open, "{rule}");
+    }
+}

@@ -76,6 +76,7 @@ pub struct Agent {
     fence: Arc<Fence>,
     paths: watch::Sender<Arc<Paths>>,
     outputs: Outputs,
+    is_shutting_down: watch::Sender<bool>,
     drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
@@ -210,6 +211,17 @@ impl Agent {
     /// was sent at `sent`.
     pub(crate) fn answered(&self, sent: Moment) {
         self.fence.answered(sent);
+    }
+
+    /// Reports this node as not ready for requests from now on, because its host is shutting down.
+    /// Returns whether a load balancer or another candidate for a floating IP address can notice that.
+    pub fn withdraw(&self) -> bool {
+        self.is_shutting_down.send_replace(true);
+        self.assignment().is_some_and(|assignment| {
+            let entry_point = &assignment.routing.entry_point;
+            let mut floating_ips = entry_point.floating_ips.iter();
+            entry_point.ready_port.is_some() || floating_ips.any(|it| it.has_candidate(self.node))
+        })
     }
 
     /// Records that the host is shutting down. The engine will stop the containers after this agent

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use swarmr_io::clock::{Clock, SystemClock};
 use swarmr_io::own_thread;
+use swarmr_keepalived::Keepalived;
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_net::quic::Pool;
 use swarmr_runtime::Runtime;
@@ -26,10 +27,12 @@ use crate::monitor::eviction::Evictor;
 use crate::monitor::resources::ResourceMonitor;
 use crate::network::desired::{Paths, Underlay, restrict_to_host};
 use crate::network::drift::DriftChecker;
+use crate::network::floating_ips::FloatingIps;
 use crate::network::gossip_health::GossipHealth;
 use crate::network::health::HealthCheck;
 use crate::network::health::probes::Prober;
 use crate::network::progress::{Progress, Signals};
+use crate::network::proxy::readiness::ReadinessMonitor;
 use crate::network::proxy::{self, ProxyDriver};
 use crate::network::reconciler::NetworkReconciler;
 use crate::network::standalone::Tracker;
@@ -90,6 +93,8 @@ pub struct AgentConfig {
     pub pool: Option<Pool>,
     /// The proxy that serves HTTP routes. With `None`, this node serves none.
     pub proxy: Option<Arc<dyn ProxyDriver>>,
+    /// With `None`, this node holds no floating IP address.
+    pub keepalived: Option<Keepalived>,
     /// The random ID of this daemon run: [`NodeDescription::start`].
     pub start: u64,
 }
@@ -116,6 +121,7 @@ impl AgentConfig {
             images: None,
             pool: None,
             proxy: None,
+            keepalived: None,
             start: 0,
         }
     }
@@ -183,6 +189,7 @@ impl Agent {
             },
         );
         let outputs = parts.outputs();
+        let is_shutting_down = parts.readiness.is_shutting_down.clone();
         let drift_checker = parts.drift_checker(&assignment);
         store_group.tasks.spawn_critical(store::persist_loop(
             store,
@@ -237,6 +244,7 @@ impl Agent {
             fence,
             paths,
             outputs,
+            is_shutting_down,
             drift_checker,
             standalone,
             images,
@@ -265,6 +273,7 @@ struct Components {
     supervisor: Supervisor,
     reconciler: NetworkReconciler,
     routes: proxy::Tracker,
+    readiness: ReadinessMonitor,
     key_rotator: KeyRotator,
     watcher: Watcher,
     prober: Arc<Prober>,
@@ -295,6 +304,8 @@ impl Components {
         let (sender, updates) = mpsc::channel::<EngineUpdate>(ENGINE_QUEUE);
         let progress = watch::Sender::new(Progress::default());
         let (proxy, routes) = proxy::connect(config.proxy.clone(), progress.subscribe());
+        let directory = config.keepalived.as_ref().map(Keepalived::directory);
+        let readiness = ReadinessMonitor::new(&proxy, &routes, gossip.clone(), directory);
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
             cluster: config.cluster,
@@ -420,6 +431,7 @@ impl Components {
             supervisor,
             reconciler,
             routes,
+            readiness,
             key_rotator,
             watcher,
             prober,
@@ -476,6 +488,15 @@ impl Components {
             evictions: self.evictions.clone(),
         };
         group.spawn_until_stopped(evictor.run());
+        if let Some(keepalived) = config.keepalived.clone() {
+            let floating_ips = FloatingIps::new(
+                keepalived,
+                shared.assignment.clone(),
+                self.readiness.verdict.subscribe(),
+                self.watcher.node_description.clone(),
+            );
+            group.spawn_until_stopped(floating_ips.run());
+        }
         group
             .tasks
             .spawn_critical(shared.logs.clone().trim_periodically(group.stop.clone()));
@@ -493,6 +514,7 @@ impl Components {
             node_description: self.watcher.node_description.clone(),
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
+        group.spawn_until_stopped(self.readiness.run());
         // Its tables cover the tasks of the whole cluster.
         let reconciler = self.reconciler.run(group.stop.clone());
         group.tasks.spawn_critical(own_thread::run(reconciler));

@@ -5,6 +5,7 @@ mod conflicts;
 pub mod desired;
 pub(crate) mod drift;
 mod engine_networks;
+pub(crate) mod floating_ips;
 pub(crate) mod gossip_health;
 pub(crate) mod health;
 mod idle;

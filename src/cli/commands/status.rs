@@ -83,6 +83,7 @@ fn write_status(text: &mut SafeText, report: &StatusReport) {
             text.push(&nodes_table(nodes));
         }
     }
+    write_floating_ips(text, report);
     if !report.converging.is_empty() {
         safe_writeln!(text, "\nConverging");
         for line in &report.converging {
@@ -112,6 +113,30 @@ fn nodes_table(nodes: &[StatusNode]) -> SafeText {
         )
     }));
     table::align(&lines)
+}
+
+fn write_floating_ips(text: &mut SafeText, report: &StatusReport) {
+    if report.floating_ips.is_empty() {
+        return;
+    }
+    let list = |names: &[String]| match names {
+        [] => "none".to_owned(),
+        names => names.join(", "),
+    };
+    let mut lines = vec![safe_format!("  ADDRESS\tHOLDER\tCANDIDATES\tROUTER ID")];
+    lines.extend(report.floating_ips.iter().map(|it| {
+        let holders = list(&it.holders);
+        let candidates = list(&it.candidates);
+        safe_format!(
+            "  {}\t{}\t{}\t{}",
+            it.address,
+            holders,
+            candidates,
+            it.router_id
+        )
+    }));
+    safe_writeln!(text, "\nFloating IP addresses");
+    text.push(&table::align(&lines));
 }
 
 fn write_problems(text: &mut SafeText, report: &StatusReport) {

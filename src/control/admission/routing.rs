@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use swarmr_io::http::{Roots, Target};
 use swarmr_spec::routing::{HttpRoute, RouteTls};
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::secret_variables::SecretVariables;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::validate::Problem;
 use swarmr_spec::{ClusterSpec, SecretSpec, ServiceSpec, Timestamp};
 use swarmr_state::State;
 
 use super::{AdmissionError, require_none};
-use crate::certificates::{DnsCredentials, Validity};
+use crate::certificates::Validity;
 
 /// Maximum size of a route's secret, which every node keeps in memory.
 const SECRET_BYTES_MAX: usize = 64 << 10;
@@ -171,9 +172,17 @@ fn auth_service_problem(owner: &str, route: &HttpRoute, state: &State) -> Option
 }
 
 fn check_dns_secret(name: &str, value: &SecretPayload) -> Result<(), AdmissionError> {
-    DnsCredentials::parse(value).map(drop).map_err(|error| {
+    SecretVariables::parse(value).map(drop).map_err(|error| {
         AdmissionError::Refused(format!(
             "the DNS provider cannot use secret {name}: {error}"
+        ))
+    })
+}
+
+fn check_floating_ip_secret(name: &str, value: &SecretPayload) -> Result<(), AdmissionError> {
+    SecretVariables::parse(value).map(drop).map_err(|error| {
+        AdmissionError::Refused(format!(
+            "--floating-ip-command cannot use secret {name}: {error}"
         ))
     })
 }
@@ -185,6 +194,9 @@ pub(super) fn check_renewal(secret: &SecretSpec, state: &State) -> Result<(), Ad
         .and_then(|it| it.spec.routing().dns_secret());
     if dns_secret == Some(secret.name.as_str()) {
         check_dns_secret(&secret.name, &secret.data)?;
+    }
+    if state.floating_ip_secret() == Some(&secret.name) {
+        check_floating_ip_secret(&secret.name, &secret.data)?;
     }
     let mut checked = BTreeSet::new();
     let services = state.routed_services();
@@ -240,6 +252,11 @@ pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), Adm
         && let Some(value) = state.route_secret(name)
     {
         check_dns_secret(name, value)?;
+    }
+    if let Some(name) = &spec.entry_point().secret
+        && let Some(value) = state.route_secret(name)
+    {
+        check_floating_ip_secret(name, value)?;
     }
     if state.has_routes() {
         check_ports(spec)

@@ -13,11 +13,11 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use swarmr_spec::routing::Routing;
 use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::secret_variables::SecretVariables;
 use swarmr_state::objects::routing::{AcmeAccount, CertificateChange, IssuedCertificate};
 use tokio::time::{sleep, timeout};
 
 use super::acme_http::AcmeHttp;
-use super::dns_credentials::DnsCredentials;
 use super::job::{IssueError, Job};
 use super::lego::DnsOrder;
 use super::proxies;
@@ -142,14 +142,14 @@ impl Client<'_> {
         self.check_issued(chain, key)
     }
 
-    fn dns_credentials(&self) -> Result<DnsCredentials, IssueError> {
+    fn dns_credentials(&self) -> Result<SecretVariables, IssueError> {
         let Some(name) = self.routing.dns_secret() else {
-            return Ok(DnsCredentials::default());
+            return Ok(SecretVariables::default());
         };
         let state = self.job.control.local_state();
         let secret = state.route_secret(name);
         let secret = secret.ok_or_else(|| format!("secret {name} does not exist"))?;
-        let credentials = DnsCredentials::parse(secret);
+        let credentials = SecretVariables::parse(secret);
         Ok(credentials.map_err(|error| format!("cannot use secret {name}: {error}"))?)
     }
 

@@ -16,11 +16,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarmr_restic::memory_file;
 use swarmr_spec::routing::{AcmeDns, Routing};
+use swarmr_spec::secret_variables::SecretVariables;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
-
-use super::dns_credentials::DnsCredentials;
 
 /// Some providers take a quarter of an hour to publish a record.
 const DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -61,7 +60,7 @@ pub(super) enum LegoError {
 pub(super) struct DnsOrder<'a> {
     pub(super) routing: &'a Routing,
     pub(super) dns: &'a AcmeDns,
-    pub(super) credentials: &'a DnsCredentials,
+    pub(super) credentials: &'a SecretVariables,
     /// In PKCS #8.
     pub(super) account_key: &'a [u8],
     /// The certificate signing request, as PEM.
@@ -237,7 +236,7 @@ mod tests {
         let order = DnsOrder {
             routing: &routing,
             dns: &dns,
-            credentials: &DnsCredentials::default(),
+            credentials: &SecretVariables::default(),
             account_key: &[],
             request: "",
         };

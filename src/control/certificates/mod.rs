@@ -8,7 +8,6 @@
 mod acme;
 mod acme_http;
 mod authority;
-mod dns_credentials;
 mod info;
 mod issuer;
 mod job;
@@ -20,7 +19,6 @@ mod schedule;
 pub(crate) mod testing;
 mod validity;
 
-pub(crate) use self::dns_credentials::DnsCredentials;
 pub use self::info::describe;
 pub(crate) use self::info::served_validity;
 pub(crate) use self::issuer::follow;

@@ -7,6 +7,7 @@ mod certificates;
 pub mod conditions;
 mod documents;
 mod engines;
+mod entry_point;
 mod loops;
 mod namespaces;
 mod nodes;
@@ -150,6 +151,7 @@ fn build_report(
     if scope == Scope::Cluster {
         certificates::describe(state, now, &mut report);
         conditions::describe(state, consensus, &mut report);
+        entry_point::describe(state, &mut report);
     }
     missing_managers(state, consensus, now, &mut report);
     missing_workers(state, now, &mut report);

@@ -12,6 +12,7 @@ use swarmr_agent::{
 };
 use swarmr_io::clock::boot_id;
 use swarmr_io::engine_address::EngineAddress;
+use swarmr_keepalived::Keepalived;
 use swarmr_net::balance::EngineRulesCache;
 use swarmr_net::datapath::DataPath;
 use swarmr_net::quic::Pool;
@@ -44,6 +45,8 @@ pub(crate) struct Engine {
     images: Option<Arc<dyn ImageEngine>>,
     /// `None` with the fake engine, whose containers serve no requests.
     proxy: Option<Arc<ProxyClient>>,
+    /// `None` with the fake engine, which leaves the host's network alone.
+    keepalived: Option<Keepalived>,
     host: watch::Receiver<Arc<Host>>,
     inventory: Inventory,
     encrypt_in_user_space: bool,
@@ -62,7 +65,10 @@ impl Engine {
         disk: &StateDirectory,
     ) -> anyhow::Result<Self> {
         let netlink = runtimes::netlink().context("cannot start the data path's thread")?;
-        let host = monitor::watch(netlink).await?;
+        let socket =
+            std::path::absolute(&options.socket).context("cannot resolve the socket's path")?;
+        let keepalived = Keepalived::beside(&socket);
+        let host = monitor::watch(netlink, keepalived.clone()).await?;
         let mut images: Option<Arc<dyn ImageEngine>> = None;
         let mut proxy = None;
         let (runtime, driver): (Arc<dyn Runtime>, Arc<dyn NetworkDriver>) = match &options.engine {
@@ -93,8 +99,6 @@ impl Engine {
             }
         };
         // Mount points go beside the socket, because users delete the state directory recursively.
-        let socket =
-            std::path::absolute(&options.socket).context("cannot resolve the socket's path")?;
         let storage = || {
             Arc::new(TaskStorage::new(
                 disk.scratch(),
@@ -107,6 +111,7 @@ impl Engine {
             driver,
             images,
             proxy,
+            keepalived: options.engine.is_some().then_some(keepalived),
             host,
             inventory: options.inventory.clone(),
             encrypt_in_user_space: options.encrypt_in_user_space,
@@ -178,6 +183,7 @@ impl Engine {
         });
         config.pool = Some(pool.clone());
         config.proxy = self.proxy.clone().map(|proxy| proxy as _);
+        config.keepalived = self.keepalived.clone();
         config.ipv6 = swarmr_net::overlay::has_ipv6();
         config.start = self.start;
         Agent::start(config, self.runtime.clone(), self.driver.clone())
@@ -205,8 +211,15 @@ impl Engine {
         })
     }
 
-    /// Stops the proxy, and removes the containers and networks of a cluster that this node has left.
+    /// Stops keepalived and the proxy, and removes the containers and networks of a cluster that this
+    /// node has left.
     pub(crate) async fn remove_everything(&self, cluster: ClusterId) {
+        // First, so that another node takes the addresses while this one still serves.
+        if let Some(keepalived) = &self.keepalived
+            && let Err(error) = keepalived.remove_directory().await
+        {
+            tracing::warn!(%error, "cannot remove the floating IP addresses");
+        }
         if let Some(proxy) = &self.proxy {
             proxy.stop().await;
         }

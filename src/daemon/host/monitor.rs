@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use swarmr_keepalived::Keepalived;
 use swarmr_net::critical::exit_on_panic;
 use swarmr_net::host::{HostMonitor, HostTables};
+use swarmr_net::overlay::NetlinkError;
 use swarmr_net::tick;
 use swarmr_state::objects::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
 use tokio::runtime::Handle;
@@ -45,16 +47,21 @@ pub(crate) struct Host {
 
 /// Reads the host now, and keeps the result current for as long as a receiver exists. Requests to
 /// the kernel run on `netlink`.
-pub(crate) async fn watch(netlink: &Handle) -> anyhow::Result<watch::Receiver<Arc<Host>>> {
+pub(crate) async fn watch(
+    netlink: &Handle,
+    keepalived: Keepalived,
+) -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     let unreadable = "cannot read the host's addresses and routes";
     let mut monitor = {
         let _runtime = netlink.enter();
         HostMonitor::open().context(unreadable)?
     };
-    let mut tables = monitor.read().await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "{unreadable}; new subnets may overlap them");
-        HostTables::default()
-    });
+    let mut tables = read_tables(&mut monitor, &keepalived)
+        .await
+        .unwrap_or_else(|error| {
+            tracing::warn!(%error, "{unreadable}; new subnets may overlap them");
+            HostTables::default()
+        });
     let (sender, receiver) = watch::channel(Arc::new(read(&tables)?));
     tokio::spawn(exit_on_panic(async move {
         let mut reread_at = Instant::now() + REREAD_INTERVAL;
@@ -68,7 +75,7 @@ pub(crate) async fn watch(netlink: &Handle) -> anyhow::Result<watch::Receiver<Ar
                 () = tick::sleep(POLL_INTERVAL) => {}
             }
             if Instant::now() >= reread_at {
-                match monitor.read().await {
+                match read_tables(&mut monitor, &keepalived).await {
                     Ok(read) => (tables, reread_at) = (read, Instant::now() + REREAD_INTERVAL),
                     Err(error) => tracing::debug!(%error, "{unreadable}"),
                 }
@@ -82,6 +89,26 @@ pub(crate) async fn watch(netlink: &Handle) -> anyhow::Result<watch::Receiver<Ar
         }
     }));
     Ok(receiver)
+}
+
+/// Leaves out the floating IP addresses, so that the node neither reports nor advertises one as its own.
+async fn read_tables(
+    monitor: &mut HostMonitor,
+    keepalived: &Keepalived,
+) -> Result<HostTables, NetlinkError> {
+    // The list can change while the kernel is being read.
+    let mut floating = keepalived.addresses();
+    let mut tables = monitor.read().await?;
+    floating.extend(keepalived.addresses());
+    tables
+        .addresses
+        .retain(|it| !floating.contains(&it.address));
+    // An IPv6 address brings a route to itself.
+    let is_floating = |(address, _): (IpAddr, u8)| floating.contains(&address);
+    tables
+        .routes
+        .retain(|it| !it.destination.is_some_and(is_floating));
+    Ok(tables)
 }
 
 /// Returns whether a change must bypass the rate limit, which applies only to changes of routes and

@@ -31,6 +31,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Deadline for any manager to confirm the drain. Without a quorum, the tasks cannot be
 /// rescheduled.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the node keeps serving after it has stopped being ready, so that load balancers notice.
+const WITHDRAWAL_TIME: Duration = Duration::from_secs(5);
 
 impl Daemon {
     /// Returns when the daemon may exit, which is immediately unless the host is shutting down. A
@@ -42,8 +44,13 @@ impl Daemon {
             return Ok(());
         }
         tracing::info!("the host is shutting down: draining this node first");
+        let notice = node.agent.withdraw().then_some(WITHDRAWAL_TIME);
+        let draining = async {
+            let drain = timeout(DRAIN_TIMEOUT, drain_node(&node));
+            tokio::join!(drain, sleep(notice.unwrap_or_default())).0
+        };
         tokio::select! {
-            left = timeout(DRAIN_TIMEOUT, drain_node(&node)) => match left {
+            left = draining => match left {
                 Ok(Ok(())) => tracing::info!("node drained"),
                 Ok(Err(why)) => tracing::warn!(%why, "cannot drain this node; shutting down with tasks still running"),
                 Err(_) => tracing::warn!("timed out draining this node; shutting down with tasks still running"),

@@ -34,7 +34,7 @@ const SPEC: ListenerSpec = ListenerSpec {
     settings: |cluster| {
         cluster
             .kubernetes_api()
-            .map(|it| (it.port, it.names.clone()))
+            .map(|it| (it.port, cluster.certificate_names(&it.names)))
     },
     known: |role| {
         let scope = match role {

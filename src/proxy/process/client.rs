@@ -29,6 +29,8 @@ pub struct Status {
     pub draining: BTreeSet<String>,
     /// Why some or all routes cannot be served.
     pub problems: Vec<String>,
+    /// Whether no process runs although one should, or a port of the routes is not bound.
+    pub is_unbound: bool,
     /// The IDs of the services for which requests are held until they have a backend.
     pub waiting: BTreeSet<String>,
 }

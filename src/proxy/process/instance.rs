@@ -135,7 +135,9 @@ impl Instance {
 
     /// Sends the configuration and the listening sockets, unless the process has them.
     pub(super) async fn configure(&mut self, config: &Arc<Config>, ports: &Ports) {
-        let sockets = ports.sockets().iter().filter(|_| !self.is_retiring);
+        let sockets = ports.sockets().iter().filter(|(address, _)| {
+            !self.is_retiring && config.may_pass_port(address.port(), self.config_version)
+        });
         let (addresses, sockets): (Vec<SocketAddr>, Vec<&TcpListener>) =
             sockets.map(|(address, socket)| (*address, socket)).unzip();
         let is_same = |it: &Applied| Arc::ptr_eq(&it.config, config) && it.addresses == addresses;

@@ -16,6 +16,7 @@ const BACKLOG: i32 = 4096;
 pub(super) struct Ports {
     sockets: BTreeMap<SocketAddr, TcpListener>,
     problems: BTreeSet<String>,
+    pub(super) lacks_route_port: bool,
 }
 
 impl Ports {
@@ -31,15 +32,22 @@ impl Ports {
     /// Binds the ports of `config` that are not bound yet, and releases all others.
     pub(super) fn bind_all(&mut self, config: &Config, ips: &[IpAddr]) {
         let mut known = std::mem::take(self).sockets;
-        let ports = [("http", config.http_port), ("https", config.https_port)];
+        let ports = [
+            ("http", config.http_port),
+            ("https", config.https_port),
+            ("ready", config.ready_port().unwrap_or_default()),
+        ];
         for ((scheme, port), ip) in ports
             .into_iter()
+            .filter(|(_, port)| *port != 0)
             .flat_map(|it| ips.iter().map(move |ip| (it, ip)))
         {
             let address = SocketAddr::new(*ip, port);
+            let is_for_routes = config.ready_port() != Some(port);
             match known.remove(&address).map_or_else(|| bind(address), Ok) {
                 Ok(socket) => drop(self.sockets.insert(address, socket)),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    self.lacks_route_port |= is_for_routes;
                     self.problems.insert(format!(
                         "port {port} is in use by another program: stop it (ss -ltnp names it), or \
                          move the proxy with swarmr update --{scheme}-port"
@@ -48,6 +56,7 @@ impl Ports {
                 // The host has no IPv6.
                 Err(_) if ip.is_ipv6() => {}
                 Err(error) => {
+                    self.lacks_route_port |= is_for_routes;
                     let problem = format!("cannot listen on {address}: {error}");
                     self.problems.insert(problem);
                 }

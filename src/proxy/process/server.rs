@@ -20,7 +20,7 @@ use super::launch::IDENTITY_VARIABLE;
 use super::message::{Activity, REQUEST_BYTES_MAX, Request, Response, receive, send};
 use super::{folder, privileges};
 use crate::tls::seed_random_generator;
-use crate::{Config, Proxy};
+use crate::{Config, Proxy, readiness};
 
 /// How long a replaced process may keep its connections. It runs code that may lack security fixes.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -70,6 +70,7 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         retiring: CancellationToken::new(),
         configured: watch::Sender::new(0),
         draining: watch::Sender::default(),
+        unready_reason: watch::Sender::default(),
     };
     tokio::select! {
         () = server.accept(listener) => {}
@@ -102,13 +103,21 @@ struct Server {
     configured: watch::Sender<u64>,
     /// All of the activity but `waiting`.
     draining: watch::Sender<Activity>,
+    unready_reason: watch::Sender<Option<String>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Http,
+    Https,
+    Readiness,
 }
 
 /// A socket on which connections are accepted until this is dropped.
 struct Listener {
     socket: TcpListener,
     address: SocketAddr,
-    tls: bool,
+    purpose: Purpose,
     _stop: DropGuard,
 }
 
@@ -177,18 +186,28 @@ impl Server {
         let mut listeners = self.listeners.lock().await;
         let proxy = self.proxy.clone();
         let https_port = config.https_port;
+        let readiness = config.readiness.clone();
+        let ready_port = config.ready_port();
+        let purpose_of = move |port| match port {
+            _ if Some(port) == ready_port => Purpose::Readiness,
+            _ if port == https_port => Purpose::Https,
+            _ => Purpose::Http,
+        };
         // Seeding, and loading many keys, take long enough to delay requests and the heartbeat.
         let apply = move || {
             seed_random_generator();
             proxy.configure(Arc::unwrap_or_clone(config))
         };
         let mut problems = tokio::task::spawn_blocking(apply).await?;
+        if let Some(readiness) = readiness {
+            self.unready_reason.send_replace(readiness.unready_reason);
+        }
         let mut unwanted = std::mem::take(&mut *listeners);
         for socket in sockets
             .into_iter()
             .filter(|_| !self.retiring.is_cancelled())
         {
-            match self.listen(socket, https_port, &mut unwanted) {
+            match self.listen(socket, purpose_of, &mut unwanted) {
                 Ok(listener) => listeners.push(listener),
                 Err(error) => problems.push(format!("cannot accept connections: {error}")),
             }
@@ -202,12 +221,12 @@ impl Server {
     fn listen(
         &self,
         socket: TcpListener,
-        https_port: u16,
+        purpose_of: impl Fn(u16) -> Purpose,
         known: &mut Vec<Listener>,
     ) -> io::Result<Listener> {
         let address = socket.local_addr()?;
-        let tls = address.port() == https_port;
-        let is_same = |it: &Listener| (it.address, it.tls) == (address, tls);
+        let purpose = purpose_of(address.port());
+        let is_same = |it: &Listener| (it.address, it.purpose) == (address, purpose);
         if let Some(position) = known.iter().position(is_same) {
             return Ok(known.swap_remove(position));
         }
@@ -215,12 +234,18 @@ impl Server {
         let proxy = self.proxy.clone();
         let stop = CancellationToken::new();
         let guard = stop.clone().drop_guard();
-        self.serving
-            .spawn(async move { proxy.serve(accepting, tls, stop).await });
+        let unready_reason = self.unready_reason.subscribe();
+        self.serving.spawn(async move {
+            match purpose {
+                Purpose::Http => proxy.serve(accepting, false, stop).await,
+                Purpose::Https => proxy.serve(accepting, true, stop).await,
+                Purpose::Readiness => readiness::serve(accepting, unready_reason, stop).await,
+            }
+        });
         Ok(Listener {
             socket,
             address,
-            tls,
+            purpose,
             _stop: guard,
         })
     }

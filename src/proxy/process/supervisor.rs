@@ -27,7 +27,7 @@ pub(super) enum Desired {
     /// The daemon does not know its routes yet.
     Unknown,
     Serving(Arc<Config>),
-    /// There are no routes.
+    /// There are no routes and no readiness port.
     Idle,
     /// The node has left its cluster.
     Stopped,
@@ -231,6 +231,7 @@ impl Supervisor {
             listed: if is_listed { version } else { before.listed },
             draining: self.instances.iter().flat_map(Instance::draining).collect(),
             problems: self.problems(),
+            is_unbound: !is_configured || self.ports.lacks_route_port,
             waiting: self.instances.iter().flat_map(Instance::waiting).collect(),
         };
         for problem in next

@@ -23,7 +23,7 @@ use crate::proxy::Shared;
 use crate::tls::Settings;
 
 /// After `accept` fails, usually for lack of file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub(crate) async fn serve(
     shared: &Arc<Shared>,

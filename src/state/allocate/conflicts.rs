@@ -110,6 +110,12 @@ impl State {
         for node in self.present_nodes() {
             used.add_node(node);
         }
+        for &address in self.floating_ips() {
+            let length = if address.is_ipv4() { 32 } else { 128 };
+            used.add(Prefix { length, address }, || {
+                format!("the floating IP address {address}")
+            });
+        }
         used.index = used.descriptions.keys().copied().collect();
         used
     }

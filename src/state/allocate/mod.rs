@@ -2,6 +2,7 @@
 //! command is applied, so no resource can be allocated twice.
 
 mod conflicts;
+mod entry_point;
 mod ports;
 mod prefix_set;
 pub(crate) mod routes;

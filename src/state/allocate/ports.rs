@@ -27,6 +27,7 @@ impl State {
             .map(|port| (port.protocol, port.published_port))
             .collect();
         let proxy = self.proxy_ports(service, spec).into_iter();
+        let proxy = proxy.chain(self.ready_port());
         own.extend(proxy.map(|port| (Protocol::Tcp, port)));
         let mut ports = Vec::with_capacity(spec.ports().len());
         for port in spec.ports() {
@@ -121,6 +122,7 @@ impl State {
             Protocol::Tcp if kubernetes.is_some_and(|it| it.port == port) => {
                 Some("the Kubernetes API")
             }
+            Protocol::Tcp if self.ready_port() == Some(port) => Some("the readiness endpoint"),
             Protocol::Tcp | Protocol::Udp | Protocol::Sctp => None,
         }
     }
@@ -192,11 +194,13 @@ impl State {
     /// Describes the service, the selector service or the proxy that holds a port.
     pub fn port_user(&self, protocol: Protocol, port: u16) -> Option<String> {
         let is_proxy = protocol == Protocol::Tcp && self.held_proxy_ports().contains(&port);
+        let is_ready_port = protocol == Protocol::Tcp && self.ready_port() == Some(port);
         let mut services = self.service_index.publishers(protocol, port);
         let service = services.find_map(|id| self.service(id));
         (service.map(|it| format!("service {}", it.name())))
             .or_else(|| self.selector_publishing(protocol, port))
             .or_else(|| is_proxy.then(|| "the proxy, which serves the routes".to_owned()))
+            .or_else(|| is_ready_port.then(|| "the readiness endpoint".to_owned()))
     }
 
     /// Like [`Self::port_user`], but only for selector services.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::entry_point::EntryPoint;
 use swarmr_spec::{ClusterSpec, NetworkSpec, Timestamp, UnlockKey};
 
 use super::{Applied, check_version};
@@ -18,6 +19,7 @@ impl State {
         if self.cluster.is_some() {
             return Err(Rejected::ClusterExists);
         }
+        let entry_point = init.spec.entry_point().clone();
         self.cluster = Some(Arc::new(Cluster {
             id: init.id,
             meta: Meta::new(index, at),
@@ -49,7 +51,14 @@ impl State {
             enable_ipv6: true,
             ..NetworkSpec::default()
         };
-        self.create_network(index, at, init.ingress, ingress)
+        let created = self.create_network(index, at, init.ingress, ingress)?;
+        // No service exists yet, so the readiness port is free.
+        let unchecked = EntryPoint {
+            ready_port: entry_point.ready_port,
+            ..EntryPoint::default()
+        };
+        self.check_entry_point(&unchecked, &entry_point)?;
+        Ok(created)
     }
 
     pub(super) fn update_cluster(
@@ -61,14 +70,17 @@ impl State {
         (worker_token, manager_token): (Option<String>, Option<String>),
         unlock_key: Option<UnlockKey>,
     ) -> Applied {
-        let current = self.cluster().ok_or(Rejected::NoCluster)?.meta.version;
+        let stored = self.cluster().ok_or(Rejected::NoCluster)?;
+        let current = stored.meta.version;
         check_version(Kind::Cluster, "default", current..=current, version)?;
         self.check_routing_settings(&spec)?;
+        self.check_entry_point(stored.spec.entry_point(), spec.entry_point())?;
         let cluster = Arc::make_mut(self.cluster.as_mut().ok_or(Rejected::NoCluster)?);
         let lifetime = cluster.certificate_life();
         if cluster.spec.denies_task_host_access() != spec.denies_task_host_access()
             || cluster.spec.volume_retention() != spec.volume_retention()
             || cluster.spec.default_log_driver() != spec.default_log_driver()
+            || cluster.spec.entry_point() != spec.entry_point()
             || cluster.spec.routing() != spec.routing()
             || cluster.spec.kubernetes_api() != spec.kubernetes_api()
         {

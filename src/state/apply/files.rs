@@ -217,15 +217,18 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Passes a new secret, or a new version of one, to the routes that use its name.
+    /// Passes a new secret, or a new version of one, to the routes and nodes that use its name.
     pub(super) fn secret_written(&mut self, index: u64, id: SecretId) {
         let name = self.secret(id).map(|secret| secret.spec.name.clone());
-        if name.is_some_and(|name| self.index_route_secret(&name)) {
+        let is_assigned = name.is_some_and(|name| {
+            self.index_route_secret(&name) || self.floating_ip_secret() == Some(&name)
+        });
+        if is_assigned {
             self.touched.mark_all_assignments(index);
         }
     }
 
-    /// Like [`Self::remove_file`], but also fails if a route, a webhook or the DNS provider uses the secret.
+    /// Like [`Self::remove_file`], but also fails if a route, a webhook or a cluster setting uses the secret.
     pub(super) fn remove_secret(&mut self, id: SecretId) -> Applied {
         let kind = Kind::Secret;
         let secret = self.secret(id).ok_or_else(|| not_found(kind, &id))?;
@@ -247,6 +250,10 @@ impl State {
         }
         if self.cluster().and_then(|it| it.spec.routing().dns_secret()) == Some(name.as_str()) {
             let by = "the cluster's --acme-dns-secret".to_owned();
+            return Err(Rejected::InUse { kind, name, by });
+        }
+        if self.floating_ip_secret() == Some(&name) {
+            let by = "the cluster's --floating-ip-secret".to_owned();
             return Err(Rejected::InUse { kind, name, by });
         }
         self.remove_file(|state| &mut state.secrets, id)

@@ -54,6 +54,15 @@ impl State {
             blocked_networks: BTreeMap::new(),
             engine_down_since: None,
         };
+        let mut advertised = node.advertised_addresses().into_iter();
+        if let Some(address) = advertised.find(|it| self.floating_ips().contains(it)) {
+            return Err(Rejected::Conflict {
+                problem: format!(
+                    "{address} is a floating IP address of the cluster, so no node can advertise \
+                     it; choose another --advertise-addr and --data-path-addr"
+                ),
+            });
+        }
         self.nodes.insert(add.id, Arc::new(node));
         self.nodes_changed(index, &[(add.id, None)]);
         self.host_networks_changed(index);

@@ -165,6 +165,11 @@ impl Op {
     pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
+                if spec.sets_entry_point() =>
+            {
+                ClusterVersion::FIFTH
+            }
+            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION
                     || spec.default_log_driver().is_some()
                     || spec.routing().needs_fourth_level()

@@ -8,6 +8,7 @@
 mod cache;
 pub(crate) mod changes;
 mod delta;
+mod entry_point;
 mod files;
 mod forward_auth;
 mod label_groups;
@@ -58,6 +59,7 @@ use tasks::can_be_omitted;
 
 pub use cache::AssignmentCache;
 pub use delta::{AssignmentDelta, DeltaMismatch};
+pub use entry_point::{AssignedCommand, AssignedEntryPoint, AssignedFloatingIp, Candidate};
 pub use files::{AssignedFile, NamedFile};
 pub use logins::AssignedLogin;
 pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
@@ -142,7 +144,7 @@ pub struct Assignment {
     /// The log settings of services that have none of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_log_driver: Option<LogDriver>,
-    /// The HTTP routes that this node serves.
+    /// The HTTP routes that this node serves, and its part in the entry point.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routing: AssignedRouting,
     /// The newest versions of the secrets and configs that tasks refer to by name. One that is not
@@ -201,6 +203,7 @@ struct ClusterSettings {
     kubernetes_api: Vec<SocketAddr>,
     volumes: BTreeMap<NodeId, Vec<AssignedVolume>>,
     protection: ProtectionIndex,
+    entry_point: AssignedEntryPoint,
 }
 
 impl Assignment {
@@ -258,7 +261,10 @@ impl State {
                 .map(|task| self.assigned_task(task, this, drained, &pods))
                 .collect(),
             published: self.published_ports(),
-            routing: self.assigned_routing(this),
+            routing: AssignedRouting {
+                entry_point: shared.entry_point.for_node(node),
+                ..self.assigned_routing(this)
+            },
             policies: self.assigned_policies(node),
             members: self.cluster_members(),
             node_addresses: self.node_addresses(),
@@ -297,6 +303,7 @@ impl State {
             kubernetes_api: listeners.map(|it| it.1).collect(),
             volumes: self.assigned_volumes(),
             protection: self.protection_index(),
+            entry_point: self.assigned_entry_point(),
         }
     }
 
@@ -328,6 +335,7 @@ impl State {
             default_log_driver: cluster.spec.default_log_driver(),
             routing: AssignedRouting {
                 settings: self.routing_settings(this),
+                entry_point: shared.entry_point.for_node(node),
                 ..AssignedRouting::default()
             },
             stamp: Stamp::default(),

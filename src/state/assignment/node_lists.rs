@@ -115,7 +115,11 @@ impl State {
             let reported = node.description.host_network.external_addresses();
             reported.chain([node.data_path_addr])
         });
-        let addresses: BTreeSet<Ipv4Addr> = addresses.collect();
+        let floating = self.floating_ips().iter().filter_map(|it| match it {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        });
+        let addresses: BTreeSet<Ipv4Addr> = addresses.chain(floating).collect();
         addresses.into_iter().collect()
     }
 
@@ -126,7 +130,9 @@ impl State {
         let reported = self
             .nodes()
             .flat_map(|it| &it.description.host_network.addresses);
-        let addresses = reported.filter_map(|it| match it.address {
+        let floating = self.floating_ips().iter().copied();
+        let all = reported.map(|it| it.address).chain(floating);
+        let addresses = all.filter_map(|it| match it {
             IpAddr::V6(address) => Some(address),
             IpAddr::V4(_) => None,
         });

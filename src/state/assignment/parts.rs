@@ -15,7 +15,8 @@ use super::policy_tables::PolicyTable;
 use super::routing_tables::RoutingTables;
 use super::tasks::SpecKey;
 use super::{
-    AssignedFile, AssignedSpec, AssignedTask, Assignment, ManagerAddr, PublishedPort, Stamp,
+    AssignedFile, AssignedRouting, AssignedSpec, AssignedTask, Assignment, ManagerAddr,
+    PublishedPort, Stamp,
 };
 use crate::Table;
 
@@ -75,7 +76,11 @@ impl AssignmentParts {
     /// Assembles the complete assignment.
     pub fn into_assignment(mut self) -> Assignment {
         let published = self.published.values().flat_map(|ports| ports.iter());
-        let routing = self.routing.assemble(self.settings.routing.settings.take());
+        let own = std::mem::take(&mut self.settings.routing);
+        let routing = AssignedRouting {
+            entry_point: own.entry_point,
+            ..self.routing.assemble(own.settings)
+        };
         let mut assignment = Assignment {
             stamp: self.stamp,
             specs: self.own.specs.values().cloned().collect(),

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::routing::{HttpRoute, Routing};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
+use super::entry_point::AssignedEntryPoint;
 use super::request_share::{request_share, split};
 use super::selectors::AssignedSelector;
 use crate::State;
@@ -31,6 +33,9 @@ pub struct AssignedRouting {
     /// The secrets for basic authentication and the roots of backend TLS, by name. A missing secret
     /// is empty, so that it admits no user and no certificate.
     pub passwords: Vec<(String, SecretPayload)>,
+    /// Unlike the rest, it differs between nodes and is also set while there are no routes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub entry_point: AssignedEntryPoint,
 }
 
 /// One route of one service or selector service.
@@ -182,6 +187,7 @@ impl State {
             challenges: Vec::from_iter(hosts.iter().filter_map(|it| self.assigned_challenge(it))),
             passwords: passwords.into_iter().filter_map(password).collect(),
             routes,
+            entry_point: AssignedEntryPoint::default(),
         }
     }
 

@@ -50,6 +50,7 @@ impl RoutingTables {
             certificates: certificates.map(|it| (**it).clone()).collect(),
             challenges: self.challenges.values().cloned().collect(),
             passwords: passwords.into_iter().collect(),
+            ..AssignedRouting::default()
         }
     }
 

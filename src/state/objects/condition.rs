@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::{Nanos, ServiceId, TaskId};
 
+use super::floating_ip::FloatingIpReport;
+
 /// The problems of a node's host. Empty if there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,6 +37,8 @@ pub struct Condition {
     /// The routes for which the node's proxy has recently returned many 5xx responses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing_routes: Vec<FailingRoute>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub floating_ips: FloatingIpReport,
 }
 
 /// A condition that keeps new tasks off a node while another node can take them.

@@ -178,6 +178,13 @@ impl HostNetwork {
     }
 }
 
+impl HostAddress {
+    /// Returns whether other hosts may reach it, unlike an address of the engine's bridges.
+    pub(super) fn is_external(&self) -> bool {
+        !is_engine_bridge(&self.device)
+    }
+}
+
 fn is_engine_bridge(device: &str) -> bool {
     let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     device.starts_with("docker") || device.strip_prefix("br-").is_some_and(is_id)

@@ -34,8 +34,10 @@ impl ClusterVersion {
     pub const THIRD: Self = Self(3);
     /// Adds the records that nodes keep beside their copies of volumes.
     pub const FOURTH: Self = Self(4);
+    /// Adds the readiness endpoint and floating IP addresses.
+    pub const FIFTH: Self = Self(5);
     /// The newest level that this build supports.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     pub const fn number(self) -> u32 {
         self.0

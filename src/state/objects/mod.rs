@@ -14,6 +14,7 @@ pub mod document;
 pub mod drain_blocker;
 pub mod fence;
 pub mod files;
+pub mod floating_ip;
 pub mod host_network;
 pub mod job;
 pub mod job_tally;

@@ -20,6 +20,8 @@ pub(crate) struct PortsInUse {
     ports: BTreeMap<Port, &'static str>,
     /// The VXLAN port inside the encrypted tunnel, if the node has peers there.
     tunnelled: Option<u16>,
+    /// Whether the node shares a floating IP address with other candidates.
+    uses_vrrp: bool,
 }
 
 impl PortsInUse {
@@ -46,6 +48,11 @@ impl PortsInUse {
         if let Some(number) = assignment.manager_ports.api.filter(|_| is_manager) {
             ports.insert(Port::tcp(number), "remote API");
         }
+        // Other nodes do not probe it, because a firewall may admit only the load balancer.
+        let entry_point = &assignment.routing.entry_point;
+        if let Some(number) = entry_point.ready_port {
+            ports.insert(Port::tcp(number), "readiness endpoint");
+        }
         let services = networks().flat_map(|network| &network.services);
         let waking = BTreeSet::from_iter(services.filter(|it| it.wakes).map(|it| it.service));
         for port in &assignment.published {
@@ -59,6 +66,7 @@ impl PortsInUse {
         Self {
             ports,
             tunnelled: has_peers(true).then_some(assignment.data_path_port),
+            uses_vrrp: (entry_point.floating_ips.iter()).any(|it| it.candidates.len() > 1),
         }
     }
 
@@ -84,7 +92,14 @@ impl PortsInUse {
                 )
             })
         });
-        closed.chain(tunnel).collect()
+        let vrrp = self.uses_vrrp.then(|| firewall.closed_vrrp());
+        let vrrp = vrrp.into_iter().flatten().map(|frontend| {
+            format!(
+                "the host's firewall blocks VRRP (floating IP addresses): allow it with {}",
+                frontend.open_vrrp_command()
+            )
+        });
+        closed.chain(tunnel).chain(vrrp).collect()
     }
 }
 

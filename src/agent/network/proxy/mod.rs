@@ -3,9 +3,11 @@
 //! therefore delays only the confirmation of an assignment, and only for a bounded time.
 
 mod config;
+mod configurator;
 mod draining;
 mod driver;
 mod external_names;
+pub(crate) mod readiness;
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -21,8 +23,10 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use self::config::proxy_config;
+use self::configurator::Configurator;
 use self::draining::Draining;
 use self::external_names::ExternalNames;
+use self::readiness::Findings;
 use super::gossip_health::Exclusions;
 use super::progress::Progress;
 
@@ -32,7 +36,7 @@ pub use self::driver::ProxyDriver;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Submitted {
     stamp: Stamp,
-    /// The assignment's log index, if it has routes.
+    /// The assignment's log index, if it has routes or a readiness port.
     index: Option<u64>,
     /// The version of the proxy's configuration.
     version: u64,
@@ -43,8 +47,10 @@ struct Submitted {
 /// Passes assignments to the proxy.
 #[derive(Debug)]
 pub(crate) struct Submitter {
-    driver: Option<Arc<dyn ProxyDriver>>,
+    configurator: Option<Arc<Configurator>>,
     submitted: watch::Sender<Submitted>,
+    /// `None` while the cluster has no use for this node's readiness.
+    findings: watch::Sender<Option<Findings>>,
     /// The assignment must be submitted again when these change.
     pub(super) external_names: ExternalNames,
 }
@@ -86,8 +92,9 @@ pub(crate) fn connect(
         waiting: watch::Sender::default(),
     };
     let submitter = Submitter {
-        driver,
+        configurator: driver.map(|driver| Arc::new(Configurator::new(driver))),
         submitted,
+        findings: watch::Sender::default(),
         external_names: ExternalNames::default(),
     };
     (submitter, tracker)
@@ -106,7 +113,7 @@ impl Submitter {
             reports_tasks: assignment.level >= ClusterVersion::FOURTH,
             ..Submitted::default()
         };
-        if let Some(driver) = &self.driver {
+        if let Some(configurator) = &self.configurator {
             self.external_names
                 .follow(config::names_to_resolve(assignment));
             let installed = installed(assignment, in_force);
@@ -116,9 +123,15 @@ impl Submitter {
                 &installed,
                 self.external_names.addresses(),
             );
-            next.index = config.is_some().then_some(assignment.trust.as_of);
-            next.version = driver.configure(config.map(Arc::new));
+            let ready_port = assignment.routing.entry_point.ready_port;
+            let runs = config.is_some() || ready_port.is_some();
+            next.index = runs.then_some(assignment.trust.as_of);
+            next.version = configurator.set_routes(config, ready_port);
         }
+        publish(
+            &self.findings,
+            Findings::of(assignment, exclusions, in_force),
+        );
         publish(&self.submitted, next);
     }
 }

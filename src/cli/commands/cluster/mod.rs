@@ -2,6 +2,7 @@
 //! Docker-compatible aliases under `swarmr swarm …`.
 
 pub(crate) mod ca;
+mod entry_point;
 pub(crate) mod hosts;
 pub(crate) mod init;
 pub(crate) mod join;

@@ -6,6 +6,7 @@ use swarmr_spec::protection::{BackupPolicy, Setting};
 use swarmr_spec::service::LogDriver;
 use swarmr_spec::{ClusterSpec, Nanos, parse};
 
+use super::entry_point::EntryPointFlags;
 use super::routing::RoutingFlags;
 use crate::commands::values;
 use crate::output::failure::Failure;
@@ -86,6 +87,8 @@ pub(crate) struct SettingFlags {
     operator_log_destination: Vec<String>,
     #[command(flatten)]
     routing: RoutingFlags,
+    #[command(flatten)]
+    pub(super) entry_point: EntryPointFlags,
 }
 
 impl SettingFlags {
@@ -111,6 +114,7 @@ impl SettingFlags {
             || !self.operator_log_destination.is_empty()
             || !self.external_ca.is_empty()
             || self.routing.any()
+            || self.entry_point.any()
     }
 
     /// Refuses the settings that `--force-new-cluster` cannot apply.
@@ -138,6 +142,12 @@ impl SettingFlags {
         if self.default_log_driver.is_some() || !self.default_log_opt.is_empty() {
             return Err(Failure::usage(
                 "the logging defaults cannot be used with --force-new-cluster",
+            )
+            .next("Recover the cluster first, then use \"swarmr update\"."));
+        }
+        if self.entry_point.any() {
+            return Err(Failure::usage(
+                "the options for the entry point cannot be used with --force-new-cluster",
             )
             .next("Recover the cluster first, then use \"swarmr update\"."));
         }
@@ -186,6 +196,7 @@ impl SettingFlags {
         self.apply_access(spec)?;
         self.apply_kubernetes(spec)?;
         self.routing.apply(spec)?;
+        self.entry_point.apply(spec)?;
         for (name, value) in [
             ("KeepOldSnapshots", self.max_snapshots),
             ("SnapshotInterval", self.snapshot_interval),

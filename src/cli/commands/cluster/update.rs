@@ -58,7 +58,7 @@ pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
         let key = lock::current(context).await?;
         context.print(&safe_format!("\n").then(&lock::instructions(&key)))?;
     }
-    Ok(())
+    args.settings.entry_point.report_holders(context).await
 }
 
 /// Changes the cluster only if the settings differ from its own.

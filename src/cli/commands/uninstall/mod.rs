@@ -10,6 +10,7 @@ use clap::Args;
 use serde::Deserialize;
 use swarmr_client::{Client, ClientError, target};
 use swarmr_io::task_socket::{task_mount_directory, task_socket_directory};
+use swarmr_keepalived::Keepalived;
 use tokio::time::Instant;
 
 use crate::connect::context::Context;
@@ -62,6 +63,7 @@ pub(crate) async fn run(
         record(disable_unit());
     }
     record(stop_server(&context.client, "the daemon").await);
+    record(remove_floating_ips(context.client.socket()).await);
     record(stop_dataplane(context, state_dir).await);
     if let Some(engine) = args.machine.engine_socket() {
         record(remove_engine_objects(context, engine).await);
@@ -138,6 +140,21 @@ async fn stop_server(client: &Client, what: &str) -> Result<String, Failure> {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(format!("Stopped {what} (process {pid})"))
+}
+
+/// Stops the daemon's keepalived, which outlives it.
+async fn remove_floating_ips(socket: &Path) -> Result<String, Failure> {
+    let failure = |error: &dyn std::fmt::Display| Failure::error(error.to_string());
+    let socket = std::path::absolute(socket).map_err(|error| failure(&error))?;
+    let keepalived = Keepalived::beside(&socket);
+    let was_running = keepalived.is_running();
+    keepalived
+        .remove_directory()
+        .await
+        .map_err(|error| failure(&error))?;
+    let summary =
+        was_running.then_some("Stopped keepalived, and removed its floating IP addresses");
+    Ok(summary.unwrap_or_default().to_owned())
 }
 
 /// Stops the data plane processes, which outlive the daemon. Each listens on its own socket.

@@ -7,6 +7,7 @@ mod evaluate;
 mod facts;
 mod firewall;
 mod gather;
+mod keepalived;
 mod lego;
 mod restic;
 
@@ -65,6 +66,9 @@ pub(crate) async fn run(
     // Only backups need restic, so starting a daemon does not warn about it.
     findings.push(restic::check());
     findings.push(lego::check(running && lego::is_needed(context).await));
+    findings.push(keepalived::check(
+        running && keepalived::is_needed(context).await,
+    ));
     if args.json {
         let text = serde_json::to_string_pretty(&findings)
             .map_err(|error| Failure::error(error.to_string()))?;

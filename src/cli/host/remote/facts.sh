@@ -5,7 +5,7 @@ prefix() { sed "s/^/$1 /"; }
 
 uname -m | prefix machine
 sed -n 's/^ID=//p' /etc/os-release | tr -d "\"'" | prefix distribution
-for program in apt-get dnf dockerd ip modprobe nft swarmr; do
+for program in apt-get dnf dockerd ip keepalived modprobe nft swarmr; do
     if command -v "$program" >/dev/null; then echo "program $program"; fi
 done
 if [ -d /run/systemd/system ]; then echo "has systemd"; fi

@@ -21,7 +21,8 @@ pub(super) fn plan(
     let rules = HostFirewall::parse(&facts.iptables, &facts.nftables);
     let vxlan = Port::udp(goal.vxlan_port);
     let between_nodes = [Port::udp(goal.control_port), Port::udp(TUNNEL_PORT), vxlan];
-    let ports = [&between_nodes[..], &goal.route_ports.map(Port::tcp)].concat();
+    let mut ports = [&between_nodes[..], &goal.route_ports.map(Port::tcp)].concat();
+    ports.extend(goal.ready_port.map(Port::tcp));
     let mut commands = Vec::new();
     for closed in rules.closed_ports(&ports) {
         let frontend = &closed.frontend;
@@ -34,19 +35,26 @@ pub(super) fn plan(
             continue;
         }
         let names = Vec::from_iter(closed.ports.iter().map(Port::to_string));
-        let flag = if is_supported(frontend) {
-            "add --open-firewall, or "
-        } else {
-            ""
-        };
         let problem = PlanError::Firewall {
             ports: names.join(", "),
-            fix: format!("{flag}run there: {}", frontend.open_command(&closed.ports)),
+            fix: fix(frontend, &frontend.open_command(&closed.ports)),
         };
         if !peers.is_empty() && closed.ports.iter().any(|it| between_nodes.contains(it)) {
             return Err(problem);
         }
         host.warnings.push(problem.to_string());
+    }
+    for frontend in rules.closed_vrrp().iter().filter(|_| goal.has_floating_ips) {
+        let command = frontend.open_vrrp_command();
+        if goal.opens_firewall && is_supported(frontend) {
+            commands.push(command);
+        } else {
+            let problem = PlanError::Firewall {
+                ports: "VRRP, which floating IP addresses need".to_owned(),
+                fix: fix(frontend, &command),
+            };
+            host.warnings.push(problem.to_string());
+        }
     }
     let frontend = rules.active_frontend().filter(is_supported);
     if let Some(frontend) = frontend.filter(|_| goal.opens_firewall) {
@@ -62,6 +70,15 @@ pub(super) fn plan(
         host.changes.push(Change::new("open the firewall", script));
     }
     Ok(())
+}
+
+fn fix(frontend: &Frontend, command: &str) -> String {
+    let flag = if is_supported(frontend) {
+        "add --open-firewall, or "
+    } else {
+        ""
+    };
+    format!("{flag}run there: {command}")
 }
 
 /// Only these keep a rule across a reboot.

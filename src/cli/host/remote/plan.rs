@@ -41,6 +41,8 @@ pub(crate) struct Goal {
     pub(crate) control_port: u16,
     pub(crate) vxlan_port: u16,
     pub(crate) route_ports: [u16; 2],
+    pub(crate) ready_port: Option<u16>,
+    pub(crate) has_floating_ips: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -190,6 +192,7 @@ fn plan_host(
             plan.resolved_checks.push("UDP port 4789");
         }
     }
+    install_keepalived(goal, facts, &mut plan);
     if goal.grants_access && index == 0 {
         plan.changes.extend(grant_access(facts));
     }
@@ -334,6 +337,26 @@ fn install_prerequisites(goal: &Goal, facts: &Facts, plan: &mut HostPlan) -> Res
         plan.resolved_checks.push("engine");
     }
     Ok(())
+}
+
+/// Members get it too, so that repeating the setup equips a cluster that has got a floating address.
+/// The package's own service stays off, because it has no configuration.
+fn install_keepalived(goal: &Goal, facts: &Facts, plan: &mut HostPlan) {
+    if !goal.has_floating_ips
+        || goal.engine == EngineChoice::Fake
+        || facts.has_program("keepalived")
+    {
+        return;
+    }
+    let script = if facts.has_program("apt-get") {
+        format!("{APT} update && {APT} --no-install-recommends install keepalived")
+    } else if facts.has_program("dnf") {
+        "dnf -y install keepalived".to_owned()
+    } else {
+        let warning = "it cannot hold a floating IP address until you install keepalived there";
+        return plan.warnings.push(warning.to_owned());
+    };
+    plan.changes.push(Change::new("install keepalived", script));
 }
 
 fn engine_package(facts: &Facts) -> Result<&'static str, PlanError> {

@@ -31,6 +31,8 @@ fn goal() -> Goal {
         control_port: 2377,
         vxlan_port: 4789,
         route_ports: [80, 443],
+        ready_port: None,
+        has_floating_ips: false,
     }
 }
 
@@ -233,4 +235,23 @@ fn rules_that_would_not_survive_a_reboot_are_left_to_the_user() {
         error.contains("443/tcp; run there: iptables -I INPUT"),
         "{error}"
     );
+}
+
+#[test]
+fn floating_ips_bring_keepalived_and_open_vrrp() {
+    let mut goal = goal();
+    goal.has_floating_ips = true;
+    goal.ready_port = Some(8099);
+    let hosts = [host(1, &[DEBIAN, EQUIPPED, UFW])];
+    let closed = plans(&goal, &hosts).unwrap().remove(0);
+    assert_eq!(steps(&closed), ["install keepalived"]);
+    assert!(closed.warnings.iter().any(|it| it.contains("drops VRRP")));
+
+    goal.opens_firewall = true;
+    let hosts = [host(1, &[DEBIAN, EQUIPPED, UFW, "program keepalived\n"])];
+    let opened = plans(&goal, &hosts).unwrap().remove(0);
+    assert_eq!(steps(&opened), ["open the firewall"]);
+    let script = &opened.changes[0].script;
+    assert!(script.contains("80,443,8099/tcp"), "{script}");
+    assert!(script.contains("ufw allow proto vrrp"), "{script}");
 }

@@ -24,6 +24,7 @@ const NODE_ALERT_KINDS: &[&Kind] = &[
     NETWORK_CONFLICT,
     NETWORK_FAULT,
     PROXY_FAILING,
+    FLOATING_IP_FAILING,
 ];
 const SERVICE_ALERT_KINDS: &[&Kind] = &[
     TASKS_PENDING,
@@ -69,6 +70,12 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
     } else if is_among(&[NETWORK_FULL]) {
         let mut networks = state.networks();
         networks.find(|it| it.name() == about).map(|it| it.meta)
+    } else if is_among(&[FLOATING_IP_UNHELD, FLOATING_IP_DUPLICATE]) {
+        return about
+            .parse()
+            .is_ok_and(|it| state.floating_ips().contains(&it));
+    } else if is_among(&[KEEPALIVED_MISSING]) {
+        return !state.floating_ips().is_empty() && state.nodes().any(|it| name(it) == about);
     } else if is_among(&[VOLUME_LOST]) {
         return state.volume_binding(about).is_some();
     } else if is_among(PROTECTION_ALERT_KINDS) {

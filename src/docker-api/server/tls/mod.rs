@@ -20,7 +20,11 @@ const UNAUTHENTICATED_DEADLINE: Duration = Duration::from_secs(5);
 
 const SPEC: ListenerSpec = ListenerSpec {
     clients: "remote clients",
-    settings: |cluster| cluster.remote_api().map(|it| (it.port, it.names.clone())),
+    settings: |cluster| {
+        cluster
+            .remote_api()
+            .map(|it| (it.port, cluster.certificate_names(&it.names)))
+    },
     known: limits::remote,
     unknown: limits::BROWSERS,
 };

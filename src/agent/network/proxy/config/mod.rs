@@ -94,6 +94,7 @@ pub(super) fn proxy_config(
         routes: routes.collect(),
         certificates: certificates.collect(),
         challenges: routing.challenges.iter().cloned().collect(),
+        readiness: None,
     })
 }
 

@@ -38,7 +38,7 @@ pub(crate) struct SshFlags {
     /// Checksum of an artifact; may be repeated [default: from the file SHA256SUMS beside it]
     #[arg(long, value_name = "HEX", requires = "artifact", help_heading = HEADING)]
     sha256: Vec<String>,
-    /// Open the ports for the other nodes and for HTTP routes in ufw or firewalld
+    /// Open the ports for the other nodes, HTTP routes and the entry point in ufw or firewalld
     #[arg(long, requires = "hosts", help_heading = HEADING)]
     open_firewall: bool,
     /// Check the hosts and print the steps, without changing anything
@@ -222,5 +222,7 @@ fn goal(
         control_port: listen_port.unwrap_or(CONTROL_PORT),
         vxlan_port: vxlan_port.unwrap_or(DEFAULT_VXLAN_PORT),
         route_ports: [spec.routing().http_port(), spec.routing().https_port()],
+        ready_port: spec.entry_point().ready_port,
+        has_floating_ips: !spec.entry_point().floating_ips.is_empty(),
     }
 }

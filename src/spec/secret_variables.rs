@@ -1,8 +1,9 @@
-//! The secret with the environment variables of the cluster's DNS provider.
+//! A secret that holds environment variables for a program, such as the token of a provider.
 
 use std::cmp::Reverse;
+use std::fmt;
 
-use swarmr_spec::secret::SecretPayload;
+use crate::secret::SecretPayload;
 
 const BYTES_MAX: usize = 64 << 10;
 /// Shorter values are settings such as timeouts, and hiding them would garble an error.
@@ -10,7 +11,7 @@ const HIDDEN_LENGTH_MIN: usize = 6;
 
 /// The text quotes nothing from the secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CredentialsError {
+pub enum VariablesError {
     #[error("it is not a text of at most 64 KiB")]
     NotText,
     #[error("its line {0} is not NAME=VALUE, such as DO_AUTH_TOKEN=TOKEN")]
@@ -18,34 +19,42 @@ pub(crate) enum CredentialsError {
 }
 
 #[derive(Default)]
-pub(crate) struct DnsCredentials(Vec<(String, String)>);
+pub struct SecretVariables(Vec<(String, String)>);
 
-impl DnsCredentials {
+/// The values are left out, because they are credentials.
+impl fmt::Debug for SecretVariables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = self.variables().map(|(name, _)| name);
+        f.debug_list().entries(names).finish()
+    }
+}
+
+impl SecretVariables {
     /// Parses lines of `NAME=VALUE`, with comments and optional quotes around a value.
-    pub(crate) fn parse(secret: &SecretPayload) -> Result<Self, CredentialsError> {
+    pub fn parse(secret: &SecretPayload) -> Result<Self, VariablesError> {
         let text = std::str::from_utf8(secret.expose()).ok();
         let text = text.filter(|it| it.len() <= BYTES_MAX && !it.contains('\0'));
-        let lines = text.ok_or(CredentialsError::NotText)?.lines();
+        let lines = text.ok_or(VariablesError::NotText)?.lines();
         let mut variables = Vec::new();
         for (index, line) in lines.map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let variable = line.split_once('=').filter(|(name, _)| is_name(name));
-            let (name, value) = variable.ok_or(CredentialsError::Line(index + 1))?;
+            let (name, value) = variable.ok_or(VariablesError::Line(index + 1))?;
             variables.push((name.to_owned(), unquote(value).to_owned()));
         }
         Ok(Self(variables))
     }
 
-    pub(super) fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
         let variables = self.0.iter();
         variables.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Replaces the values in a message by their names, because every viewer can read it. Some
     /// providers quote a URL with an encoded token, so the queries of URLs are removed too.
-    pub(super) fn redact(&self, message: &str) -> String {
+    pub fn redact(&self, message: &str) -> String {
         let mut hidden: Vec<_> = self.variables().collect();
         hidden.retain(|(_, value)| value.len() >= HIDDEN_LENGTH_MIN);
         // One value may contain another.
@@ -78,8 +87,8 @@ mod tests {
 
     use super::*;
 
-    fn parse(text: &str) -> Result<DnsCredentials, CredentialsError> {
-        DnsCredentials::parse(&SecretPayload::new(text.to_owned()))
+    fn parse(text: &str) -> Result<SecretVariables, VariablesError> {
+        SecretVariables::parse(&SecretPayload::new(text.to_owned()))
     }
 
     #[test]
@@ -87,9 +96,9 @@ mod tests {
         let parsed = parse("# token\r\nA=b=c\r\n\nB='x y'\nC=\"\n").unwrap();
         let variables: Vec<_> = parsed.variables().collect();
         assert_eq!(variables, [("A", "b=c"), ("B", "x y"), ("C", "\"")]);
-        assert_eq!(parse("A=b\ntoken").err(), Some(CredentialsError::Line(2)));
-        assert_eq!(parse("A B=c").err(), Some(CredentialsError::Line(1)));
-        assert_eq!(parse("A=\0").err(), Some(CredentialsError::NotText));
+        assert_eq!(parse("A=b\ntoken").err(), Some(VariablesError::Line(2)));
+        assert_eq!(parse("A B=c").err(), Some(VariablesError::Line(1)));
+        assert_eq!(parse("A=\0").err(), Some(VariablesError::NotText));
     }
 
     #[test]

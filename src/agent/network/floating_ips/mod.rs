@@ -1,0 +1,235 @@
+//! This node's part in the cluster's floating IP addresses. It keeps keepalived running with the
+//! assigned configuration and the node's readiness, and reports which addresses the node holds.
+
+mod command;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_keepalived::{Instance, Keepalived, KeepalivedError, Priority, is_local};
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::{AssignedEntryPoint, Assignment};
+use swarmr_state::objects::floating_ip::FloatingIpReport;
+use swarmr_state::objects::node::NodeDescription;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use self::command::{CommandRun, Trigger};
+use super::proxy::readiness::Verdict;
+use crate::backoff::Backoff;
+
+/// Interval between checks of keepalived and of the addresses. The address of a killed keepalived
+/// must be gone within the second after which another candidate takes it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The same on a node that is no candidate, which waits only for keepalived to be installed.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(2);
+/// Initial and maximum delay before keepalived is started again.
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+/// A keepalived that exits sooner counts as failing.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct FloatingIps {
+    keepalived: Keepalived,
+    assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    verdict: watch::Receiver<Verdict>,
+    description: watch::Sender<NodeDescription>,
+    /// What keepalived runs. `None` if that is unknown.
+    applied: Option<Vec<Instance>>,
+    applied_at: Instant,
+    retry_at: Instant,
+    backoff: Backoff,
+    error: Option<String>,
+    /// Whether nothing is left of a keepalived, because the cluster has no floating addresses.
+    is_removed: bool,
+    /// The command for each address that this node holds.
+    commands: BTreeMap<IpAddr, CommandRun>,
+    release_mark: u64,
+}
+
+impl FloatingIps {
+    pub(crate) fn new(
+        keepalived: Keepalived,
+        assignment: watch::Receiver<Option<Arc<Assignment>>>,
+        verdict: watch::Receiver<Verdict>,
+        description: watch::Sender<NodeDescription>,
+    ) -> Self {
+        Self {
+            keepalived,
+            assignment,
+            verdict,
+            description,
+            applied: None,
+            applied_at: Instant::now(),
+            retry_at: Instant::now(),
+            backoff: Backoff::new(RETRY.0, RETRY.1),
+            error: None,
+            is_removed: false,
+            commands: BTreeMap::new(),
+            release_mark: 0,
+        }
+    }
+
+    /// Dropping the future leaves keepalived running.
+    pub(crate) async fn run(mut self) {
+        loop {
+            let assignment = self.assignment.borrow_and_update().clone();
+            let interval = match assignment {
+                Some(it) => self.reconcile(it.node, &it.routing.entry_point).await,
+                None => None,
+            };
+            tokio::select! {
+                Ok(()) = self.assignment.changed() => {}
+                Ok(()) = self.verdict.changed() => {}
+                () = sleep(interval.unwrap_or_default()), if interval.is_some() => {}
+                else => return,
+            }
+        }
+    }
+
+    /// Returns the time until the next check, if one is needed.
+    async fn reconcile(&mut self, node: NodeId, assigned: &AssignedEntryPoint) -> Option<Duration> {
+        if assigned.floating_ips.is_empty() {
+            return self.remove().await;
+        }
+        self.is_removed = false;
+        let is_installed = Keepalived::is_installed();
+        let mut instances = instances(node, assigned);
+        instances.retain(|_| is_installed);
+        let priority = match *self.verdict.borrow_and_update() {
+            Verdict::Ready => Priority::Ready,
+            Verdict::ShuttingDown => Priority::ShuttingDown,
+            Verdict::Starting | Verdict::Unbound | Verdict::CutOff => Priority::NotReady,
+        };
+        let priority_error = self.keepalived.set_priority(priority).err();
+        if priority_error.is_none() {
+            self.supervise(&instances).await;
+        }
+        let addresses = assigned.floating_ips.iter().map(|it| it.address);
+        let held = Vec::from_iter(addresses.filter(|it| is_local(*it)));
+        self.run_commands(node, assigned, &held);
+        let error = (priority_error.map(|it| it.to_string()))
+            .or_else(|| self.error.clone())
+            .or_else(|| self.commands.values().find_map(CommandRun::error));
+        self.report(FloatingIpReport {
+            held,
+            lacks_keepalived: !is_installed,
+            error,
+            release_mark: self.release_mark,
+        });
+        Some(if instances.is_empty() {
+            STANDBY_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        })
+    }
+
+    async fn remove(&mut self) -> Option<Duration> {
+        if self.is_removed {
+            return None;
+        }
+        self.commands.clear();
+        self.applied = None;
+        self.error = None;
+        let error = self.keepalived.remove().await.err();
+        self.is_removed = error.is_none();
+        self.report(FloatingIpReport {
+            error: error.map(|it| it.to_string()),
+            ..FloatingIpReport::default()
+        });
+        (!self.is_removed).then_some(STANDBY_INTERVAL)
+    }
+
+    async fn supervise(&mut self, instances: &[Instance]) {
+        let is_stable = self.applied_at.elapsed() >= STABLE_AFTER;
+        let should_run = self.applied.as_ref().is_some_and(|it| !it.is_empty());
+        if should_run && !self.keepalived.is_running() {
+            tracing::warn!("keepalived has exited; removing its addresses and starting it again");
+            self.applied = None;
+            self.retry_at = Instant::now() + self.backoff.pause();
+            if !is_stable {
+                self.error = Some("keepalived keeps exiting".to_owned());
+            }
+            // The addresses do not wait for the delay.
+            if let Err(error) = self.keepalived.apply(&[]).await {
+                self.fail(&error);
+            }
+        } else if self.applied.as_deref() == Some(instances) {
+            if is_stable {
+                self.error = None;
+                self.backoff.reset();
+            }
+        } else if Instant::now() >= self.retry_at {
+            match self.keepalived.apply(instances).await {
+                Ok(()) => {
+                    self.applied = Some(instances.to_vec());
+                    self.applied_at = Instant::now();
+                }
+                Err(error) => self.fail(&error),
+            }
+        }
+    }
+
+    fn fail(&mut self, error: &KeepalivedError) {
+        tracing::warn!(%error, "cannot set up the floating IP addresses");
+        self.applied = None;
+        self.retry_at = Instant::now() + self.backoff.pause();
+        self.error = Some(error.to_string());
+    }
+
+    fn run_commands(&mut self, node: NodeId, assigned: &AssignedEntryPoint, held: &[IpAddr]) {
+        let running = self.commands.len();
+        self.commands.retain(|address, _| held.contains(address));
+        if self.commands.len() < running {
+            self.release_mark = rand::random();
+        }
+        let Some(command) = &assigned.command else {
+            return self.commands.clear();
+        };
+        let floating_ips = assigned.floating_ips.iter();
+        for floating in floating_ips.filter(|it| held.contains(&it.address)) {
+            let others = floating.candidates.iter().filter(|it| it.node != node);
+            let marks = others.map(|it| it.release_mark).filter(|it| *it != 0);
+            let trigger = Trigger {
+                command: command.clone(),
+                release_marks: marks.collect(),
+            };
+            let known = self.commands.get(&floating.address);
+            if known.is_none_or(|it| it.trigger != trigger) {
+                let run = CommandRun::start(floating.address, trigger);
+                self.commands.insert(floating.address, run);
+            }
+        }
+    }
+
+    fn report(&self, report: FloatingIpReport) {
+        self.description.send_if_modified(|description| {
+            let known = &mut description.condition.floating_ips;
+            if known.held != report.held {
+                tracing::info!(held = ?report.held, "this node's floating IP addresses have changed");
+            }
+            std::mem::replace(known, report) != *known
+        });
+    }
+}
+
+/// Returns keepalived's instances for the addresses of which `node` is a candidate.
+fn instances(node: NodeId, assigned: &AssignedEntryPoint) -> Vec<Instance> {
+    let instances = assigned.floating_ips.iter().filter_map(|floating| {
+        let mut candidates = floating.candidates.iter().enumerate();
+        let (rank, own) = candidates.find(|(_, it)| it.node == node)?;
+        let peers = floating.candidates.iter().filter(|it| it.node != node);
+        Some(Instance {
+            address: floating.address,
+            router_id: floating.router_id,
+            device: own.device.clone(),
+            source: own.address,
+            peers: peers.map(|it| it.address).collect(),
+            rank,
+            is_routed: assigned.command.is_some(),
+        })
+    });
+    instances.collect()
+}

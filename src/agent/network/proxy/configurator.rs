@@ -1,0 +1,61 @@
+//! Combines the routes and the node's readiness, which change independently, into the proxy's
+//! configuration.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use swarmr_proxy::{Config, Readiness};
+
+use super::driver::ProxyDriver;
+use super::readiness::Verdict;
+
+#[derive(Debug)]
+pub(super) struct Configurator {
+    driver: Arc<dyn ProxyDriver>,
+    /// Locked until the driver has the result, so that an older one cannot overtake it.
+    latest: Mutex<Latest>,
+}
+
+#[derive(Debug, Default)]
+struct Latest {
+    verdict: Verdict,
+    /// The configuration, if it has a readiness port.
+    config: Option<Arc<Config>>,
+}
+
+impl Configurator {
+    pub(super) fn new(driver: Arc<dyn ProxyDriver>) -> Self {
+        Self {
+            driver,
+            latest: Mutex::default(),
+        }
+    }
+
+    /// Returns the version of the configuration.
+    pub(super) fn set_routes(&self, mut config: Option<Config>, ready_port: Option<u16>) -> u64 {
+        let mut latest = self.latest.lock();
+        if let Some(port) = ready_port {
+            config.get_or_insert_default().readiness = Some(readiness(port, latest.verdict));
+        }
+        let config = config.map(Arc::new);
+        latest.config = config.clone().filter(|_| ready_port.is_some());
+        self.driver.configure(config)
+    }
+
+    pub(super) fn set_verdict(&self, verdict: Verdict) {
+        let mut latest = self.latest.lock();
+        latest.verdict = verdict;
+        if let Some(config) = &mut latest.config {
+            let known = &mut Arc::make_mut(config).readiness;
+            *known = known.as_ref().map(|it| readiness(it.port, verdict));
+            self.driver.configure(Some(config.clone()));
+        }
+    }
+}
+
+fn readiness(port: u16, verdict: Verdict) -> Readiness {
+    Readiness {
+        port,
+        unready_reason: verdict.unready_reason().map(str::to_owned),
+    }
+}

@@ -1,0 +1,306 @@
+//! Decides whether this node should get requests, for the readiness endpoint and for floating IP
+//! addresses. What affects all nodes alike leaves it ready, because they would withdraw together.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use swarmr_proxy::process::Status;
+use swarmr_spec::{NetworkId, NodeId};
+use swarmr_state::assignment::{Assignment, Stamp};
+use tokio::sync::watch;
+
+use super::configurator::Configurator;
+use super::{Submitter, Tracker};
+use crate::network::backend_selection;
+use crate::network::gossip_health::{Exclusions, GossipHealth};
+
+/// Exists once the node has applied an assignment since its host started. A restarted daemon thus
+/// leaves the node ready while it verifies its networks.
+const STARTED_FILE: &str = "started";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Verdict {
+    Ready,
+    #[default]
+    Starting,
+    ShuttingDown,
+    Unbound,
+    CutOff,
+}
+
+impl Verdict {
+    /// The text names nothing of the cluster, because the endpoint has no authentication.
+    pub(super) const fn unready_reason(self) -> Option<&'static str> {
+        match self {
+            Self::Ready => None,
+            Self::Starting => Some("the node is starting"),
+            Self::ShuttingDown => Some("the host is shutting down"),
+            Self::Unbound => Some("the proxy does not listen on the ports of the routes"),
+            Self::CutOff => Some("the node is cut off from backends and from the managers"),
+        }
+    }
+}
+
+/// What the network reconciler has found in the newest assignment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Findings {
+    /// Whether the networks of the routes and published ports are installed.
+    has_networks: bool,
+    /// Whether all backends of a route or a published port are on unreachable nodes.
+    lacks_backends: bool,
+    node: NodeId,
+    managers: Vec<NodeId>,
+}
+
+impl Findings {
+    /// Returns `None` if the cluster has neither a readiness port nor a floating IP address.
+    pub(super) fn of(
+        assignment: &Assignment,
+        exclusions: &Exclusions,
+        in_force: &BTreeSet<NetworkId>,
+    ) -> Option<Self> {
+        let entry_point = &assignment.routing.entry_point;
+        if entry_point.ready_port.is_none() && entry_point.floating_ips.is_empty() {
+            return None;
+        }
+        let routed = assignment.routing.routes.iter().map(|it| it.network);
+        let published = assignment.published.iter().map(|it| it.network);
+        let needed = BTreeSet::from_iter(routed.chain(published));
+        let mut networks = assignment.networks.iter().map(|it| it.id);
+        Some(Self {
+            has_networks: networks.all(|id| in_force.contains(&id) || !needed.contains(&id)),
+            lacks_backends: !exclusions.silent.is_empty() && lacks_backends(assignment, exclusions),
+            node: assignment.node,
+            managers: assignment.managers.iter().map(|it| it.node).collect(),
+        })
+    }
+
+    /// Without a majority of the managers, no leader can send this node other backends. Gossip shows
+    /// that seconds before the session with the leader times out.
+    fn is_cut_off(&self, gossip: &GossipHealth) -> bool {
+        let is_reachable = |it: &&NodeId| **it == self.node || !gossip.nodes.contains_key(it);
+        let reachable = self.managers.iter().filter(is_reachable).count();
+        self.lacks_backends && 2 * reachable <= self.managers.len()
+    }
+}
+
+fn lacks_backends(assignment: &Assignment, exclusions: &Exclusions) -> bool {
+    let are_all_silent = |nodes: Vec<NodeId>| {
+        !nodes.is_empty() && nodes.iter().all(|it| exclusions.silent.contains_key(it))
+    };
+    let routes = assignment.routing.routes.iter();
+    let routes = routes.map(|route| route.backends.iter().map(|it| it.node).collect());
+    let services = backend_selection::services(assignment);
+    let published = assignment.published.iter();
+    let published = published.filter_map(|port| services.get(&(port.network, port.service)));
+    let published = published.map(|service| {
+        let serving = service.endpoints.iter().filter(|it| it.serving);
+        serving.map(|it| it.node).collect()
+    });
+    routes.chain(published).any(are_all_silent)
+}
+
+/// Keeps the verdict current, and passes it to the proxy.
+#[derive(Debug)]
+pub(crate) struct ReadinessMonitor {
+    configurator: Option<Arc<Configurator>>,
+    findings: watch::Receiver<Option<Findings>>,
+    applied: watch::Receiver<Stamp>,
+    proxy: watch::Receiver<Status>,
+    gossip: watch::Receiver<Arc<GossipHealth>>,
+    /// Cleared by a reboot.
+    directory: Option<PathBuf>,
+    has_started: bool,
+    pub(crate) is_shutting_down: watch::Sender<bool>,
+    pub(crate) verdict: watch::Sender<Verdict>,
+}
+
+impl ReadinessMonitor {
+    /// Must be called before the first assignment is submitted.
+    pub(crate) fn new(
+        submitter: &Submitter,
+        tracker: &Tracker,
+        gossip: watch::Receiver<Arc<GossipHealth>>,
+        directory: Option<&Path>,
+    ) -> Self {
+        let monitor = Self {
+            configurator: submitter.configurator.clone(),
+            findings: submitter.findings.subscribe(),
+            applied: tracker.applied.subscribe(),
+            proxy: tracker.proxy.clone(),
+            gossip,
+            directory: directory.map(Path::to_owned),
+            has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
+            is_shutting_down: watch::Sender::new(false),
+            verdict: watch::Sender::default(),
+        };
+        if monitor.has_started {
+            monitor.publish(Verdict::Ready);
+        }
+        monitor
+    }
+
+    pub(crate) async fn run(mut self) {
+        let mut is_shutting_down = self.is_shutting_down.subscribe();
+        loop {
+            let findings = self.findings.borrow_and_update().clone();
+            if let Some(findings) = &findings {
+                let verdict = if *is_shutting_down.borrow_and_update() {
+                    self.set_started(false);
+                    Verdict::ShuttingDown
+                } else {
+                    self.evaluate(findings)
+                };
+                self.publish(verdict);
+            }
+            let is_used = findings.is_some();
+            tokio::select! {
+                Ok(()) = self.findings.changed() => {}
+                Ok(()) = is_shutting_down.changed(), if is_used => {}
+                Ok(()) = self.applied.changed(), if is_used => {}
+                Ok(()) = self.proxy.changed(), if is_used => {}
+                Ok(()) = self.gossip.changed(), if is_used => {}
+                else => return,
+            }
+        }
+    }
+
+    fn evaluate(&mut self, findings: &Findings) -> Verdict {
+        if findings.has_networks && *self.applied.borrow() != Stamp::default() {
+            self.set_started(true);
+        }
+        if !self.has_started {
+            Verdict::Starting
+        } else if self.proxy.borrow().is_unbound {
+            Verdict::Unbound
+        } else if findings.is_cut_off(&self.gossip.borrow()) {
+            Verdict::CutOff
+        } else {
+            Verdict::Ready
+        }
+    }
+
+    fn set_started(&mut self, has_started: bool) {
+        let is_changed = std::mem::replace(&mut self.has_started, has_started) != has_started;
+        let Some(directory) = self.directory.as_ref().filter(|_| is_changed) else {
+            return;
+        };
+        let file = directory.join(STARTED_FILE);
+        let result = if has_started {
+            fs::create_dir_all(directory).and_then(|()| fs::write(&file, ""))
+        } else {
+            fs::remove_file(&file)
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, file = %file.display(), "cannot record this node's readiness");
+        }
+    }
+
+    fn publish(&self, verdict: Verdict) {
+        if *self.verdict.borrow() == verdict {
+            return;
+        }
+        match verdict.unready_reason() {
+            Some(reason) => tracing::info!(reason, "this node is not ready for requests"),
+            None => tracing::info!("this node is ready for requests"),
+        }
+        if let Some(configurator) = &self.configurator {
+            configurator.set_verdict(verdict);
+        }
+        self.verdict.send_replace(verdict);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_state::assignment::ManagerAddr;
+
+    use super::super::config::tests::routed;
+    use super::*;
+    use crate::network::gossip_health::PeerFailure;
+
+    /// Returns an assignment whose one route has its only backend on another node, and that node.
+    fn with_remote_backend() -> (Assignment, NodeId) {
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.published.clear();
+        assignment.routing.entry_point.ready_port = Some(8099);
+        let own = assignment.node;
+        let backends = &mut assignment.routing.routes[0].backends;
+        backends.retain(|it| it.node != own);
+        let remote = backends[0].node;
+        (assignment, remote)
+    }
+
+    fn is_cut_off(assignment: &Assignment, managers: &[NodeId], silent: &[NodeId]) -> bool {
+        let mut assignment = assignment.clone();
+        let addr = String::new;
+        assignment.managers = Vec::from_iter(
+            managers
+                .iter()
+                .map(|&node| ManagerAddr { node, addr: addr() }),
+        );
+        let gossip = GossipHealth {
+            nodes: silent
+                .iter()
+                .map(|it| (*it, PeerFailure::Suspected))
+                .collect(),
+            ..GossipHealth::default()
+        };
+        let exclusions = Exclusions::new(BTreeSet::new(), &gossip, &assignment);
+        let findings = Findings::of(&assignment, &exclusions, &BTreeSet::new());
+        findings.unwrap().is_cut_off(&gossip)
+    }
+
+    #[test]
+    fn a_node_withdraws_only_without_backends_and_without_managers() {
+        let (mut assignment, remote) = with_remote_backend();
+        let [second, third] = [98, 99].map(NodeId::from_bits);
+        let managers = [assignment.node, second, third];
+        assert!(is_cut_off(&assignment, &managers, &[remote, second, third]));
+        // The leader will replace the backend.
+        assert!(!is_cut_off(&assignment, &managers, &[remote, second]));
+        // Only the quorum is lost.
+        assert!(!is_cut_off(&assignment, &managers, &[second, third]));
+        // The application is broken.
+        assignment.routing.routes[0].backends.clear();
+        assert!(!is_cut_off(
+            &assignment,
+            &managers,
+            &[remote, second, third]
+        ));
+    }
+
+    #[test]
+    fn a_restarted_daemon_is_ready_at_once_and_a_rebooted_host_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let start = || {
+            let (submitter, tracker) =
+                super::super::connect(None, watch::channel(Default::default()).1);
+            let gossip = watch::channel(Arc::default()).1;
+            let monitor =
+                ReadinessMonitor::new(&submitter, &tracker, gossip, Some(directory.path()));
+            (monitor, tracker)
+        };
+        let (assignment, _) = with_remote_backend();
+        let findings =
+            |in_force| Findings::of(&assignment, &Exclusions::default(), &in_force).unwrap();
+        let installed = findings(assignment.networks.iter().map(|it| it.id).collect());
+
+        let (mut monitor, tracker) = start();
+        assert_eq!(monitor.evaluate(&installed), Verdict::Starting);
+        tracker.applied.send_replace(Stamp {
+            term: 1,
+            revision: 1,
+        });
+        assert_eq!(
+            monitor.evaluate(&findings(BTreeSet::new())),
+            Verdict::Starting
+        );
+        assert_eq!(monitor.evaluate(&installed), Verdict::Ready);
+        assert_eq!(*start().0.verdict.borrow(), Verdict::Ready);
+        monitor.set_started(false);
+        assert_eq!(*start().0.verdict.borrow(), Verdict::Starting);
+    }
+}

@@ -1,0 +1,172 @@
+//! Writes keepalived's configuration. Pure.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use crate::KeepalivedError;
+
+/// A candidate takes over after missing this many advertisements, plus its rank. Candidates with
+/// equal timers would all take the address at once.
+const MISSED_ADVERTISEMENTS: usize = 5;
+const ADVERTISEMENT_SECONDS: &str = "0.2";
+
+/// This node's part in the VRRP group of one address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Instance {
+    pub address: IpAddr,
+    pub router_id: u8,
+    pub device: String,
+    /// This node's address on `device`.
+    pub source: IpAddr,
+    /// The addresses of the other candidates.
+    pub peers: Vec<IpAddr>,
+    /// This node's position among the candidates.
+    pub rank: usize,
+    /// Whether a router may lie between the candidates.
+    pub is_routed: bool,
+}
+
+/// Returns the configuration. `penalty_file` holds a number by which all priorities are lowered.
+pub(crate) fn render(
+    instances: &[Instance],
+    penalty_file: &Path,
+) -> Result<String, KeepalivedError> {
+    let penalty_file = plain(&penalty_file.to_string_lossy())?.to_owned();
+    // When two holders meet, the loser advertises once more, so that the winner corrects the
+    // neighbours' ARP caches. The delay lets the holder learn of a new candidate before that starts.
+    let mut text = format!(
+        "# Written by swarmr, which overwrites changes.
+global_defs {{
+    vrrp_version 3
+    vrrp_higher_prio_send_advert true
+    vrrp_garp_master_refresh 30
+    vrrp_startup_delay 1
+    max_auto_priority -1
+    dynamic_interfaces
+}}
+track_file penalty {{
+    file \"{penalty_file}\"
+    weight -50
+}}
+"
+    );
+    for instance in instances {
+        text.push_str(&render_instance(instance)?);
+    }
+    Ok(text)
+}
+
+fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
+    let Instance {
+        address,
+        router_id,
+        source,
+        ..
+    } = instance;
+    let device = plain(&instance.device)?;
+    let missed = MISSED_ADVERTISEMENTS + instance.rank;
+    // A container's packets carry its node's address, but have lost a hop. Over IPv6, keepalived
+    // does not send with the highest limit.
+    let checks_ttl = address.is_ipv4() && !instance.is_routed;
+    let ttl = if checks_ttl { " min_ttl 255" } else { "" };
+    // Without a peer, keepalived would use multicast, and drop the address when a peer arrives.
+    // Advertisements to the floating address itself go nowhere.
+    let peers = match instance.peers.as_slice() {
+        [] => std::slice::from_ref(address),
+        peers => peers,
+    };
+    let peers: String = peers
+        .iter()
+        .map(|it| format!("        {it}{ttl}\n"))
+        .collect();
+    let host = with_host_prefix(*address);
+    Ok(format!(
+        "vrrp_instance {address} {{
+    state BACKUP
+    interface {device}
+    virtual_router_id {router_id}
+    priority 200
+    advert_int {ADVERTISEMENT_SECONDS}
+    down_timer_adverts {missed}
+    unicast_src_ip {source}
+    check_unicast_src
+    unicast_peer {{
+{peers}    }}
+    virtual_ipaddress {{
+        {host}
+    }}
+    track_file {{
+        penalty
+    }}
+}}
+"
+    ))
+}
+
+/// With a prefix of full length, the kernel never chooses the address as the source of a connection.
+pub(crate) fn with_host_prefix(address: IpAddr) -> String {
+    let length = if address.is_ipv4() { 32 } else { 128 };
+    format!("{address}/{length}")
+}
+
+/// Refuses a text that keepalived would not read literally. It expands variables and patterns even
+/// within quotes.
+fn plain(text: &str) -> Result<&str, KeepalivedError> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._-+".contains(it);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        Ok(text)
+    } else {
+        Err(KeepalivedError::Unsafe(text.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn instance() -> Instance {
+        Instance {
+            address: [192, 0, 2, 10].into(),
+            router_id: 51,
+            device: "eth0.7".to_owned(),
+            source: [192, 0, 2, 1].into(),
+            peers: vec![[192, 0, 2, 2].into()],
+            rank: 1,
+            is_routed: false,
+        }
+    }
+
+    #[test]
+    fn an_instance_is_unicast_and_waits_for_those_before_it() {
+        let text = render(&[instance()], Path::new("/run/penalty")).unwrap();
+        for line in [
+            "interface eth0.7",
+            "down_timer_adverts 6",
+            "192.0.2.2 min_ttl 255",
+            "192.0.2.10/32",
+        ] {
+            assert!(text.lines().any(|it| it.trim() == line), "{line}\n{text}");
+        }
+    }
+
+    #[test]
+    fn names_and_paths_cannot_add_directives() {
+        for text in [
+            "",
+            "a b",
+            "a\nnotify /x",
+            "a\"",
+            "${_PWD}",
+            "a}",
+            "a#",
+            "a*",
+        ] {
+            let named = Instance {
+                device: text.to_owned(),
+                ..instance()
+            };
+            assert!(render(&[named], Path::new("/a")).is_err(), "{text:?}");
+            assert!(render(&[instance()], Path::new(text)).is_err(), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The readiness endpoint, which answers `GET /ready` for load balancers and DNS health checks.
+//!
+//! It shares nothing with the routes, so that their load and their limits do not fail a check.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::server::ACCEPT_RETRY_DELAY;
+use crate::server::proxy_protocol::{self, Start};
+
+/// Beyond this, the oldest is closed, so that idle connections cannot lock out a check.
+const CONNECTIONS_MAX: usize = 256;
+const CONNECTION_DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_BYTES_MAX: usize = 8 << 10;
+
+/// Answers one request on each connection, until `stop`.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    unready_reason: watch::Receiver<Option<String>>,
+    stop: CancellationToken,
+) {
+    let mut open: VecDeque<AbortOnDropHandle<_>> = VecDeque::new();
+    while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+        let Ok((socket, _)) = accepted else {
+            sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+        open.retain(|task| !task.is_finished());
+        if open.len() >= CONNECTIONS_MAX {
+            open.pop_front();
+        }
+        let answering = timeout(CONNECTION_DEADLINE, answer(socket, unready_reason.clone()));
+        open.push_back(AbortOnDropHandle::new(tokio::spawn(answering)));
+    }
+    drop(listener);
+    futures::future::join_all(open).await;
+}
+
+async fn answer(
+    mut socket: TcpStream,
+    unready_reason: watch::Receiver<Option<String>>,
+) -> Option<()> {
+    let mut bytes = vec![0; REQUEST_BYTES_MAX];
+    let mut filled = 0;
+    let response = loop {
+        let count = socket.read(&mut bytes[filled..]).await.ok();
+        filled += count.filter(|count| *count > 0)?;
+        // Some balancers send the PROXY header to every port. Its address is not used.
+        let request = match proxy_protocol::parse(&bytes[..filled])? {
+            Start::Incomplete => continue,
+            Start::NoHeader => &bytes[..filled],
+            Start::Header { length, .. } => &bytes[length..filled],
+        };
+        if let Some(end) = request.iter().position(|byte| *byte == b'\n') {
+            let line = String::from_utf8_lossy(&request[..end]);
+            break respond(&line, unready_reason.borrow().as_deref());
+        }
+    };
+    socket.write_all(response.as_bytes()).await.ok()?;
+    socket.shutdown().await.ok()?;
+    // Closing with unread headers would reset the connection, which can discard the response.
+    while socket.read(&mut bytes).await.ok()? > 0 {}
+    Some(())
+}
+
+fn respond(request_line: &str, unready_reason: Option<&str>) -> String {
+    let mut words = request_line.split_whitespace();
+    let method = words.next().unwrap_or_default();
+    let path = words.next().and_then(|target| target.split('?').next());
+    let (status, body) = match (method, path, unready_reason) {
+        // HAProxy checks with OPTIONS by default.
+        ("GET" | "HEAD" | "OPTIONS", Some("/ready"), None) => ("200 OK", "ready\n".to_owned()),
+        ("GET" | "HEAD" | "OPTIONS", Some("/ready"), Some(reason)) => {
+            ("503 Service Unavailable", format!("not ready: {reason}\n"))
+        }
+        _ => (
+            "404 Not Found",
+            "this port serves only GET /ready\n".to_owned(),
+        ),
+    };
+    format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
+         Cache-Control: no-store\r\nConnection: close\r\n\r\n{}",
+        body.len(),
+        if method == "HEAD" { "" } else { &body }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    async fn start() -> (SocketAddr, watch::Sender<Option<String>>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (reason, receiver) = watch::channel(None);
+        tokio::spawn(serve(listener, receiver, CancellationToken::new()));
+        (address, reason)
+    }
+
+    async fn send(address: SocketAddr, start: &str) -> String {
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        let request = format!("{start} HTTP/1.1\r\nHost: a\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        socket.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    #[tokio::test]
+    async fn the_status_follows_the_verdict() {
+        let (address, reason) = start().await;
+        for (start, status, end) in [
+            ("GET /ready", 200, "\r\n\r\nready\n"),
+            ("HEAD /ready?from=lb", 200, "\r\n\r\n"),
+            ("PROXY UNKNOWN\r\nGET /ready", 200, "ready\n"),
+            ("GET /", 404, "/ready\n"),
+            ("POST /ready", 404, "/ready\n"),
+        ] {
+            let response = send(address, start).await;
+            assert!(
+                response.starts_with(&format!("HTTP/1.1 {status}")),
+                "{response}"
+            );
+            assert!(response.ends_with(end), "{response}");
+        }
+        reason.send_replace(Some("starting".to_owned()));
+        let response = send(address, "GET /ready").await;
+        assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+        assert!(response.ends_with("not ready: starting\n"), "{response}");
+    }
+
+    #[tokio::test]
+    async fn idle_connections_do_not_lock_out_a_check() {
+        let (address, _reason) = start().await;
+        let mut idle = Vec::new();
+        for _ in 0..CONNECTIONS_MAX {
+            idle.push(TcpStream::connect(address).await.unwrap());
+        }
+        assert!(send(address, "GET /ready").await.ends_with("ready\n"));
+        let closed = timeout(CONNECTION_DEADLINE / 2, idle[0].read(&mut [0])).await;
+        assert_eq!(closed.unwrap().unwrap(), 0);
+    }
+}

@@ -1,0 +1,109 @@
+//! The readiness port and the floating IP addresses in an assignment.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::NodeId;
+use swarmr_spec::secret::SecretPayload;
+
+use crate::State;
+use crate::objects::floating_ip::EligibleNode;
+
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AssignedEntryPoint {
+    pub ready_port: Option<u16>,
+    /// All of the cluster's, whether or not this node is a candidate.
+    pub floating_ips: Vec<AssignedFloatingIp>,
+    /// Only candidates get it.
+    pub command: Option<AssignedCommand>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedFloatingIp {
+    pub address: IpAddr,
+    pub router_id: u8,
+    /// Oldest first. Empty unless this node is among them.
+    pub candidates: Vec<Candidate>,
+}
+
+/// A node that runs VRRP for an address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Candidate {
+    pub node: NodeId,
+    /// The source of its advertisements.
+    pub address: IpAddr,
+    pub device: String,
+    /// From the node's report. When it changes, the node may have had the provider move an address
+    /// that it no longer holds.
+    pub release_mark: u64,
+}
+
+/// The program that has a provider move an address.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AssignedCommand {
+    pub path: String,
+    /// Lines of `NAME=VALUE`.
+    pub variables: Option<SecretPayload>,
+}
+
+impl AssignedFloatingIp {
+    pub fn has_candidate(&self, node: NodeId) -> bool {
+        self.candidates.iter().any(|it| it.node == node)
+    }
+}
+
+impl AssignedEntryPoint {
+    /// Returns the part of the cluster's settings that one node gets.
+    pub(super) fn for_node(&self, node: NodeId) -> Self {
+        let own = self.floating_ips.iter().map(|it| AssignedFloatingIp {
+            candidates: if it.has_candidate(node) {
+                it.candidates.clone()
+            } else {
+                Vec::new()
+            },
+            ..*it
+        });
+        let is_candidate = self.floating_ips.iter().any(|it| it.has_candidate(node));
+        Self {
+            ready_port: self.ready_port,
+            floating_ips: own.collect(),
+            command: self.command.as_ref().filter(|_| is_candidate).cloned(),
+        }
+    }
+}
+
+impl State {
+    /// Computes the settings of all nodes together.
+    pub(super) fn assigned_entry_point(&self) -> AssignedEntryPoint {
+        let Some(cluster) = self.cluster() else {
+            return AssignedEntryPoint::default();
+        };
+        let settings = cluster.spec.entry_point();
+        let candidate = |EligibleNode { node, source }| Candidate {
+            node: node.id,
+            address: source.address,
+            device: source.device.clone(),
+            release_mark: node.description.condition.floating_ips.release_mark,
+        };
+        let floating_ips = settings.router_ids(cluster.id).into_iter();
+        let floating_ips = floating_ips.map(|(address, router_id)| AssignedFloatingIp {
+            address,
+            router_id,
+            candidates: self
+                .candidates(address)
+                .into_iter()
+                .map(candidate)
+                .collect(),
+        });
+        let secret = settings.secret.as_ref();
+        AssignedEntryPoint {
+            ready_port: settings.ready_port,
+            floating_ips: floating_ips.collect(),
+            command: settings.command.clone().map(|path| AssignedCommand {
+                path,
+                variables: secret.and_then(|name| self.route_secret(name)).cloned(),
+            }),
+        }
+    }
+}
