@@ -116,7 +116,7 @@ fn connect(
 }
 
 /// Whether the calling thread's network namespace has `address`.
-pub(crate) fn has_address(address: IpAddr) -> bool {
+pub fn has_address(address: IpAddr) -> bool {
     addresses().contains(&address)
 }
 

@@ -46,6 +46,8 @@ pub(super) enum Set {
     PortBackends(Scope),
     /// Containers that may be picked as the backend of their own connection (hairpin).
     Hairpin,
+    /// The containers on this host.
+    Local,
 }
 
 /// An element of one of the sets or maps.
@@ -86,6 +88,7 @@ pub(super) enum Element<A> {
         target: u16,
     },
     HairpinBackend(A),
+    LocalContainer(A),
 }
 
 /// The addition or deletion of one element.
@@ -101,7 +104,7 @@ impl Set {
         let ip = family.nft_keyword();
         let address = family.kind();
         match self {
-            Self::VipAddresses | Self::Services(_) => format!("type {address}"),
+            Self::VipAddresses | Self::Services(_) | Self::Local => format!("type {address}"),
             Self::Backends => format!("typeof {ip} daddr . numgen inc mod 2 : {ip} daddr"),
             Self::Held(Scope::Port) | Self::Ports(Scope::Port, _) => {
                 "type inet_proto . inet_service".to_owned()
@@ -128,6 +131,7 @@ impl fmt::Display for Set {
             Self::Ports(scope, class) => write!(f, "ports{scope}_{class}"),
             Self::PortBackends(scope) => write!(f, "port_backends{scope}"),
             Self::Hairpin => f.write_str("self"),
+            Self::Local => f.write_str("local_containers"),
         }
     }
 }
@@ -179,13 +183,16 @@ impl<A: Address> Element<A> {
             Self::VipPort { class, .. } => Set::Ports(Scope::Vip, *class),
             Self::VipPortBackend { .. } => Set::PortBackends(Scope::Vip),
             Self::HairpinBackend(_) => Set::Hairpin,
+            Self::LocalContainer(_) => Set::Local,
         }
     }
 
     /// Returns the key as `nft -nn` prints it.
     pub(super) fn key(&self) -> String {
         match self {
-            Self::VipAddress(address) | Self::Service { address, .. } => address.to_string(),
+            Self::VipAddress(address)
+            | Self::Service { address, .. }
+            | Self::LocalContainer(address) => address.to_string(),
             Self::Backend { service, place, .. } => format!("{service} . {place}"),
             Self::Held(port) | Self::Port { port, .. } | Self::VipPort { port, .. } => {
                 port_key(port)
@@ -225,7 +232,9 @@ impl<A: Address> Element<A> {
     /// Returns the key in the kernel's encoding, with each field aligned to four bytes.
     pub(super) fn key_bytes(&self) -> Vec<u8> {
         match self {
-            Self::VipAddress(address) | Self::Service { address, .. } => address.bytes(),
+            Self::VipAddress(address)
+            | Self::Service { address, .. }
+            | Self::LocalContainer(address) => address.bytes(),
             Self::Backend { service, place, .. } => {
                 // The slot number is in host byte order.
                 [&service.bytes()[..], &place.to_ne_bytes()].concat()

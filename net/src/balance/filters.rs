@@ -6,7 +6,9 @@
 
 use super::activator::ACTIVATION_PORT;
 use super::dispatch::add_dispatch;
+use super::element::Set;
 use super::marks::{self, FROM_PEER, OWN_SERVICE};
+use super::render::declare;
 use super::segment::FamilyInputs;
 use super::tunnel_guard::{forward_head, input_head};
 use super::{Address, Chain, Family, Ruleset};
@@ -17,6 +19,33 @@ pub(super) fn add_filters<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mu
     add_overlay_input(inputs, ruleset);
     add_host_input(inputs, ruleset);
     add_forward(inputs, ruleset);
+    add_invalid(ruleset);
+}
+
+/// Adds the chains for packets that conntrack calls invalid, such as a segment outside the window.
+/// The kernel does not translate them, so their receiver would know of no such connection, and reset
+/// the real one. They belong to no connection, so only their addresses show whether they needed that.
+fn add_invalid(ruleset: &mut Ruleset) {
+    declare(Set::Local, ruleset);
+    let ip = ruleset.family.nft_keyword();
+    let input = [
+        "iifname @bridges drop".to_owned(),
+        format!("{ip} daddr @vip_addresses drop"),
+        "meta l4proto . th dport @held drop".to_owned(),
+        format!("{ip} daddr . meta l4proto . th dport @held_at drop"),
+    ];
+    let forward = [
+        // A reply to a VIP is translated on its client's host, which sees both directions of all the
+        // client's connections. The host of a container that routes for others may see only one, and
+        // must pass it although all of it is invalid.
+        format!("meta l4proto tcp {ip} daddr @{} drop", Set::Local),
+        "iifname . oifname @within return".to_owned(),
+        "iifname @bridges drop".to_owned(),
+    ];
+    ruleset.add_chains([
+        ("invalid_input", Chain::plain(input)),
+        ("invalid_forward", Chain::plain(forward)),
+    ]);
 }
 
 /// Adds the input chain. Load-balanced packets are forwarded to a container and never reach this
@@ -27,6 +56,7 @@ fn add_input<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let ip = family.nft_keyword();
     let mut input = input_head(inputs);
     input.extend([
+        "ct state invalid jump invalid_input".to_owned(),
         format!("{ip} daddr @gateways goto overlay_input"),
         format!("{ip} daddr @vip_addresses goto overlay_input"),
     ]);
@@ -119,6 +149,7 @@ fn add_host_input<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Rulese
 fn add_forward<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Ruleset) {
     let mut rules = forward_head(inputs);
     rules.extend([
+        "ct state invalid jump invalid_forward".to_owned(),
         "iifname . oifname @within accept".to_owned(),
         "iifname @internal drop".to_owned(),
         // A container's traffic may leave its overlay only through the node that runs the

@@ -44,6 +44,8 @@ pub(super) struct FamilyInputs<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
     /// The VIPs that are local addresses of this host's bridges.
     pub(super) local_vips: Vec<A>,
+    /// The overlay addresses of this host's containers.
+    pub(super) local_containers: &'a [A],
     pub(super) vips: Cow<'a, [DesiredVip<A>]>,
     pub(super) vip_ports: Cow<'a, [DesiredVipPort<A>]>,
     pub(super) published: Cow<'a, [DesiredPort<A>]>,
@@ -90,6 +92,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
                 .iter()
                 .flat_map(|network| network.vips.iter().copied())
                 .collect(),
+            local_containers: &[],
             vips: Cow::Borrowed(&balance.vips),
             vip_ports: Cow::Borrowed(&balance.vip_ports),
             published: if balance.published.iter().all(balanced) {
@@ -130,6 +133,7 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
             local_vips: networks()
                 .flat_map(|network| network.vips.iter().filter_map(|vip| network.twin(*vip)))
                 .collect(),
+            local_containers: &[],
             vips: vips.filter_map(|vip| ipv6_mapping.vip(vip)).collect(),
             vip_ports: (balance.vip_ports.iter())
                 .filter_map(|port| ipv6_mapping.vip_port(port))

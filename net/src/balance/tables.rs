@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::nft::{Nft, NftError, Outcome};
 use super::policy::{DesiredPolicies, PolicyDrops, PolicyError, PolicyTable};
-use super::segment::FamilyInputs;
+use super::segment::{FamilyInputs, Ipv6Mapping};
 use super::{DesiredBalancing, Family};
 use crate::overlay::DesiredOverlay;
 use crate::tunnel::DesiredTunnel;
@@ -17,6 +17,7 @@ pub struct Tables {
     policies: PolicyTable,
     /// The underlay address of each peer, by its address inside the encrypted tunnel.
     tunnel_peers: Vec<(Ipv4Addr, Ipv4Addr)>,
+    local_containers: Vec<Ipv4Addr>,
 }
 
 impl Tables {
@@ -24,6 +25,11 @@ impl Tables {
     pub(crate) fn set_tunnel_peers(&mut self, tunnel: Option<&DesiredTunnel>) {
         let peers = tunnel.into_iter().flat_map(|it| &it.peers);
         self.tunnel_peers = peers.map(|it| (it.address, *it.endpoint.ip())).collect();
+    }
+
+    /// Sets the addresses that the next `put` protects from invalid packets.
+    pub(crate) fn set_local_containers(&mut self, addresses: Vec<Ipv4Addr>) {
+        self.local_containers = addresses;
     }
 
     /// Updates the load balancer's tables to match `balance`, each in one transaction. A backend that is on no
@@ -37,11 +43,18 @@ impl Tables {
         // so that the edit is not mistaken for a change by another program.
         let v4 = FamilyInputs {
             tunnel_peers: &self.tunnel_peers,
+            local_containers: &self.local_containers,
             ..FamilyInputs::v4(overlay, balance)
         };
         let one = self.v4.put(&v4).await?;
         self.v6.record_own_change(one.edit);
-        let other = self.v6.put(&FamilyInputs::v6(overlay, balance)).await?;
+        let dual_stack = overlay.networks.iter().filter(|it| it.subnet6.is_some());
+        let local_containers = Ipv6Mapping::of(dual_stack).all(&self.local_containers);
+        let v6 = FamilyInputs {
+            local_containers: &local_containers,
+            ..FamilyInputs::v6(overlay, balance)
+        };
+        let other = self.v6.put(&v6).await?;
         self.v4.record_own_change(other.edit);
         Ok(Outcome {
             left: one.left || other.left,

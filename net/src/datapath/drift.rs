@@ -30,6 +30,8 @@ pub enum Part {
     EngineNetwork,
     /// The network attachments of containers.
     Container,
+    /// The host's conntrack table, its upstream DNS servers, and engine rules that are lost for good.
+    Host,
 }
 
 impl fmt::Display for Part {
@@ -44,6 +46,7 @@ impl fmt::Display for Part {
             Self::DataPlane => "data-plane",
             Self::EngineNetwork => "engine-network",
             Self::Container => "container",
+            Self::Host => "host",
         })
     }
 }

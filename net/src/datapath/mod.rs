@@ -6,6 +6,7 @@
 //! 5 s after another program changes the nftables ruleset.
 
 mod conntrack_cleanup;
+mod conntrack_table;
 mod drift;
 mod problem;
 mod stats;

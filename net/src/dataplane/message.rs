@@ -63,10 +63,13 @@ pub(super) enum PlaneRequest {
 }
 
 /// Metrics of the data plane process. A component that is not running is `None`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PlaneStats {
     pub(crate) answered: Option<Answered>,
     pub(crate) tunnel: Option<Traffic>,
+    /// The node's upstream DNS servers, if none of them works.
+    #[serde(default)]
+    pub(crate) dead_upstreams: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

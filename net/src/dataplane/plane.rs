@@ -157,6 +157,11 @@ impl Plane {
         PlaneStats {
             answered: self.names.as_ref().map(DnsServer::answered),
             tunnel: self.tunnel.as_ref().map(Tunnel::traffic),
+            dead_upstreams: self
+                .names
+                .iter()
+                .flat_map(DnsServer::dead_upstreams)
+                .collect(),
         }
     }
 

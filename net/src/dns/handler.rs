@@ -67,6 +67,19 @@ impl Shared {
             connections: Slots::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT),
         })
     }
+
+    /// Returns the node's upstream servers if all of them are dead. Those that a service has chosen
+    /// are not the node's concern.
+    pub(super) fn dead_upstreams(&self) -> Vec<SocketAddr> {
+        let configured = self.index.load().upstreams(Ipv4Addr::UNSPECIFIED);
+        let fallback = self.fallback_upstreams.load_full();
+        let servers = configured.as_deref().unwrap_or(&fallback);
+        if self.forwarder.are_all_dead(servers) {
+            servers.to_vec()
+        } else {
+            Vec::new()
+        }
+    }
 }
 
 /// A response code with its answer and additional records.

@@ -77,6 +77,11 @@ impl DnsServer {
         self.shared.counters.read()
     }
 
+    /// Returns the node's upstream servers if forwarded queries show that none of them works.
+    pub(crate) fn dead_upstreams(&self) -> Vec<SocketAddr> {
+        self.shared.dead_upstreams()
+    }
+
     /// Listens on [`LISTEN_PORT`] at exactly these addresses, UDP and TCP, whether
     /// or not the host has them yet. Where it cannot, the next call tries again.
     pub fn set_listeners(&mut self, addresses: &BTreeSet<Ipv4Addr>) -> Vec<ListenProblem> {

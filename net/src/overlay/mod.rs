@@ -10,9 +10,11 @@
 //! steps between them (pure), and [`Overlay`] executes them through netlink.
 
 mod address;
+mod attachment;
 mod cache;
 mod desired;
 mod diff;
+mod forwarding;
 mod kernel;
 mod messages;
 mod observe;
@@ -23,7 +25,9 @@ mod sysctl;
 mod watch;
 
 pub use address::{Mac, Subnet, SubnetError, mac_of};
+pub use attachment::{LinkChanges, disconnected_addresses};
 pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, MIN_IPV6_MTU};
+pub(crate) use diff::TUNNEL_PREFIX;
 pub use diff::{Plan, Step, diff, tunnel_name};
 pub use kernel::NetlinkError;
 pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};

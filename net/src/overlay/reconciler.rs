@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use thiserror::Error;
@@ -56,6 +57,7 @@ pub struct Overlay {
     has_written_sysctl: bool,
     /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
+    node_addresses: Vec<Ipv4Addr>,
 }
 
 impl Overlay {
@@ -69,7 +71,13 @@ impl Overlay {
             sysctls_set: false,
             has_written_sysctl: false,
             used: BTreeSet::new(),
+            node_addresses: Vec::new(),
         })
+    }
+
+    /// Sets the addresses of the cluster's nodes. An interface that has one must forward.
+    pub(crate) fn set_node_addresses(&mut self, addresses: &[Ipv4Addr]) {
+        addresses.clone_into(&mut self.node_addresses);
     }
 
     /// Invalidates the cached kernel state, so that the next call of `plan` reads the kernel's
@@ -157,7 +165,7 @@ impl Overlay {
     ) -> Option<(Plan, Vec<String>)> {
         self.doubt();
         let observed = self.observe_kernel(desired, problems).await?;
-        let sysctls = sysctls(desired, &observed).into_iter();
+        let sysctls = sysctls(desired, &observed, &self.node_addresses).into_iter();
         let lost = sysctls.filter(|sysctl| !sysctl.is_set());
         let lost: Vec<String> = lost.map(|sysctl| sysctl.to_string()).collect();
         self.sysctls_set &= lost.is_empty();
@@ -254,7 +262,7 @@ impl Overlay {
             sysctl::load_bridge_filter().await;
             sysctl::enlarge_kernel_tables();
         }
-        let mut sysctls = sysctls(desired, observed);
+        let mut sysctls = sysctls(desired, observed, &self.node_addresses);
         sysctls.retain(|it| !it.is_set());
         self.has_written_sysctl |= !sysctls.is_empty();
         let unset: Vec<_> = sysctls.iter().filter_map(|it| it.set().err()).collect();
@@ -285,10 +293,15 @@ impl Overlay {
 }
 
 /// Returns the sysctls that `desired` requires.
-fn sysctls(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Vec<Sysctl> {
+fn sysctls(
+    desired: &DesiredOverlay,
+    observed: &ObservedOverlay,
+    node_addresses: &[Ipv4Addr],
+) -> Vec<Sysctl> {
     let mut sysctls = Vec::new();
     if !desired.networks.is_empty() {
         sysctls.extend(sysctl::of_host());
+        sysctls.extend(sysctl::of_interfaces(desired, node_addresses));
     }
     if desired.networks.iter().any(|it| it.subnet6.is_some()) {
         sysctls.extend(sysctl::of_ipv6());

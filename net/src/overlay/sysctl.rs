@@ -4,11 +4,13 @@
 use std::fmt;
 use std::fs;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::OverlayProblem;
+use super::forwarding::blocked_interfaces;
+use super::{DesiredOverlay, OverlayProblem};
 use crate::command;
 
 const BRIDGED_FRAMES: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -37,12 +39,18 @@ const NEIGHBOUR_MINIMUMS: [(&str, u64); 4] = [
 pub(super) struct Sysctl {
     path: PathBuf,
     value: &'static str,
+    /// It lets the host route from another network, so the FORWARD policy must be DROP.
+    needs_drop_policy: bool,
 }
 
 impl Sysctl {
     fn new(path: impl Into<PathBuf>, value: &'static str) -> Self {
         let path = path.into();
-        Self { path, value }
+        Self {
+            path,
+            value,
+            needs_drop_policy: false,
+        }
     }
 
     pub(super) fn is_set(&self) -> bool {
@@ -56,6 +64,7 @@ impl Sysctl {
         let guarded = match self.path.to_str() {
             Some(FORWARDING) => drop_forwarded_by_default("iptables"),
             Some(FORWARDING6) => drop_forwarded_by_default("ip6tables"),
+            _ if self.needs_drop_policy => require_drop_policy(),
             _ => Ok(()),
         };
         let written = guarded.and_then(|()| fs::write(&self.path, self.value));
@@ -67,23 +76,40 @@ impl Sysctl {
     }
 }
 
+fn iptables(program: &str, arguments: &str) -> io::Result<Vec<u8>> {
+    let mut command = Command::new(program);
+    let output = command
+        .args(["-w", "5"])
+        .args(arguments.split(' '))
+        .output()?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(stderr.trim().to_owned()));
+    }
+    Ok(output.stdout)
+}
+
+fn has_drop_policy(program: &str) -> io::Result<bool> {
+    Ok(iptables(program, "-S FORWARD")?.starts_with(b"-P FORWARD DROP"))
+}
+
+/// A host that forwards already keeps its policy, because other traffic may depend on it.
+fn require_drop_policy() -> io::Result<()> {
+    if has_drop_policy("iptables").unwrap_or(false) {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        "published ports and outbound traffic need it, but the FORWARD policy is not DROP, so the \
+         host would become a router; set that policy, or turn forwarding on yourself",
+    ))
+}
+
 /// Sets the policy of the FORWARD chain to DROP, as Docker does before it turns forwarding on.
 /// Otherwise the host would route between all its interfaces.
 fn drop_forwarded_by_default(program: &str) -> io::Result<()> {
-    let run = |arguments: &str| {
-        let mut command = Command::new(program);
-        let output = command
-            .args(["-w", "5"])
-            .args(arguments.split(' '))
-            .output()?;
-        if !output.status.success() {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            return Err(io::Error::other(stderr.trim().to_owned()));
-        }
-        Ok(output.stdout)
-    };
+    let run = |arguments| iptables(program, arguments);
     let set_policy = || {
-        if run("-S FORWARD")?.starts_with(b"-P FORWARD DROP") {
+        if has_drop_policy(program)? {
             return Ok(());
         }
         // `br_netfilter` sends the frames of all bridges through the chain, also those between VMs.
@@ -126,6 +152,20 @@ pub(super) fn of_host() -> Vec<Sysctl> {
         Sysctl::new(BRIDGED_FRAMES, "1"),
         Sysctl::new(FORWARDING, "1"),
     ]
+}
+
+/// Returns the sysctls of the interfaces that must forward and do not.
+pub(super) fn of_interfaces(desired: &DesiredOverlay, node_addresses: &[Ipv4Addr]) -> Vec<Sysctl> {
+    // Turning on the host's setting turns on those of all interfaces.
+    if !Sysctl::new(FORWARDING, "1").is_set() {
+        return Vec::new();
+    }
+    let sysctl = |name: String| Sysctl {
+        needs_drop_policy: !desired.networks.iter().any(|it| it.bridge == name),
+        ..Sysctl::new(of_device(&name, "forwarding"), "1")
+    };
+    let blocked = blocked_interfaces(desired, node_addresses);
+    blocked.into_iter().map(sysctl).collect()
 }
 
 /// Enlarges small conntrack and neighbour tables. A failure is only logged, because the tables are

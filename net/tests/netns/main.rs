@@ -18,9 +18,13 @@ mod firewalls;
 #[cfg(test)]
 mod fixtures;
 #[cfg(test)]
+mod host_faults;
+#[cfg(test)]
 mod idle;
 #[cfg(test)]
 mod interception;
+#[cfg(test)]
+mod invalid;
 #[cfg(test)]
 mod ipv6;
 #[cfg(test)]

@@ -90,3 +90,23 @@ fn a_flush_is_noticed_without_a_request() {
         exec(host, "nft", "list tables").contains("ip6 swarmr") && iptables_rules(host) == before
     });
 }
+
+#[test]
+fn a_flush_before_the_start_is_reported_if_there_is_no_copy() {
+    for (program, flush) in [("nft", "flush ruleset"), ("iptables", "-F")] {
+        let mut nodes = Nodes::new();
+        nodes.load_engine_rules(ENGINES[1]);
+        nodes.apply(|desired| desired.restore_engine_rules = true);
+        nodes.lab.hosts[0].stop();
+        exec(&nodes.lab.hosts[0].netns, program, flush);
+        nodes.apply(|desired| desired.restore_engine_rules = true);
+        let is_reported = |nodes: &mut Nodes, host: usize| {
+            let found = nodes.lab.hosts[host].compare();
+            found.iter().any(|it| it.contains("no copy"))
+        };
+        assert!(is_reported(&mut nodes, 0), "{flush}");
+        assert!(!is_reported(&mut nodes, 1), "its engine never had rules");
+        nodes.load_engine_rules(ENGINES[1]);
+        assert!(!is_reported(&mut nodes, 0), "the engine has restarted");
+    }
+}

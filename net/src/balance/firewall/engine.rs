@@ -5,16 +5,17 @@
 //! ports are not forwarded, and it cannot create networks until it is restarted.
 //! The exception is a reload of firewalld, which notifies the engine.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nix::net::if_::if_nametoindex;
+use nix::net::if_::{if_nameindex, if_nametoindex};
 
 use super::engine_rules::{Restore, Snapshot, is_legacy};
 use super::rules::{Bridges, bridges};
-use super::{DEADLINE, EngineRulesCache, FirewallError};
-use crate::balance::Family;
+use super::{DEADLINE, DropPolicies, EngineRulesCache, FirewallError};
+use crate::balance::{Family, TABLE};
 use crate::command::{self, CommandError};
-use crate::overlay::DesiredOverlay;
+use crate::overlay::{DesiredOverlay, TUNNEL_PREFIX};
 
 /// Delay between two checks that must both find a table flushed before the table is restored. A
 /// starting engine removes its rules and writes them again, and a firewall reload may take several
@@ -55,19 +56,57 @@ pub(crate) struct EngineRules {
     cache: Option<EngineRulesCache>,
     /// Whether the last write to the cache failed.
     is_cache_outdated: bool,
+    drop_policies: DropPolicies,
+    /// Whether the previous daemon left no copies.
+    started_without_copy: bool,
+    /// Whether the whole ruleset was flushed before this daemon started without copies.
+    was_flushed: bool,
+    /// Whether neither the kernel nor the copy had the engine's rules when they were last read.
+    is_lost: bool,
 }
 
 impl EngineRules {
     /// Starts with the copies that the previous daemon left in `cache`.
     pub(crate) fn new(cache: Option<EngineRulesCache>) -> Self {
-        let snapshots = cache.as_ref().and_then(EngineRulesCache::load);
-        let (v4, v6) = snapshots.unwrap_or_default();
+        let saved = cache.as_ref().and_then(|it| it.load(interface_indexes));
+        let started_without_copy = saved.is_none();
+        let saved = saved.unwrap_or_default();
         Self {
-            v4,
-            v6,
+            v4: saved.v4,
+            v6: saved.v6,
+            drop_policies: saved.drop_policies,
+            started_without_copy,
             cache,
             ..Self::default()
         }
+    }
+
+    pub(crate) const fn drop_policies(&self) -> DropPolicies {
+        self.drop_policies
+    }
+
+    /// Has the policies saved for the next daemon, with the next copy.
+    pub(crate) fn set_drop_policies(&mut self, policies: DropPolicies) {
+        if std::mem::replace(&mut self.drop_policies, policies) != policies {
+            self.copied = None;
+        }
+    }
+
+    /// Looks for the traces of a flush: the devices of an earlier daemon without its table. Call it
+    /// before the first change to the host.
+    pub(crate) async fn detect_earlier_flush(&mut self) {
+        if !self.started_without_copy || !has_overlay_device() {
+            return;
+        }
+        let tables = command::run("nft", &["list", "tables", "ip"], "", DEADLINE).await;
+        self.was_flushed = tables.is_ok_and(|it| !it.split_whitespace().any(|word| word == TABLE));
+    }
+
+    /// Describes a loss that cannot be repaired from the copies.
+    pub(crate) fn fault(&self) -> Option<String> {
+        let text = "the Docker engine's iptables rules were flushed, and swarmr has no copy of them: \
+                    restart the engine, and check the policy of the FORWARD chain";
+        self.is_lost.then(|| text.to_owned())
     }
 
     /// Records the bridges of the desired state that was just applied. Discards the copies if
@@ -162,6 +201,10 @@ impl EngineRules {
     ) -> Result<(), FirewallError> {
         let is_unchanged = generation.is_some() && generation == self.checked && !self.is_legacy;
         if is_unchanged && !self.needs_restore() && !self.is_cache_outdated {
+            // Containers without rules of their own come and go without a change of the ruleset.
+            if self.bridges.is_some() {
+                self.update_cache().await;
+            }
             return Ok(());
         }
         if !self.refresh().await?.is_empty() {
@@ -211,6 +254,9 @@ impl EngineRules {
             lost.extend(tables.into_iter().map(|table| (family, table)));
         }
         self.has_missing_rules = !lost.is_empty();
+        self.is_lost =
+            self.v4.lacks_engine_rules(self.was_flushed) && !engine_uses_nftables().await;
+        self.was_flushed &= self.is_lost;
         self.update_cache().await;
         Ok(lost)
     }
@@ -220,7 +266,9 @@ impl EngineRules {
         let Some(cache) = &mut self.cache else {
             return;
         };
-        let result = cache.store(&self.v4, &self.v6).await;
+        let result = cache
+            .store(&self.v4, &self.v6, self.drop_policies, interface_indexes)
+            .await;
         if let Err(error) = &result
             && !self.is_cache_outdated
         {
@@ -228,6 +276,17 @@ impl EngineRules {
         }
         self.is_cache_outdated = result.is_err();
     }
+}
+
+fn interface_indexes() -> Option<BTreeSet<u32>> {
+    Some(if_nameindex().ok()?.iter().map(|it| it.index()).collect())
+}
+
+fn has_overlay_device() -> bool {
+    if_nameindex().is_ok_and(|all| {
+        let mut all = all.iter();
+        all.any(|it| it.name().to_bytes().starts_with(TUNNEL_PREFIX.as_bytes()))
+    })
 }
 
 fn describe((family, lost): &(Family, Restore)) -> String {

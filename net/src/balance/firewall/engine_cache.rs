@@ -1,5 +1,6 @@
 //! The file that keeps the copy of the engine's rules across restarts of the daemon.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
@@ -7,16 +8,42 @@ use serde::{Deserialize, Serialize};
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
+use super::DropPolicies;
 use super::engine_rules::Snapshot;
 
 /// The rules for IPv4 and IPv6.
 type Snapshots = (Snapshot, Snapshot);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Content {
     boot_id: String,
+    /// Without the rules of single containers.
     snapshots: Snapshots,
+    #[serde(default)]
+    complete: Option<Complete>,
+    #[serde(default)]
+    drop_policies: DropPolicies,
 }
+
+/// All rules, including those of single containers. They are valid while no container has stopped,
+/// because its address may then belong to another.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Complete {
+    snapshots: Snapshots,
+    /// The indexes of the host's interfaces. A container that stops takes one with it.
+    interfaces: BTreeSet<u32>,
+}
+
+/// What the previous daemon knew of the host's iptables.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Saved {
+    pub(super) v4: Snapshot,
+    pub(super) v6: Snapshot,
+    pub(super) drop_policies: DropPolicies,
+}
+
+/// Lists the indexes of the host's interfaces, or returns `None` if it cannot.
+pub(super) type ListInterfaces = fn() -> Option<BTreeSet<u32>>;
 
 /// A file with the container engine's iptables rules, which is valid until the host reboots.
 #[derive(Debug)]
@@ -24,7 +51,7 @@ pub struct EngineRulesCache {
     path: PathBuf,
     boot_id: String,
     /// The file's content, if this process has written it.
-    written: Option<Snapshots>,
+    written: Option<Content>,
 }
 
 impl EngineRulesCache {
@@ -39,26 +66,50 @@ impl EngineRulesCache {
 
     /// Returns `None` if the file is missing, damaged or from an earlier boot. The rules are then
     /// copied from the kernel again.
-    pub(super) fn load(&self) -> Option<Snapshots> {
+    pub(super) fn load(&self, interfaces: ListInterfaces) -> Option<Saved> {
         let bytes = std::fs::read(&self.path).ok()?;
         let content: Content = rmp_serde::from_slice(&bytes).ok()?;
-        (content.boot_id == self.boot_id).then_some(content.snapshots)
+        if content.boot_id != self.boot_id {
+            return None;
+        }
+        let is_valid =
+            |it: &Complete| interfaces().is_some_and(|now| it.interfaces.is_subset(&now));
+        let complete = content.complete.filter(is_valid);
+        let (v4, v6) = complete.map_or(content.snapshots, |it| it.snapshots);
+        Some(Saved {
+            v4,
+            v6,
+            drop_policies: content.drop_policies,
+        })
     }
 
-    /// Writes the file if the rules have changed. Leaves out the rules of single containers, because
-    /// their addresses may belong to other containers by the time a daemon loads the file.
-    pub(super) async fn store(&mut self, v4: &Snapshot, v6: &Snapshot) -> io::Result<()> {
+    /// Writes the file if its content has changed. The rules must be those that the kernel has now,
+    /// or should have.
+    pub(super) async fn store(
+        &mut self,
+        v4: &Snapshot,
+        v6: &Snapshot,
+        drop_policies: DropPolicies,
+        interfaces: ListInterfaces,
+    ) -> io::Result<()> {
         let snapshots = (v4.without_container_rules(), v6.without_container_rules());
-        if self.written.as_ref() == Some(&snapshots) {
-            return Ok(());
-        }
+        let has_container_rules = snapshots.0 != *v4 || snapshots.1 != *v6;
+        let interfaces = has_container_rules.then(interfaces).flatten();
         let content = Content {
             boot_id: self.boot_id.clone(),
             snapshots,
+            complete: interfaces.map(|interfaces| Complete {
+                snapshots: (v4.clone(), v6.clone()),
+                interfaces,
+            }),
+            drop_policies,
         };
+        if self.written.as_ref() == Some(&content) {
+            return Ok(());
+        }
         let bytes = rmp_serde::to_vec_named(&content).map_err(io::Error::other)?;
         self.replace_file(&bytes).await?;
-        self.written = Some(content.snapshots);
+        self.written = Some(content);
         Ok(())
     }
 
@@ -100,7 +151,30 @@ mod tests {
     async fn store_sample(cache: &mut EngineRulesCache) -> io::Result<()> {
         let mut v4 = Snapshot::default();
         v4.update(include_str!("samples/engine-28-ipv4.rules"), |_| Some(1));
-        cache.store(&v4, &Snapshot::default()).await
+        let policies = DropPolicies {
+            v4: true,
+            v6: false,
+        };
+        cache
+            .store(&v4, &Snapshot::default(), policies, || Some([1, 2].into()))
+            .await
+    }
+
+    /// Loads the file after a container has stopped.
+    fn load(cache: &EngineRulesCache) -> Option<Saved> {
+        cache.load(|| Some([1, 3].into()))
+    }
+
+    #[tokio::test]
+    async fn next_process_restores_everything_while_no_container_has_stopped() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut cache = cache_in(directory.path(), "boot");
+        store_sample(&mut cache).await.unwrap();
+
+        let mut saved = cache.load(|| Some([1, 2, 3].into())).unwrap();
+        assert!(saved.drop_policies.v4 && !saved.drop_policies.v6);
+        let lost = saved.v4.update("", |_| Some(1));
+        assert!(lost.iter().any(|it| it.script.contains("172.17.0.2")));
     }
 
     #[tokio::test]
@@ -109,7 +183,7 @@ mod tests {
         let mut cache = cache_in(directory.path(), "boot");
         store_sample(&mut cache).await.unwrap();
 
-        let (mut v4, _) = cache_in(directory.path(), "boot").load().unwrap();
+        let mut v4 = load(&cache_in(directory.path(), "boot")).unwrap().v4;
         let lost = v4.update("", |_| Some(1));
         let script: String = lost.into_iter().map(|table| table.script).collect();
         assert!(script.contains("-A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE"));
@@ -122,32 +196,35 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut cache = cache_in(directory.path(), "boot");
         store_sample(&mut cache).await.unwrap();
-        assert_eq!(cache_in(directory.path(), "next boot").load(), None);
+        assert_eq!(load(&cache_in(directory.path(), "next boot")), None);
 
         cache.clear().await.unwrap();
-        assert_eq!(cache.load(), None);
+        assert_eq!(load(&cache), None);
 
         store_sample(&mut cache).await.unwrap();
         let bytes = std::fs::read(&cache.path).unwrap();
         std::fs::write(&cache.path, &bytes[..bytes.len() / 2]).unwrap();
-        assert_eq!(cache.load(), None);
+        assert_eq!(load(&cache), None);
     }
 
     #[tokio::test]
     async fn full_disk_keeps_the_previous_file_until_the_next_write() {
         let directory = tempfile::tempdir().unwrap();
         let mut cache = cache_in(directory.path(), "boot");
-        let empty = Snapshots::default();
-        cache.store(&empty.0, &empty.1).await.unwrap();
+        let empty = Saved::default();
+        cache
+            .store(&empty.v4, &empty.v6, empty.drop_policies, || None)
+            .await
+            .unwrap();
 
         let temporary = directory.path().join("rules.new");
         std::os::unix::fs::symlink("/dev/full", &temporary).unwrap();
         let error = store_sample(&mut cache).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        assert_eq!(cache.load().unwrap(), empty);
+        assert_eq!(load(&cache).unwrap(), empty);
 
         std::fs::remove_file(temporary).unwrap();
         store_sample(&mut cache).await.unwrap();
-        assert_ne!(cache.load().unwrap(), empty);
+        assert_ne!(load(&cache).unwrap(), empty);
     }
 }

@@ -14,6 +14,7 @@ mod rules;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub(crate) use self::engine::EngineRules;
@@ -55,7 +56,29 @@ struct Filter {
     had_drop_policy: bool,
 }
 
+/// Whether FORWARD had a drop policy when the table last had swarmr's rules, for each family.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DropPolicies {
+    v4: bool,
+    v6: bool,
+}
+
 impl Firewall {
+    /// Continues after a daemon that saw `policies`, so that a flush since then is undone.
+    pub(crate) fn after(policies: DropPolicies) -> Self {
+        let mut firewall = Self::default();
+        firewall.v4.had_drop_policy = policies.v4;
+        firewall.v6.had_drop_policy = policies.v6;
+        firewall
+    }
+
+    pub(crate) const fn drop_policies(&self) -> DropPolicies {
+        DropPolicies {
+            v4: self.v4.had_drop_policy,
+            v6: self.v6.had_drop_policy,
+        }
+    }
+
     /// Installs the rules for the bridges of `overlay` and removes all other swarmr rules.
     pub async fn put(&mut self, overlay: &DesiredOverlay) -> Result<(), FirewallError> {
         let bridges = bridges(Family::V4, overlay);

@@ -49,6 +49,7 @@ pub(super) struct BackendSlots<A> {
     vip_ports: Vec<DesiredVipPort<A>>,
     published: Vec<DesiredPort<A>>,
     local_vips: Vec<A>,
+    local_containers: BTreeSet<A>,
     key_slots: BTreeMap<Key<A>, KeySlots<A>>,
     /// Reference counts of VIPs and of serving containers.
     addresses: BTreeMap<A, u32>,
@@ -74,6 +75,7 @@ impl<A> Default for BackendSlots<A> {
             vip_ports: Vec::new(),
             published: Vec::new(),
             local_vips: Vec::new(),
+            local_containers: BTreeSet::new(),
             key_slots: BTreeMap::new(),
             addresses: BTreeMap::new(),
             backends: BTreeMap::new(),
@@ -104,6 +106,7 @@ impl<A: Address> BackendSlots<A> {
         // These VIPs are local addresses of the bridges, so they belong in the VIP set whether or
         // not a service uses them.
         self.sync_local_vips(&inputs.local_vips, &mut change);
+        self.sync_local_containers(inputs.local_containers, &mut change);
         let (gone, added) = changed_ranges(&self.vips, &inputs.vips, resync_all);
         let added = &inputs.vips[added];
         let gone: Vec<_> = self.vips.splice(gone, added.iter().cloned()).collect();
@@ -181,7 +184,25 @@ impl<A: Address> BackendSlots<A> {
         let key_slots = key_slots.flat_map(|(key, key_slots)| key_slots.elements(*key));
         let addresses = self.addresses.keys().copied().map(Element::VipAddress);
         let backends = self.backends.keys().copied().map(Element::HairpinBackend);
-        key_slots.chain(addresses).chain(backends).collect()
+        let local = self.local_containers.iter().copied();
+        let local = local.map(Element::LocalContainer);
+        key_slots
+            .chain(addresses)
+            .chain(backends)
+            .chain(local)
+            .collect()
+    }
+
+    fn sync_local_containers(&mut self, containers: &[A], change: &mut Change<A>) {
+        let before = std::mem::replace(
+            &mut self.local_containers,
+            containers.iter().copied().collect(),
+        );
+        let gone = before.difference(&self.local_containers);
+        let added = self.local_containers.difference(&before);
+        let edits = &mut change.edits;
+        edits.extend(gone.map(|it| Edit::Delete(Element::LocalContainer(*it))));
+        edits.extend(added.map(|it| Edit::Add(Element::LocalContainer(*it))));
     }
 
     fn sync_local_vips(&mut self, local_vips: &[A], change: &mut Change<A>) {

@@ -41,6 +41,7 @@ fn family_inputs(
     balance: &DesiredBalancing,
 ) -> FamilyInputs<'_, Ipv4Addr> {
     FamilyInputs {
+        local_containers: &[],
         segments,
         local_vips,
         vips: Cow::Borrowed(&balance.vips),

@@ -20,6 +20,13 @@ impl Worker {
     pub(super) async fn apply(&mut self, desired: DesiredState) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
         let is_first = !std::mem::replace(&mut self.has_applied, true);
+        if is_first && desired.restore_engine_rules {
+            self.engine_rules.detect_earlier_flush().await;
+        }
+        self.overlay
+            .set_node_addresses(&desired.balance.node_addresses);
+        self.tables
+            .set_local_containers(desired.dns.callers.keys().copied().collect());
         // Policies go first, so that no new path is open before its policy is in force.
         let policies = self
             .tables
@@ -51,6 +58,8 @@ impl Worker {
         self.engine_rules
             .sync(desired.restore_engine_rules, &ready)
             .await;
+        self.engine_rules
+            .set_drop_policies(self.firewall.drop_policies());
         if let Some(plan) = plan {
             let shrunk = self.overlay.shrink(&desired.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
@@ -63,7 +72,8 @@ impl Worker {
         if is_first {
             self.forget_unredirected_lookups().await;
         }
-        self.publish_problems(&problems);
+        self.apply_problems = problems.iter().map(Problem::explain).collect();
+        self.publish_problems();
         (problems, Change { before, outcome })
     }
 

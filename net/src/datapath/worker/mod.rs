@@ -2,19 +2,22 @@
 
 mod apply;
 mod compare;
+mod host;
 mod reload;
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
+use self::compare::drifts;
 use super::conntrack_cleanup::ConntrackCleanup;
+use super::conntrack_table::ConntrackTable;
 use super::drift::RepairHistory;
 use super::tunnel_backend::TunnelBackend;
-use super::{Comparison, DesiredState, Problem, StartError, Stats};
+use super::{Comparison, DesiredState, Part, Problem, StartError, Stats};
 use crate::balance::{EngineRules, EngineRulesCache, Firewall, Tables};
 use crate::dataplane::PlaneHandle;
 use crate::fence::DesiredFence;
@@ -71,6 +74,9 @@ pub(super) struct Worker {
     services: PlaneHandle,
     tunnel_backend: TunnelBackend,
     conntrack_cleanup: ConntrackCleanup,
+    conntrack_table: ConntrackTable,
+    /// The node's upstream DNS servers, if none of them worked at the last check.
+    dead_upstreams: Vec<SocketAddr>,
     /// The latest desired state. The worker changes nothing on the host until it has one.
     desired: Option<DesiredState>,
     /// Whether any desired state has been applied. `desired` cannot show this, because it is `None`
@@ -82,6 +88,8 @@ pub(super) struct Worker {
     /// host.
     unbound_ports: Vec<String>,
     /// Descriptions of the problems of the last apply.
+    apply_problems: Vec<String>,
+    /// Descriptions of all current problems.
     problems: watch::Sender<Vec<String>>,
     /// Why the last reconcile could not repair firewall rules.
     repair_errors: Vec<String>,
@@ -104,17 +112,21 @@ impl Worker {
         problems: watch::Sender<Vec<String>>,
         called: watch::Sender<BTreeSet<Ipv4Addr>>,
     ) -> Result<Self, StartError> {
+        let engine_rules = EngineRules::new(cache);
         Ok(Self {
             overlay: Overlay::open()?,
             events: LinkEvents::open()?,
             tables: Tables::default(),
-            firewall: Firewall::default(),
-            engine_rules: EngineRules::new(cache),
+            firewall: Firewall::after(engine_rules.drop_policies()),
+            engine_rules,
             foreign_generation: None,
             firewall_generation: None,
             services,
             tunnel_backend: TunnelBackend::default(),
             conntrack_cleanup: ConntrackCleanup::default(),
+            conntrack_table: ConntrackTable::default(),
+            dead_upstreams: Vec::new(),
+            apply_problems: Vec::new(),
             desired: None,
             has_applied: false,
             balanced_udp: BTreeSet::new(),
@@ -172,6 +184,8 @@ impl Worker {
                     Some(Request::Compare(reply)) => {
                         let mut comparison = self.compare().await;
                         comparison.found.extend(self.lost_engine_rules().await);
+                        self.check_upstreams().await;
+                        comparison.found.extend(drifts(Part::Host, self.host_faults()));
                         let _ = reply.send(comparison);
                     }
                     Some(Request::GetStats(reply)) => {
@@ -193,6 +207,7 @@ impl Worker {
                     self.reconcile().await;
                 }
                 _ = poll.tick(), if self.desired.is_some() => {
+                    self.poll_host().await;
                     let needs_repair = self.engine_rules.needs_restore() || !self.repair_errors.is_empty();
                     if !needs_repair && !self.has_ruleset_changed().await {
                         continue;
@@ -264,6 +279,7 @@ impl Worker {
         }
         let restored = self.restore_engine_rules().await;
         let plane_result = self.services.reconcile().await;
+        self.check_upstreams().await;
         let mut failed_repairs = Vec::new();
         failed_repairs.extend(repaired.err().map(Problem::from));
         failed_repairs.extend(restored.err().map(Problem::from));
@@ -302,14 +318,15 @@ impl Worker {
     }
 
     /// Publishes the problems if they changed, and logs the new ones.
-    fn publish_problems(&self, problems: &[Problem]) {
-        let mut texts: Vec<String> = problems.iter().map(Problem::explain).collect();
+    fn publish_problems(&self) {
+        let mut texts = self.apply_problems.clone();
         for error in &self.repair_errors {
             if !texts.contains(error) {
                 texts.push(error.clone());
             }
         }
         texts.extend(self.engine_rules.waiting_reason());
+        texts.extend(self.host_faults());
         self.problems.send_if_modified(|before| {
             let changed = *before != texts;
             if changed {

@@ -4,6 +4,9 @@
 //! in order, because with split-horizon DNS the fastest answer is often the
 //! wrong one.
 
+mod health;
+
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -13,10 +16,13 @@ use futures::stream::FuturesUnordered;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::Query;
 use hickory_server::proto::serialize::binary::{BinDecodable, BinDecoder};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
+
+use self::health::{Outcome, UpstreamHealth};
 
 /// Maximum number of concurrent queries. Further ones fail.
 const MAX_IN_FLIGHT: usize = 512;
@@ -24,6 +30,9 @@ const MAX_IN_FLIGHT: usize = 512;
 const DEADLINE: Duration = Duration::from_secs(8);
 /// How long a server may take before the next one is tried as well.
 const FAILOVER_DELAY: Duration = Duration::from_secs(2);
+/// The same for a server that has failed the last queries. It still comes first, so that its
+/// recovery is noticed.
+const SUSPECT_FAILOVER_DELAY: Duration = Duration::from_millis(200);
 /// Minimum size of the buffer for an upstream UDP response. Some servers send more than the
 /// client's advertised limit.
 const MIN_BUFFER_BYTES: u16 = 4096;
@@ -50,13 +59,26 @@ pub(super) struct ForwardedQuery<'a> {
 /// Relays queries, with a limit on concurrency.
 pub(super) struct Forwarder {
     in_flight: Semaphore,
+    health: Mutex<UpstreamHealth>,
 }
 
 impl Forwarder {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             in_flight: Semaphore::const_new(MAX_IN_FLIGHT),
+            health: Mutex::default(),
         }
+    }
+
+    /// Returns whether all of `servers` have been failing for some time.
+    pub(super) fn are_all_dead(&self, servers: &[SocketAddr]) -> bool {
+        let health = self.health.lock();
+        servers.iter().all(|it| health.is_dead(*it, Instant::now()))
+    }
+
+    fn record(&self, query: &ForwardedQuery<'_>, server: SocketAddr, outcome: Outcome) {
+        let mut health = self.health.lock();
+        health.record(server, query.question.name(), outcome, Instant::now());
     }
 
     /// Returns the first response that is neither SERVFAIL nor REFUSED, else the
@@ -67,22 +89,50 @@ impl Forwarder {
         servers: &[SocketAddr],
     ) -> Option<Vec<u8>> {
         let _permit = self.in_flight.try_acquire().ok()?;
+        let mut unanswered = BTreeMap::new();
+        let response = self.try_in_order(query, servers, &mut unanswered).await;
+        for (server, sent_at) in unanswered {
+            if sent_at.elapsed() >= FAILOVER_DELAY {
+                self.record(query, server, Outcome::NoResponse);
+            }
+        }
+        response
+    }
+
+    /// Leaves the servers that have yet to respond in `unanswered`, with the time of their query.
+    async fn try_in_order(
+        &self,
+        query: &ForwardedQuery<'_>,
+        servers: &[SocketAddr],
+        unanswered: &mut BTreeMap<SocketAddr, Instant>,
+    ) -> Option<Vec<u8>> {
         let deadline = Instant::now() + DEADLINE;
         let mut pending = FuturesUnordered::new();
         let mut failure = None;
         for (position, &server) in servers.iter().enumerate() {
             pending.push(async move { (position, server, query.exchange(server).await) });
+            let now = Instant::now();
+            unanswered.insert(server, now);
             let is_last = position + 1 == servers.len();
             let until = if is_last {
                 deadline
+            } else if self.health.lock().is_suspect(server, now) {
+                deadline.min(now + SUSPECT_FAILOVER_DELAY)
             } else {
-                deadline.min(Instant::now() + FAILOVER_DELAY)
+                deadline.min(now + FAILOVER_DELAY)
             };
             // Earlier servers stay in `pending`, so a late response still counts.
             while let Ok(Some((finished, server, result))) = timeout_at(until, pending.next()).await
             {
+                unanswered.remove(&server);
+                let outcome = match &result {
+                    Ok(response) if is_final(response) => Outcome::Resolved,
+                    Ok(_) => Outcome::Rejected,
+                    Err(_) => Outcome::NoResponse,
+                };
+                self.record(query, server, outcome);
                 match result {
-                    Ok(response) if is_final(&response) => return Some(response),
+                    Ok(response) if outcome == Outcome::Resolved => return Some(response),
                     Ok(response) => failure = Some(response),
                     Err(error) => tracing::debug!(%error, %server, "an upstream DNS server failed"),
                 }

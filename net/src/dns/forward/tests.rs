@@ -213,3 +213,26 @@ async fn tcp_queries_are_relayed_over_tcp() {
         expected(ResponseCode::NoError, 1)
     );
 }
+
+#[tokio::test]
+async fn a_silent_first_server_stops_delaying_queries() {
+    let silent = MockServer::start(Duration::ZERO, |_| Vec::new()).await;
+    let working = MockServer::with_code(Duration::ZERO, ResponseCode::NoError, 2).await;
+    let servers = [silent.address, working.address];
+    let message = query();
+    let query = ForwardedQuery {
+        message: &message.to_vec().unwrap(),
+        question: &message.queries[0],
+        protocol: Protocol::Udp,
+        max_payload: 512,
+        source: None,
+    };
+    let forwarder = Forwarder::new();
+    let relay = || forwarder.relay(&query, &servers);
+    tokio::join!(relay(), relay(), relay());
+    let began = Instant::now();
+    assert_eq!(relay().await, expected(ResponseCode::NoError, 2));
+    assert!(began.elapsed() < FAILOVER_DELAY);
+    assert_eq!(silent.queries(), 4, "its recovery would be noticed");
+    assert!(!forwarder.are_all_dead(&servers));
+}

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// The name prefix that identifies swarmr's VXLAN devices.
-pub(super) const TUNNEL_PREFIX: &str = "swx-";
+pub(crate) const TUNNEL_PREFIX: &str = "swx-";
 
 /// Returns the name of a network's VXLAN device.
 pub fn tunnel_name(vni: u32) -> String {

@@ -85,6 +85,22 @@ impl Snapshot {
         copy
     }
 
+    /// Returns whether the snapshot lacks the rules that an engine writes to the tables `filter` and
+    /// `nat` when it starts. An engine that leaves iptables alone has no chains either, so their
+    /// absence counts only if `was_flushed`.
+    pub(super) fn lacks_engine_rules(&self, was_flushed: bool) -> bool {
+        let renewed = format!("-j {USER_CHAIN}");
+        let empty = Table::new();
+        ["filter", "nat"].into_iter().any(|name| {
+            let table = self.tables.get(name).unwrap_or(&empty);
+            let has_chains = table
+                .keys()
+                .any(|it| is_engine_chain(it) && it != USER_CHAIN);
+            let has_jump = rules(table).any(|(_, rule)| jumps_to_engine(rule) && rule != renewed);
+            !has_jump && (has_chains || was_flushed)
+        })
+    }
+
     fn forget_removed_bridges(&mut self, index_of: impl Fn(&str) -> Option<u32>) {
         self.bridges
             .retain(|name, index| index_of(name) == Some(*index));
