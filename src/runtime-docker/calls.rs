@@ -19,6 +19,7 @@ use swarmr_runtime::confinement::Confinement;
 use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
+use swarmr_runtime::disruption::{Disruption, RunningContainer};
 use swarmr_runtime::images::ImageConfig;
 use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
@@ -34,11 +35,14 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_state::LocalNetwork;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
+use tokio::task::spawn_blocking;
 
 use crate::create_body::create_request;
 use crate::error::{Call, runtime_error};
 use crate::traffic::KernelTraffic;
-use crate::{Client, Docker, exit, images, logs, observe, probe, sandbox, standalone, volumes};
+use crate::{
+    Client, Docker, disruptions, exit, images, logs, observe, probe, sandbox, standalone, volumes,
+};
 
 /// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
@@ -292,6 +296,7 @@ impl Runtime for Docker {
                 "die",
                 "destroy",
                 "health_status",
+                "pause",
                 "unpause",
             ]
             .map(str::to_owned)
@@ -372,6 +377,22 @@ impl Runtime for Docker {
         let found = client.bollard.inspect_container(container, options).await;
         let found = found.map_err(|error| runtime_error(Call::Container, error))?;
         Ok(found.state.and_then(|state| state.paused) == Some(true))
+    }
+
+    async fn disruptions(&self, containers: &[RunningContainer]) -> Vec<Option<Disruption>> {
+        let mut detector = self.detector.clone().lock_owned().await;
+        let containers = containers.to_vec();
+        let checked = spawn_blocking(move || detector.check(&containers));
+        checked.await.unwrap_or_default()
+    }
+
+    async fn resume(&self, container: &ContainerStatus) -> Result<(), RuntimeError> {
+        // The engine comes first, because it could never undo its own pause of a thawed container.
+        self.set_paused(&container.id.to_string(), false).await?;
+        let container = container.clone();
+        let resumed = spawn_blocking(move || disruptions::resume(&container)).await;
+        let resumed = resumed.unwrap_or_else(|error| Err(error.into()));
+        resumed.map_err(|error| RuntimeError::Refused(error.to_string()))
     }
 
     async fn watch_traffic(

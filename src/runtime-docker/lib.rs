@@ -4,11 +4,12 @@
 //! 20.10). It negotiates again each time the engine returns, because the engine may have been
 //! upgraded. Pure functions in `create_body` and `network_body` build the request bodies.
 //!
-//! `calls` implements the trait with `network`, `volumes`, `images`, `logs` and `probe`. `observe`,
-//! `exit` and `error` interpret the engine's responses, and `sandbox` generates the sandbox's image.
+//! `calls` implements the trait with `network`, `volumes`, `images`, `logs`, `probe` and `disruptions`.
+//! `observe`, `exit` and `error` interpret the engine's responses, and `sandbox` generates the sandbox's image.
 
 mod calls;
 mod create_body;
+mod disruptions;
 mod error;
 mod exit;
 mod images;
@@ -52,6 +53,7 @@ pub struct Docker {
     client: Arc<ArcSwapOption<Client>>,
     /// Held while the sandbox image is imported. Each concurrent import would leave an unnamed image.
     importing: Arc<tokio::sync::Mutex<()>>,
+    detector: Arc<tokio::sync::Mutex<disruptions::Detector>>,
 }
 
 /// A connection and its negotiated API version.
@@ -85,6 +87,7 @@ impl Docker {
             socket: socket.strip_prefix("unix://").unwrap_or(socket).to_owned(),
             client: Arc::default(),
             importing: Arc::default(),
+            detector: Arc::default(),
         }
     }
 

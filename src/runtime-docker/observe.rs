@@ -122,6 +122,7 @@ pub(crate) fn event(message: EventMessage) -> Option<RuntimeEvent> {
         "kill" => EventKind::Signalled,
         "die" => EventKind::Exited,
         "destroy" => EventKind::Removed,
+        "pause" => EventKind::Paused,
         "unpause" => EventKind::Unpaused,
         action if action.starts_with("health_status") => EventKind::HealthChanged,
         _ => return None,

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
+use crate::disruption::{Disruption, RunningContainer};
 use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::traffic::TrafficWatch;
@@ -312,6 +313,16 @@ impl Runtime for Bounded {
     async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
         let call = self.inner.is_paused(container);
         within("inspect container", self.deadlines.look, call).await
+    }
+
+    async fn disruptions(&self, containers: &[RunningContainer]) -> Vec<Option<Disruption>> {
+        // No timeout here, because each abandoned call would leak a thread.
+        self.inner.disruptions(containers).await
+    }
+
+    async fn resume(&self, container: &ContainerStatus) -> Result<(), RuntimeError> {
+        let call = self.inner.resume(container);
+        within("resume container", self.deadlines.look, call).await
     }
 
     async fn watch_traffic(

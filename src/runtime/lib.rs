@@ -8,12 +8,13 @@
 //!
 //! `container`, `volume`, `probe` and `confinement` describe what is created and run. `images` is
 //! the interface for image transfers, `counters` and `listening` read usage and ports from the
-//! kernel, and `traffic` tells whether a container has clients.
+//! kernel, `traffic` tells whether a container has clients, and `disruption` why it cannot serve them.
 
 pub mod confinement;
 pub mod container;
 pub mod counters;
 pub mod deadlines;
+pub mod disruption;
 pub mod fake;
 pub mod images;
 pub mod listening;
@@ -42,6 +43,7 @@ use swarmr_state::objects::task::ContainerStatus;
 
 use self::container::DesiredContainer;
 use self::counters::Counters;
+use self::disruption::{Disruption, RunningContainer};
 use self::images::ImageConfig;
 use self::probe::{Exec, ExecOutcome, NetworkProbe};
 use self::traffic::TrafficWatch;
@@ -241,6 +243,18 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(false)
     }
 
+    /// Returns what keeps each of these containers from serving, in order. Sets a container's
+    /// interface up again if that is all it needs. Reads from the kernel, not the engine.
+    async fn disruptions(&self, containers: &[RunningContainer]) -> Vec<Option<Disruption>> {
+        vec![None; containers.len()]
+    }
+
+    /// Lets a container's processes continue, by whatever means they were suspended.
+    async fn resume(&self, container: &ContainerStatus) -> Result<(), RuntimeError> {
+        let id = container.id.to_string();
+        self.set_paused(&id, false).await.map(drop)
+    }
+
     /// Begins to watch the network namespace of a running container for clients. The watch works
     /// while the container is paused, and without the engine.
     async fn watch_traffic(
@@ -427,6 +441,7 @@ pub enum EventKind {
     HealthChanged,
     Removed,
     Unpaused,
+    Paused,
 }
 
 /// The desired configuration of the engine network that implements one overlay on this node.

@@ -6,6 +6,7 @@ mod build_endpoint;
 mod clients;
 mod containers;
 mod disaster;
+mod disruptions;
 mod doctor;
 mod encryption;
 mod failover;

@@ -23,6 +23,7 @@ use super::health::PROBED_NODES;
 use super::health::probes::Prober;
 use super::progress::Signals;
 use crate::network_driver::NetworkDriver;
+use crate::task::disruptions;
 use crate::task::pod::owns_network;
 
 /// How long repairs may take before the remaining drift is reported.
@@ -72,6 +73,7 @@ impl DriftChecker {
         };
         let (mut failed, blocked) = tokio::join!(self.probe(), self.check_firewalls());
         failed.extend(blocked);
+        failed.extend(self.disrupted_tasks());
         remaining.extend(failed.iter().cloned());
         DriftReport {
             found: first.drift.into_iter().chain(failed).collect(),
@@ -80,6 +82,20 @@ impl DriftChecker {
             encryption: first.encryption,
             problems,
         }
+    }
+
+    /// Returns the frozen and disconnected containers that the node reports. It repairs them in its
+    /// own time.
+    fn disrupted_tasks(&self) -> Option<Drift> {
+        let description = self.prober.node_description.borrow();
+        let what = description
+            .condition
+            .failing_loops
+            .get(disruptions::ACTIVITY)?;
+        Some(Drift {
+            part: Part::Container.to_string(),
+            what: what.clone(),
+        })
     }
 
     /// Tests the data path with real packets, and lists the networks that conflict with the host.
@@ -190,9 +206,10 @@ impl DriftChecker {
 /// Returns whether the node can repair any of the drift.
 ///
 /// Containers are attached when they are created, and reattaching one would disrupt its clients.
-/// Only the operator can change the host's firewall.
+/// Only the operator can change the host's firewall, or repair its other faults.
 fn is_repairable(found: &[Drift]) -> bool {
-    let unrepairable = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
+    let unrepairable =
+        [Part::Container, Part::HostFirewall, Part::Host].map(|part| part.to_string());
     found
         .iter()
         .any(|drift| !unrepairable.contains(&drift.part))
@@ -311,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn container_with_another_address_is_reported_and_left_alone() {
+    fn container_with_another_address_is_reported() {
         let assignment = assignment();
         let live = |want| !matches!(want, DesiredPhase::Stopped | DesiredPhase::Removed);
         let mut tasks = assignment.tasks.iter().filter(|it| live(it.want));

@@ -1,7 +1,8 @@
 //! The tasks that are paused because they are idle, and the work that needs a task to be running.
 //!
 //! Only a task's worker pauses and resumes it. Snapshots, backups and commands take a [`KeepAwake`],
-//! so that their own pauses never overlap with this one.
+//! so that their own pauses never overlap with this one. A frozen container of any other task was
+//! therefore frozen from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,6 +27,16 @@ struct Table {
     paused: BTreeMap<TaskId, Vec<String>>,
     /// The number of guards of each task that has any.
     needed: BTreeMap<TaskId, usize>,
+    /// The tasks with a [`Resuming`] guard.
+    resuming: BTreeSet<TaskId>,
+}
+
+/// A guard that holds back snapshots and backups while a pause from outside is ended. They would
+/// rely on that pause instead of beginning their own.
+#[derive(Debug)]
+pub(crate) struct Resuming<'a> {
+    tasks: &'a IdleTasks,
+    task: TaskId,
 }
 
 /// A guard that keeps tasks from being paused.
@@ -55,7 +66,10 @@ impl IdleTasks {
             tasks,
         };
         let mut table = self.table.subscribe();
-        let resumed = table.wait_for(|it| !guard.tasks.iter().any(|id| it.paused.contains_key(id)));
+        let resumed = table.wait_for(|it| {
+            let is_paused = |task| it.paused.contains_key(task) || it.resuming.contains(task);
+            !guard.tasks.iter().any(is_paused)
+        });
         let is_resumed = timeout(RESUME_TIMEOUT, resumed).await.is_ok();
         is_resumed.then_some(guard).ok_or(StillPaused)
     }
@@ -78,12 +92,21 @@ impl IdleTasks {
     /// Registers a pause before it begins. Returns `false` if the task must keep running.
     pub(crate) fn begin_pause(&self, task: TaskId, containers: Vec<String>) -> bool {
         self.table.send_if_modified(|table| {
-            let may_pause = !table.needed.contains_key(&task);
+            let may_pause = !table.needed.contains_key(&task) && !table.resuming.contains(&task);
             if may_pause {
                 table.paused.insert(task, containers);
             }
             may_pause
         })
+    }
+
+    /// Returns `None` if swarmr may have paused the task itself.
+    pub(crate) fn begin_resume(&self, task: TaskId) -> Option<Resuming<'_>> {
+        let may_resume = self.table.send_if_modified(|table| {
+            let is_ours = table.needed.contains_key(&task) || table.paused.contains_key(&task);
+            !is_ours && table.resuming.insert(task)
+        });
+        may_resume.then(|| Resuming { tasks: self, task })
     }
 
     pub(crate) fn end_pause(&self, task: TaskId) {
@@ -96,6 +119,13 @@ impl IdleTasks {
         let paused = self.table.borrow().paused.clone();
         let containers: Vec<String> = paused.into_values().flatten().collect();
         set_paused(runtime, &containers, false).await
+    }
+}
+
+impl Drop for Resuming<'_> {
+    fn drop(&mut self) {
+        let table = &self.tasks.table;
+        table.send_if_modified(|table| table.resuming.remove(&self.task));
     }
 }
 
@@ -124,4 +154,25 @@ pub(crate) async fn set_paused(
         .await
         .into_iter()
         .try_for_each(|it| it.map(drop))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backup_and_the_end_of_a_pause_from_outside_exclude_each_other() {
+        let tasks = IdleTasks::default();
+        let task = TaskId::from_bits(1);
+        let resuming = tasks.begin_resume(task).unwrap();
+        let mut backup = Box::pin(tasks.keep_awake([task].into()));
+        assert!((&mut backup).now_or_never().is_none());
+        drop(resuming);
+        let awake = backup.await.unwrap();
+        assert!(tasks.begin_resume(task).is_none());
+        drop(awake);
+        assert!(tasks.begin_resume(task).is_some());
+    }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod config;
 pub mod devices;
+pub(crate) mod disruptions;
 pub(crate) mod fence;
 pub(crate) mod files;
 pub(crate) mod idle;

@@ -17,6 +17,7 @@ use swarmr_state::objects::task::{ContainerStatus, TaskDetail, TaskState};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+use super::disruptions::DisruptedTasks;
 use super::idle::IdleTasks;
 use super::record::TaskRecord;
 
@@ -29,6 +30,7 @@ pub(crate) struct TaskStatusTable {
     /// Incremented on every change.
     changed: watch::Sender<u64>,
     pub(crate) idle: IdleTasks,
+    disrupted: watch::Sender<DisruptedTasks>,
 }
 
 #[derive(Debug)]
@@ -55,6 +57,7 @@ impl TaskStatusTable {
             unsent: Notify::new(),
             changed: watch::Sender::new(0),
             idle: IdleTasks::default(),
+            disrupted: watch::Sender::default(),
         })
     }
 
@@ -138,8 +141,24 @@ impl TaskStatusTable {
         }
     }
 
+    /// Returns the tasks that must get no traffic, because they are dead or disrupted.
     pub(crate) fn dead(&self) -> BTreeSet<TaskId> {
-        self.inner().dead.clone()
+        let mut dead = self.inner().dead.clone();
+        dead.extend(self.disrupted.borrow().keys());
+        dead
+    }
+
+    pub(crate) fn set_disrupted(&self, tasks: DisruptedTasks) {
+        let is_changed = self
+            .disrupted
+            .send_if_modified(|known| std::mem::replace(known, tasks) != *known);
+        if is_changed {
+            self.count();
+        }
+    }
+
+    pub(crate) fn disrupted(&self) -> watch::Receiver<DisruptedTasks> {
+        self.disrupted.subscribe()
     }
 
     /// Removes a task and discards its unsent report.

@@ -10,6 +10,7 @@ mod attachments;
 pub mod container;
 mod create;
 mod delay;
+mod disruptions;
 mod exit;
 mod image;
 pub(crate) mod limit;

@@ -8,10 +8,11 @@ use swarmr_runtime::{EventKind, ListedContainer};
 use swarmr_spec::TaskId;
 use swarmr_state::assignment::{Assignment, Stamp};
 use swarmr_state::objects::task::TaskState;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
+use super::disruptions::DisruptionMonitor;
 use super::{Shared, Worker};
 use crate::node::engine::{EngineState, EngineUpdate};
 use crate::task::config::{DesiredTask, TaskConfig, task_configs};
@@ -44,14 +45,19 @@ struct Workers {
     /// The engine's latest container list, or `None` until it first responds. No container is
     /// created before then, because it might exist already.
     listed: Option<ContainersByTask>,
+    /// Signalled when the engine has paused a container that swarmr has not asked it to.
+    paused: Arc<Notify>,
 }
 
 impl Supervisor {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut workers = Workers::default();
+        let paused = workers.paused.clone();
+        let mut disruptions = Box::pin(DisruptionMonitor::new(self.shared.clone()).run(&paused));
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
+                () = &mut disruptions => {}
                 Ok(()) = self.assignment.changed() => self.reconcile(&mut workers),
                 Some(updates) = self.updates.recv() => self.handle_update(&mut workers, updates),
                 Ok(()) = self.engine.changed(), if workers.listed.is_none() => {
@@ -77,6 +83,12 @@ impl Supervisor {
                     self.shared
                         .statuses
                         .note_signal(task, self.shared.clock.now());
+                }
+                (Some(task), EventKind::Paused) => {
+                    let idle = &self.shared.statuses.idle;
+                    if !idle.is_paused(task) && !idle.is_needed(task) {
+                        workers.paused.notify_one();
+                    }
                 }
                 // After a backup's pause, the engine's health status is wrong until the next check.
                 (Some(task), EventKind::Unpaused) if !self.shared.statuses.idle.is_paused(task) => {

@@ -25,6 +25,7 @@ use super::{FakeListeners, FakeRuntime, exited, lock, names_this_host, no_such_c
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
+use crate::disruption::{Disruption, RunningContainer};
 use crate::images::ImageConfig;
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::traffic::TrafficWatch;
@@ -383,19 +384,35 @@ impl Runtime for FakeRuntime {
 
     async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
         self.wait_until_available().await?;
-        Ok(self.change(|state| {
-            let running = state
-                .containers
-                .get_mut(container)
-                .filter(|it| it.is_running());
-            running.is_some_and(|it| std::mem::replace(&mut it.paused, paused) != paused)
-        }))
+        let changed = self.change(|state| {
+            let found = state.containers.get_mut(container);
+            let found = found.filter(|it| it.is_running() && it.paused != paused)?;
+            found.paused = paused;
+            Some(found.task())
+        });
+        if let Some(task) = changed.filter(|_| paused) {
+            self.emit(container, task, EventKind::Paused);
+        }
+        Ok(changed.is_some())
     }
 
     async fn is_paused(&self, container: &str) -> Result<bool, RuntimeError> {
         self.wait_until_available().await?;
         let paused = lock(&self.inner.state).find(container).map(|it| it.paused);
         paused.ok_or_else(|| no_such_container(container))
+    }
+
+    async fn disruptions(&self, containers: &[RunningContainer]) -> Vec<Option<Disruption>> {
+        let state = lock(&self.inner.state);
+        let check = |container: &RunningContainer| {
+            let found = state.find(&container.status.id.to_string());
+            let found = found.filter(|it| it.is_running())?;
+            let mut expected = container.overlays.iter().map(|it| it.address);
+            let lost = expected.find(|address| !found.addresses.values().any(|it| it == address));
+            lost.map(Disruption::Disconnected)
+                .or(found.paused.then_some(Disruption::Frozen))
+        };
+        containers.iter().map(check).collect()
     }
 
     async fn watch_traffic(

@@ -236,6 +236,16 @@ impl FakeRuntime {
         }
     }
 
+    /// Disconnects a task's containers from all networks, as a user might.
+    pub fn disconnect(&self, task: TaskId) {
+        self.change(|state| {
+            let containers = state.containers.values_mut();
+            for container in containers.filter(|it| it.task() == Some(task)) {
+                container.addresses.clear();
+            }
+        });
+    }
+
     /// Simulates an unrelated local network that uses `subnet`.
     pub fn occupy(&self, subnet: Subnet) {
         self.change(|state| state.foreign_subnets.push(subnet));

@@ -43,7 +43,7 @@ pub(super) struct FakeContainer {
     pub(super) labels: BTreeMap<String, String>,
     pub(super) phase: Phase,
     pub(super) pid: i64,
-    addresses: BTreeMap<String, Ipv4Addr>,
+    pub(super) addresses: BTreeMap<String, Ipv4Addr>,
     has_healthcheck: bool,
     /// Whether it is expected to exit by itself.
     #[serde(default)]

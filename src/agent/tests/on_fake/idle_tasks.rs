@@ -24,7 +24,7 @@ async fn paused(main: Value, mut extension: Value) -> (Node, Agent, TaskId) {
     (node, agent, task)
 }
 
-async fn paused_plain() -> (Node, Agent, TaskId) {
+pub(super) async fn paused_plain() -> (Node, Agent, TaskId) {
     paused(json!({"Image": "web:1"}), json!({})).await
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the agent on the fake engine.
 
 mod adoption;
+mod disruptions;
 mod engine_faults;
 mod idle_networks;
 mod idle_tasks;

@@ -25,11 +25,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_runtime::confinement::Confinement;
+use swarmr_runtime::disruption::Disruption;
 use swarmr_runtime::{Health, ListedContainer, Phase, RuntimeError};
 use swarmr_spec::TaskId;
 use swarmr_spec::extension::ContainerRole;
 use swarmr_state::assignment::DesiredPhase;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ use super::readiness::PortWait;
 use super::{Worker, sleep_until};
 use crate::task::config::stage_of;
 use crate::task::config::{DesiredTask, TaskConfig};
+use crate::task::disruptions::{DisruptedTask, DisruptedTasks};
 use crate::task::fence::Permit;
 use crate::task::pod::record::PodRecord;
 use crate::task::pod::{Member, Sandbox, is_plain, members, regular_count};
@@ -79,6 +81,7 @@ pub(super) struct PodWorker {
     reported_at: Option<Instant>,
     has_published_detail: bool,
     idleness: Idleness,
+    disrupted: watch::Receiver<DisruptedTasks>,
 }
 
 /// The state of one position in a pod that does not outlive the worker.
@@ -137,6 +140,7 @@ impl PodWorker {
             base.shared.statuses.set_dead(base.task, true);
         }
         let mut worker = Self {
+            disrupted: base.shared.statuses.disrupted(),
             base,
             assigned: config.clone(),
             config,
@@ -169,6 +173,7 @@ impl PodWorker {
             self.base.consume_engine_events();
             let want = self.follow_assignment();
             self.follow_eviction();
+            self.follow_disruption().await;
             if !self.follow_pause(want).await {
                 continue;
             }
@@ -243,6 +248,33 @@ impl PodWorker {
         }
     }
 
+    /// Returns the disruption of one of the task's running containers.
+    fn disruption(&self) -> Option<DisruptedTask> {
+        let disrupted = self.disrupted.borrow().get(&self.base.task).cloned()?;
+        let id = disrupted.container.id.to_string();
+        let mut instances = self.pod.instances();
+        instances
+            .any(|it| it.id == id && it.runs())
+            .then_some(disrupted)
+    }
+
+    /// Gets rid of a container that cannot be repaired.
+    async fn follow_disruption(&mut self) {
+        self.disrupted.mark_unchanged();
+        let record = &self.base.record;
+        let is_live = record.stop_reason.is_none() && !record.has_ended();
+        let Some(fatal) = self.disruption().filter(|it| it.is_fatal && is_live) else {
+            return;
+        };
+        let is_disconnected = matches!(fatal.disruption, Disruption::Disconnected(_));
+        if is_disconnected && self.pod.shares_namespaces && self.replaces_sandbox() {
+            // Nothing would replace this pod, but a new sandbox connects it again.
+            self.stop_sandbox().await;
+        } else {
+            self.base.abort_task(&fatal.disruption.to_string());
+        }
+    }
+
     /// Publishes the task's status. Returns the next step, and whether the task is ending.
     fn decide(
         &mut self,
@@ -310,6 +342,7 @@ impl PodWorker {
                 self.pause_if_idle(want).await;
                 if !(is_stopping && is_ending) {
                     let reason = reason.or_else(|| self.idleness.problem.clone());
+                    let reason = reason.or_else(|| Some(self.disruption()?.disruption.to_string()));
                     self.base.report_reason(reason.unwrap_or_default());
                 }
                 self.changed(is_ending).await;
@@ -359,6 +392,7 @@ impl PodWorker {
             () = self.idleness.changed(&statuses.idle, task) => return,
             Ok(()) = networks.changed(), if awaits_networks => return,
             Ok(()) = evictions.changed() => return,
+            Ok(()) = self.disrupted.changed() => return,
             () = self.base.changed(None) => return,
             () = self.checked.notified() => return,
             () = sleep_until(due) => None,
