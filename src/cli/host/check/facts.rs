@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use swarmr_net::host::Address;
 use swarmr_net::host_firewall::HostFirewall;
 use swarmr_spec::network::Subnet;
 
@@ -15,6 +16,7 @@ pub(super) struct Facts {
     pub(super) nft: Option<String>,
     pub(super) engine: Engine,
     pub(super) ports: Vec<Port>,
+    pub(super) addresses: Vec<Address>,
     pub(super) routes: Vec<Route>,
     /// Unix time in seconds.
     pub(super) clock_secs: i64,

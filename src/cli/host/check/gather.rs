@@ -70,6 +70,7 @@ pub(super) async fn facts(
         },
         engine,
         ports,
+        addresses: super::addresses::gather(),
         routes: if has_engine { routes(None) } else { Vec::new() },
         clock_secs: context.now().0 / 1_000_000_000,
         memory_bytes: memory_bytes(),

@@ -2,6 +2,7 @@
 //!
 //! `gather` collects [`facts::Facts`] from the host, and `evaluate` checks them without I/O.
 
+mod addresses;
 mod disk;
 mod evaluate;
 mod facts;

@@ -6,6 +6,7 @@ use serde::Serialize;
 use swarmr_spec::network::Subnet;
 
 use super::Requirements;
+use super::addresses::ipv6_only;
 use super::disk::disk;
 use super::facts::{Engine, EngineInfo, Facts, Module, Port, Route};
 use super::firewall::firewall;
@@ -115,6 +116,7 @@ pub(super) fn evaluate(
         findings.push(nft(facts.nft.as_deref()));
         findings.extend(facts.ip_forward.map(ip_forward));
         findings.push(cgroups(facts.has_cgroups));
+        findings.extend(ipv6_only(&facts.addresses));
         findings.extend(pools(&facts.routes, &expected.address_pools));
     }
     findings.extend(facts.ports.iter().map(port));

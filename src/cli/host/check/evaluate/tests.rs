@@ -21,6 +21,7 @@ fn healthy_facts() -> Facts {
             purpose: "all control traffic",
             bind_error: None,
         }],
+        addresses: Vec::new(),
         routes: vec![Route {
             subnet: "192.0.2.0/24".parse().unwrap(),
             device: "eth0".to_owned(),
@@ -237,4 +238,32 @@ fn problems_that_the_daemon_fixes_do_not_block() {
         summary.starts_with("sysctl net.ipv4.ip_forward: 0; expected 1"),
         "{summary}"
     );
+}
+
+#[test]
+fn an_ipv6_only_host_is_unsupported() {
+    let local = "lo=127.0.0.1 docker0=172.17.0.1 br-0123456789ab=172.18.0.1 swr-1=10.0.0.1 \
+                 clat=192.0.0.2 eth0=fe80::1";
+    for (external, is_supported) in [
+        ("", true),
+        ("eth0=2001:db8::1", false),
+        ("eth0=2001:db8::1 tailscale0=100.64.0.1", true),
+        ("br-lan=2001:db8::1 br-lan=192.0.2.1", true),
+    ] {
+        let all = local.split_whitespace().chain(external.split_whitespace());
+        let addresses = all.map(|it| {
+            let (device, address) = it.split_once('=').unwrap();
+            swarmr_net::host::Address {
+                address: address.parse().unwrap(),
+                device: device.to_owned(),
+            }
+        });
+        let facts = Facts {
+            addresses: addresses.collect(),
+            ..healthy_facts()
+        };
+        let found = failures(&facts, &Requirements::default(), false).concat();
+        assert_eq!(found.is_empty(), is_supported, "{external}: {found}");
+        assert!(is_supported || found.contains("IPv6-only hosts are unsupported"));
+    }
 }
