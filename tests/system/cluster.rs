@@ -10,6 +10,7 @@ use testhosts::{Host, Hosts, Output, Setup, eventually};
 
 pub(super) use super::engine::Application;
 use super::engine::Engine;
+use super::network::NARROW_MTU;
 use super::workload::quote;
 use crate::cluster::helpers::{WAIT_LIMIT, list, text};
 
@@ -25,6 +26,12 @@ pub(super) const KILLED: i32 = 137;
 pub(super) enum Fault {
     DaemonKilled,
     Partitioned,
+    /// The host's packets do not reach the host `to`.
+    Cut {
+        to: usize,
+    },
+    /// The host's link drops large packets.
+    Narrowed,
     Throttled,
     LowStateDisk,
     FullStateDisk,
@@ -40,7 +47,11 @@ impl Fault {
     /// Returns the condition that the node must report.
     pub(super) const fn condition(self) -> Option<&'static str> {
         match self {
-            Self::DaemonKilled | Self::Partitioned | Self::Throttled => None,
+            Self::DaemonKilled
+            | Self::Partitioned
+            | Self::Cut { .. }
+            | Self::Narrowed
+            | Self::Throttled => None,
             Self::LowStateDisk | Self::FullStateDisk | Self::FullVolumeDisk => {
                 Some("disk-pressure")
             }
@@ -206,6 +217,8 @@ impl Cluster {
         match fault {
             Fault::DaemonKilled => host.kill_daemon(),
             Fault::Partitioned => host.link_down(),
+            Fault::Cut { to } => host.set_cut(&self.hosts[to], true),
+            Fault::Narrowed => host.limit_link_mtu(NARROW_MTU),
             Fault::Throttled => shell(
                 host,
                 "tc qdisc add dev eth0 root tbf rate 16mbit burst 64kb latency 50ms",
@@ -225,6 +238,8 @@ impl Cluster {
         match fault {
             Fault::DaemonKilled => self.engine.start_daemon(host),
             Fault::Partitioned => host.link_up(),
+            Fault::Cut { to } => host.set_cut(&self.hosts[to], false),
+            Fault::Narrowed => host.restore_link_mtu(),
             Fault::Throttled => shell(host, "tc qdisc del dev eth0 root"),
             Fault::LowStateDisk | Fault::FullStateDisk => grow(STATE_DIR),
             Fault::FullVolumeDisk => grow(&self.engine.volumes_directory(host)),

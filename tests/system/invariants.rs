@@ -144,8 +144,12 @@ impl Run {
     /// Checks that each fault of an engine or a disk is reported as a condition of its node.
     pub(super) fn check_conditions(&self) -> Result<()> {
         // A node that is cut off reports nothing, and without a quorum nothing is recorded.
-        let hides_conditions =
-            |fault: Fault| matches!(fault, Fault::DaemonKilled | Fault::Partitioned);
+        let hides_conditions = |fault: Fault| {
+            matches!(
+                fault,
+                Fault::DaemonKilled | Fault::Partitioned | Fault::Cut { .. }
+            )
+        };
         if self
             .faults
             .iter()
@@ -224,6 +228,7 @@ impl Run {
             }
         }
         self.check_built_stack()?;
+        self.check_serving()?;
         self.is_undisturbed = true;
         Ok(())
     }

@@ -7,6 +7,7 @@ mod engine;
 mod idle;
 mod invariants;
 mod model;
+mod network;
 mod protection;
 mod release;
 mod run;
@@ -152,7 +153,20 @@ fn check_idle_pauses(engine: Engine) {
 }
 
 mod real {
-    use super::{Engine, Harness, check_builds, check_failovers, check_restores};
+    use super::{
+        Action, Engine, Harness, check_builds, check_failovers, check_restores, parse_script,
+    };
+
+    #[test]
+    fn extended_every_node_serves_after_faults_of_the_network() {
+        let harness = Harness::new(Engine::Docker);
+        let script = "Serve; Freeze h1; Freeze h2; Observe; Settle; Disconnect h2; Disconnect h3; Settle; \
+                      CutAll; Settle; CutOneWay h1; CutBack h2; Observe; Settle; Cut h2; Observe; Settle; \
+                      Narrow h3; Observe; ExpectService";
+        assert!(harness.passes("the script", &parse_script(script).unwrap()));
+        let successes = harness.successes.into_inner().unwrap();
+        assert!(successes.contains_key(&Action::Freeze));
+    }
 
     #[test]
     fn extended_builds_serve_what_their_history_says() {
@@ -219,7 +233,12 @@ impl Harness {
             let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
             seeds
                 .take_while(|seed| *seed < first + sequences)
-                .filter(|seed| !self.passes(&format!("seed {seed}"), &generate(*seed, STEPS)))
+                .filter(|seed| {
+                    !self.passes(
+                        &format!("seed {seed}"),
+                        &generate(*seed, STEPS, self.engine),
+                    )
+                })
                 .collect::<Vec<u64>>()
         };
         let failed: Vec<u64> = thread::scope(|scope| {

@@ -25,7 +25,8 @@ pub(super) enum Violation {
     FalseHealth,
     /// The cluster neither converges nor has a reason to wait that it names.
     NotConverged,
-    /// A routed service did not answer during a deployment.
+    /// A routed service did not answer during a deployment, or a node does not serve although all
+    /// faults have ended.
     Outage,
     /// A stack's history has a release that was never deployed, or is wrong about one.
     FalseHistory,

@@ -36,6 +36,8 @@ pub(super) struct Run {
     pub(super) builds: BuildModel,
     /// The workload whose task is paused when it is idle.
     pub(super) idle: Option<Workload>,
+    /// Whether the service of [`Action::Serve`] exists.
+    pub(super) has_front: bool,
     pub(super) slow_backups: Vec<SlowBackup>,
     archives: BTreeMap<Workload, Archive>,
     pub(super) finished_backups: BTreeMap<Workload, Vec<FinishedBackup>>,
@@ -80,6 +82,7 @@ impl Run {
             last_release: 0,
             builds: BuildModel::default(),
             idle: None,
+            has_front: false,
             slow_backups: Vec::new(),
             archives: BTreeMap::new(),
             finished_backups: BTreeMap::new(),
@@ -271,12 +274,26 @@ impl Run {
             Kill => self.inject(Fault::DaemonKilled, host),
             Partition => self.inject(Fault::Partitioned, host),
             Lose => self.partition_until_down(host),
+            Serve => self.serve(),
+            Cut => self.cut(host, false),
+            CutOneWay => self.cut(host, true),
+            CutBack => self.inject(Fault::Cut { to: host }, (host + 1) % HOSTS),
+            CutAll => self.cut_all(),
+            Narrow => self.inject(Fault::Narrowed, host),
+            Freeze => self.disrupt(host, "docker pause $id"),
+            Disconnect => self.disrupt(
+                host,
+                "docker network disconnect $(docker network ls -q -f name=swarmr-ingress) $id",
+            ),
+            ExpectService => self.check_serving(),
             Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
             LowStateDisk => self.lower_state_disk(),
             FullVolumeDisk => self.inject(Fault::FullVolumeDisk, host),
             FullStateDisk => self.inject(Fault::FullStateDisk, host),
             CrashEngine => self.inject(Fault::EngineCrashed, host),
-            Observe => self.check_conditions(),
+            Observe => self
+                .check_conditions()
+                .and_then(|()| self.check_outage_is_reported()),
             StopEngine => self.inject(Fault::EngineStopped, host),
             HangEngine => self.inject(Fault::EngineHung, host),
             Restart => {
@@ -569,7 +586,7 @@ impl Run {
         Ok(())
     }
 
-    fn inject(&mut self, fault: Fault, host: usize) -> Result<()> {
+    pub(super) fn inject(&mut self, fault: Fault, host: usize) -> Result<()> {
         let excludes = |other: Fault| {
             other == fault
                 || (other.affects_engine() && fault.affects_engine())

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, Result};
 
 use super::cluster::HOSTS;
+use super::engine::Engine;
 use super::workload::Workload;
 use crate::cluster::random::Random;
 
@@ -114,6 +115,23 @@ actions! {
     Partition: Host, 1;
     /// Partitions a worker, and waits until it is declared down.
     Lose: Host, 2;
+    /// Creates a service with a route and a published port, which every node must serve from then on.
+    Serve: Cluster, 0;
+    /// Checks that without ending the faults first.
+    ExpectService: Cluster, 0;
+    /// Cuts the link between a host and the next one. With the following two, this gives any set of cuts.
+    Cut: Host, 3;
+    /// Drops only the host's packets to the next one.
+    CutOneWay: Host, 3;
+    /// Drops only the next host's packets to this one.
+    CutBack: Host, 3;
+    /// Takes all links down for long enough that every node is alone.
+    CutAll: Cluster, 2;
+    /// Makes the host's link drop large packets.
+    Narrow: Host, 3;
+    /// Pauses the host's container of that service. Only the cluster ends that. Needs a real engine.
+    Freeze: Host, 4;
+    Disconnect: Host, 2;
     Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
     LowStateDisk: Cluster, 5;
@@ -194,7 +212,8 @@ impl Action {
 
     /// Returns whether a seed's sequence may have this action. Half of the seeds have replicas. Every
     /// fifth has scheduled backups, which take restic several seconds each. Every third has builds.
-    const fn is_allowed(self, seed: u64) -> bool {
+    /// Every fourth has faults of the network, and on real engines, which have a data path, all do.
+    const fn is_allowed(self, seed: u64, engine: Engine) -> bool {
         use Action::*;
         match self {
             Replicate | StopReplicating | SyncReplica | LoseSource | FailOver | FailOverForced => {
@@ -207,7 +226,11 @@ impl Action {
                 seed.is_multiple_of(3)
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
-            Idle => false,
+            Idle | ExpectService => false,
+            Serve | Cut | CutOneWay | CutBack | CutAll | Narrow => {
+                matches!(engine, Engine::Docker) || seed.is_multiple_of(4)
+            }
+            Freeze | Disconnect => matches!(engine, Engine::Docker),
             _ => true,
         }
     }
@@ -226,6 +249,8 @@ impl Action {
                 | RestoreBackup
                 | BuildGood
                 | RollBackStack
+                | Cut
+                | Freeze
         )
     }
 }
@@ -272,12 +297,12 @@ pub(super) fn parse_script(text: &str) -> Result<Vec<Step>> {
 
 /// Generates a sequence for one or two workloads. Each seed leaves out about three fifths of the actions, which
 /// makes long chains of the others likelier.
-pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
+pub(super) fn generate(seed: u64, length: usize, engine: Engine) -> Vec<Step> {
     let mut random = Random::new(seed);
     let workloads = [(); 2].map(|()| Workload::ALL[random.below(Workload::ALL.len())]);
     let mut actions = Vec::new();
     for (action, _, weight) in ACTIONS {
-        if action.is_allowed(seed) && (action.is_essential() || random.below(5) < 2) {
+        if action.is_allowed(seed, engine) && (action.is_essential() || random.below(5) < 2) {
             actions.extend(std::iter::repeat_n(*action, *weight));
         }
     }
@@ -286,15 +311,16 @@ pub(super) fn generate(seed: u64, length: usize) -> Vec<Step> {
             actions.extend([companion; 4]);
         }
     }
-    // The first replica, backup and build come before any fault can prevent them.
+    // The first replica, backup, build and route come before any fault can prevent them.
     let mut steps: Vec<Step> = [
         Action::Deploy,
         Action::SyncReplica,
         Action::RunBackup,
         Action::BuildGood,
+        Action::Serve,
     ]
     .into_iter()
-    .filter(|action| action.is_allowed(seed))
+    .filter(|action| action.is_allowed(seed, engine))
     .map(|action| Step::new(action, workloads[0], 0))
     .collect();
     while steps.len() < length {
@@ -379,7 +405,17 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
         Observe => since_settle.take_while(|it| *it != Observe).any(|it| {
             matches!(
                 it,
-                FullStateDisk | FullVolumeDisk | StopEngine | CrashEngine | HangEngine
+                FullStateDisk
+                    | FullVolumeDisk
+                    | StopEngine
+                    | CrashEngine
+                    | HangEngine
+                    | Cut
+                    | CutOneWay
+                    | CutBack
+                    | Narrow
+                    | Freeze
+                    | Disconnect
             )
         }),
         Settle => since_settle.count() > 2,
@@ -390,7 +426,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
 #[test]
 fn a_script_reproduces_its_steps() {
     for seed in 0..6 {
-        let steps = generate(seed, 30);
+        let steps = generate(seed, 30, Engine::Docker);
         assert_eq!(steps.len(), 30);
         assert_eq!(parse_script(&script(&steps)).unwrap(), steps);
     }

@@ -166,6 +166,26 @@ impl Host {
             .map(drop)
     }
 
+    /// Undoes [`limit_link_mtu`](Self::limit_link_mtu).
+    pub fn restore_link_mtu(&self) -> Result<()> {
+        self.bridge.set_port(&self.port, "mtu 1500")
+    }
+
+    /// Silently drops this host's IPv4 packets to `peer`, or lets them pass again. The receiver drops
+    /// them, because the sender would get an error.
+    pub fn set_cut(&self, peer: &Self, is_cut: bool) -> Result<()> {
+        let table = format!("table ip cut_{}", self.name);
+        let script = if is_cut {
+            let rule = format!("iifname eth0 ip saddr {} drop", self.address);
+            format!(
+                "{table} {{ chain cut {{ type filter hook prerouting priority -500; {rule}; }}; }}"
+            )
+        } else {
+            format!("delete {table}")
+        };
+        peer.run(&["nft", &script])?.ok().map(drop)
+    }
+
     /// Returns a command that runs on the host with a clean environment. The caller adds the
     /// program and its arguments, and a timeout if it may hang.
     pub fn command(&self) -> Result<Command> {
