@@ -123,7 +123,7 @@ fn target(assigned: &AssignedRoute, backends: &[&RouteBackend], secrets: &Secret
     }
 }
 
-/// Selects backends by the same rules as for the kernel's load balancing. Those on suspected nodes,
+/// Selects backends by the same rules as for the kernel's load balancing. Those on silent nodes,
 /// and those that are not on the `preferred` node, are used only if no other takes requests.
 fn select_backends<'a>(
     all: &'a [RouteBackend],
@@ -131,11 +131,12 @@ fn select_backends<'a>(
     preferred: Option<NodeId>,
 ) -> Vec<&'a RouteBackend> {
     let is_alive = |backend: &&RouteBackend| {
-        !exclusions.dead.contains(&backend.task)
-            && !exclusions.unready.contains(&backend.task)
-            && exclusions.silent.get(&backend.node) != Some(&PeerFailure::Gone)
+        !exclusions.dead.contains(&backend.task) && !exclusions.unready.contains(&backend.task)
     };
     let mut chosen: Vec<&RouteBackend> = all.iter().filter(is_alive).collect();
+    prefer(&mut chosen, |node| {
+        exclusions.silent.get(&node) != Some(&PeerFailure::Gone)
+    });
     prefer(&mut chosen, |node| !exclusions.silent.contains_key(&node));
     prefer(&mut chosen, |node| Some(node) == preferred);
     chosen

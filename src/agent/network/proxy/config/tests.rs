@@ -206,7 +206,9 @@ fn failed_backends_are_left_out_and_suspected_ones_are_a_last_resort() {
     };
     assert_eq!(chosen(&[], PeerFailure::Suspected), ["10.0.1.21:80"]);
     assert_eq!(chosen(&[1], PeerFailure::Suspected), ["10.0.1.22:80"]);
-    assert_eq!(chosen(&[1], PeerFailure::Gone), [""; 0]);
+    assert_eq!(chosen(&[], PeerFailure::Gone), ["10.0.1.21:80"]);
+    assert_eq!(chosen(&[1], PeerFailure::Gone), ["10.0.1.22:80"]);
+    assert_eq!(chosen(&[1, 2], PeerFailure::Gone), [""; 0]);
 }
 
 #[test]
