@@ -6,7 +6,9 @@
 
 mod config;
 
+use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -232,9 +234,15 @@ impl Keepalived {
     /// The ID in a file may belong to another process by now, such as the host's own keepalived.
     fn owns(&self, pid: Pid) -> bool {
         let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let config = self.directory.join(CONFIG);
-        let mut arguments = arguments.split(|byte| *byte == 0);
-        arguments.any(|it| it == config.as_os_str().as_encoded_bytes())
+        // The caller may know the directory by another path, as with /var/run.
+        let Ok(config) = self.directory.join(CONFIG).canonicalize() else {
+            return false;
+        };
+        let arguments = arguments.split(|byte| *byte == 0);
+        let paths = arguments.map(|it| Path::new(OsStr::from_bytes(it)));
+        paths
+            .filter(|path| path.ends_with(CONFIG))
+            .any(|path| path.canonicalize().is_ok_and(|it| it == config))
     }
 
     fn recorded(&self) -> Vec<(IpAddr, String)> {
@@ -328,6 +336,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keepalived = Keepalived::beside(&directory.path().join("docker.sock"));
         keepalived.set_priority(Priority::Ready).unwrap();
+        keepalived.write(CONFIG, "#").unwrap();
         for name in [MAIN_PID, VRRP_PID] {
             keepalived
                 .write(name, &std::process::id().to_string())

@@ -33,10 +33,10 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
 ];
 const WORKER: usize = 3;
 /// A command that needs `NEW_FEATURE_LEVEL`. Replace it when a new level adds a command.
-const NEW_FEATURE: &str = "update --volume-retention 24h";
-const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::FOURTH;
+const NEW_FEATURE: &str = "update --ready-port 8099";
+const NEW_FEATURE_LEVEL: ClusterVersion = ClusterVersion::FIFTH;
 /// Where `GET /swarm` shows what `NEW_FEATURE` has set.
-const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/VolumeRetention";
+const NEW_FEATURE_FIELD: &str = "/Spec/Swarmr/EntryPoint/ReadyPort";
 /// Delay between writes. It is short, because a fast host spends most of the test in elections.
 const PAUSE: Duration = Duration::from_millis(25);
 

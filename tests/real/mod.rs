@@ -9,6 +9,7 @@ mod disaster;
 mod disruptions;
 mod doctor;
 mod encryption;
+mod entry_point;
 mod failover;
 mod host_setup;
 mod housekeeping;

@@ -146,6 +146,21 @@ fn the_secret_of_the_dns_provider_is_closed_to_operators() {
 }
 
 #[test]
+fn the_secret_of_the_floating_ip_command_is_closed_to_operators() {
+    let mut cluster = with_secret();
+    let settings = json!({"FloatingIPs": ["203.0.113.9"], "Command": "/a", "Secret": "key"});
+    cluster.configure(&json!({"EntryPoint": settings}));
+    let file =
+        json!({"SecretID": SECRET.to_string(), "SecretName": "key", "File": {"Name": "key"}});
+    for op in [
+        create(WEB, web(json!({"Secrets": [file]}), false)),
+        renew_secret(&cluster),
+    ] {
+        assert_denied(cluster.authorize(&op), "--floating-ip-command");
+    }
+}
+
+#[test]
 fn an_operation_fails_if_its_host_or_secret_has_a_new_user() {
     let route = || create_other(plain(), "b.test/api=80,basic-auth=key");
     let reserved = |route| create(WEB, routed(privileged(), route));

@@ -51,6 +51,13 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
             let next = "see the daemon's log on that node: journalctl -u swarmr".to_owned();
             report.problem(FLOATING_IP_FAILING, (name, None), what, next);
         }
+        let label = node.spec.labels.get(CANDIDATE_LABEL);
+        let unknown = label.filter(|it| !matches!(it.as_str(), "true" | "false"));
+        if let Some(value) = unknown.filter(|_| !settings.floating_ips.is_empty()) {
+            report.warnings.push(format!(
+                "node {name}: its label {CANDIDATE_LABEL}={value} has no effect: expected true or false"
+            ));
+        }
         if settings.ready_port.is_some() && is_too_old(node) {
             let what = format!("node {name}: its swarmr is too old for the readiness endpoint");
             report.problem(PROXY_FAILING, (name, None), what, UPGRADE.to_owned());

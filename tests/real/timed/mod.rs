@@ -5,6 +5,7 @@ mod autoscale;
 mod blue_green;
 mod dataplane;
 mod draining;
+mod floating_ip;
 mod images;
 pub(super) mod losses;
 mod routes;

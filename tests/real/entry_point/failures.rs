@@ -1,0 +1,212 @@
+//! Floating IP addresses on hosts that lack something, and the provider's command.
+
+use std::fs;
+use std::net::Ipv6Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::Signal;
+use testhosts::{Host, Hosts, eventually};
+
+use super::{
+    READY_PORT, create_service, ensure_removed, floating_ip, holders, hosts, install_keepalived,
+    keepalived_processes, wait_for_holder, wait_for_ready_status, wait_for_status, write_script,
+};
+use crate::real::routes::swarmr;
+use crate::real::{WAIT_LIMIT, form_with_one_manager};
+
+const HEALTHY: &str = "The cluster is healthy";
+const DROP_VRRP: &str = "iptables -I INPUT -p 112 -j DROP";
+
+#[test]
+fn extended_faults_of_keepalived_are_reported_or_repaired() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_faults(&hosts))
+}
+
+fn check_faults(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let worker = &hosts[1];
+    let address = floating_ip(hosts);
+    form_with_one_manager(hosts)?;
+    create_service(manager, "")?;
+    for (refused, why) in [
+        (worker.address().to_string(), "is an address of node h2"),
+        ("203.0.113.9".to_owned(), "is on no node's subnet"),
+    ] {
+        let output = manager.swarmr(&["update", "--floating-ip", &refused])?;
+        ensure!(
+            output.stderr.contains(why) && output.ok().is_err(),
+            "{refused}"
+        );
+    }
+
+    let has_own = worker.sh("command -v keepalived")?.ok().is_ok();
+    ensure!(!has_own, "this test needs a machine without keepalived");
+    install_keepalived(manager)?;
+    swarmr(manager, &format!("update --floating-ip {address}"))?;
+    wait_for_status(manager, "node h2 cannot hold a floating IP address")?;
+    let checked = worker.swarmr(&["check"])?.stdout;
+    ensure!(checked.contains("apt-get install keepalived"), "{checked}");
+    install_keepalived(worker)?;
+    wait_for_status(manager, HEALTHY)?;
+
+    // Neither process gets to remove the address.
+    let holder = wait_for_holder(hosts, address)?;
+    let killed = keepalived_processes(holder);
+    ensure!(killed.len() == 2, "{} processes", killed.len());
+    for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
+        killed.iter().for_each(|process| process.signal(signal));
+    }
+    eventually("keepalived is restarted", WAIT_LIMIT, || {
+        let running = keepalived_processes(holder);
+        let is_new = running
+            .iter()
+            .all(|it| killed.iter().all(|old| old.pid != it.pid));
+        ensure!(running.len() == 2 && is_new, "not yet");
+        Ok(())
+    })?;
+    wait_for_holder(hosts, address)?;
+
+    hosts.each(|host| host.sh(DROP_VRRP)?.ok())?;
+    wait_for_status(manager, "floating-ip-duplicate")?;
+    let report = wait_for_status(manager, "the host's firewall blocks VRRP")?;
+    let command = report
+        .lines()
+        .find_map(|it| it.split_once("allow it with "));
+    let (_, command) = command.context("no command")?;
+    hosts.each(|host| host.sh(command)?.ok())?;
+    wait_for_holder(hosts, address)?;
+
+    swarmr(manager, "node update --label-add io.swarmr.ingress=true h2")?;
+    eventually("only h2 is a candidate", WAIT_LIMIT, || {
+        ensure_removed(hosts, manager, address.into())
+    })?;
+    wait_for_holder(hosts, address)?;
+    swarmr(worker, "leave")?;
+    ensure_removed(hosts, worker, address.into())?;
+    wait_for_holder(hosts, address)?;
+    swarmr(manager, "uninstall --force")?;
+    ensure_removed(hosts, manager, address.into())
+}
+
+#[test]
+fn extended_floating_ips_of_both_families_are_in_the_certificates() -> Result<()> {
+    let hosts = hosts(1)?;
+    hosts.explain(check_certificates(&hosts))
+}
+
+fn check_certificates(hosts: &Hosts) -> Result<()> {
+    let node = &hosts[0];
+    install_keepalived(node)?;
+    let address = floating_ip(hosts);
+    let address6 = Ipv6Addr::from_bits(node.address6().to_bits() | 0x1000);
+    let addresses = format!("--floating-ip {address} --floating-ip {address6}");
+    let ports = format!("--api-port 2376 --kubernetes-port 6443 --ready-port {READY_PORT}");
+    swarmr(
+        node,
+        &format!(
+            "init --advertise-addr {} {ports} {addresses}",
+            node.address()
+        ),
+    )?;
+    create_service(node, "")?;
+    wait_for_holder(hosts, address)?;
+    wait_for_holder(hosts, address6)?;
+    for port in [2376, 6443] {
+        let script = format!(
+            "timeout 10 openssl s_client -connect {address}:{port} </dev/null | \
+             openssl x509 -noout -checkip {address}"
+        );
+        let checked = hosts.client().sh(&script)?.ok()?;
+        ensure!(checked.contains("does match"), "port {port}: {checked}");
+    }
+
+    // The node has lost its own address, and must not take the floating one instead.
+    node.sh(&format!("ip address del {}/24 dev eth0", node.address()))?
+        .ok()?;
+    node.stop_daemon()?;
+    node.start_daemon(&[])?;
+    let advertised = swarmr(node, "node inspect self")?;
+    ensure!(!advertised.contains(&address.to_string()), "{advertised}");
+    Ok(())
+}
+
+#[test]
+fn extended_a_taken_route_port_makes_a_node_unready() -> Result<()> {
+    let hosts = hosts(1)?;
+    let node = &hosts[0];
+    form_with_one_manager(&hosts)?;
+    swarmr(node, &format!("update --ready-port {READY_PORT}"))?;
+    let taken = node.inside(|| Ok(std::net::TcpListener::bind("0.0.0.0:80")?))?;
+    create_service(node, "--detach")?;
+    hosts.explain(wait_for_ready_status(&hosts, node, 503))?;
+    drop(taken);
+    hosts.explain(wait_for_ready_status(&hosts, node, 200))
+}
+
+#[test]
+fn extended_the_command_leaves_the_provider_at_the_holder() -> Result<()> {
+    let hosts = hosts(2)?;
+    hosts.explain(check_command(&hosts))
+}
+
+fn check_command(hosts: &Hosts) -> Result<()> {
+    let manager = &hosts[0];
+    let address = floating_ip(hosts);
+    hosts.each(install_keepalived)?;
+    form_with_one_manager(hosts)?;
+    create_service(manager, "")?;
+    // All hosts see this folder, which stands in for the provider.
+    let command = manager.folder().join("move");
+    let routed = manager.folder().join("move.routed");
+    let body = r#"[ "$TOKEN" = right-token ] || { echo "$TOKEN is refused" >&2; exit 1; }
+echo "$1 $(hostname)" >"$0.routed""#;
+    write_script(&command, body)?;
+    let store = |verb: &str, token: &str| {
+        manager
+            .sh(&format!(
+                "echo TOKEN={token} | swarmr secret {verb} provider -"
+            ))?
+            .ok()
+    };
+    store("create", "wrong-token")?;
+    let options = format!(
+        "--floating-ip-command {} --floating-ip-secret provider",
+        command.display()
+    );
+    swarmr(
+        manager,
+        &format!("update --floating-ip {address} {options}"),
+    )?;
+    wait_for_status(manager, "$TOKEN is refused")?;
+    ensure!(
+        swarmr(manager, "secret rm provider").is_err(),
+        "the secret was removed"
+    );
+
+    let wait_until_routed_to = |host: &Host| {
+        eventually("the provider routes to the holder", WAIT_LIMIT, || {
+            let routed = fs::read_to_string(&routed)?;
+            ensure!(routed == format!("{address} {}\n", host.name()), "{routed}");
+            Ok(())
+        })
+    };
+    store("update", "right-token")?;
+    wait_until_routed_to(wait_for_holder(hosts, address)?)?;
+    wait_for_status(manager, HEALTHY)?;
+
+    // Each node takes the address in turn while the other keeps it. The higher address wins afterwards.
+    for _ in 0..2 {
+        let holder = wait_for_holder(hosts, address)?;
+        let other = hosts
+            .iter()
+            .find(|it| it.name() != holder.name())
+            .context("one host")?;
+        hosts.each(|host| host.sh(DROP_VRRP)?.ok())?;
+        wait_until_routed_to(other)?;
+        ensure!(holders(hosts, address.into())?.len() == 2, "one gave up");
+        hosts.each(|host| host.sh("iptables -D INPUT -p 112 -j DROP")?.ok())?;
+        wait_until_routed_to(wait_for_holder(hosts, address)?)?;
+    }
+    Ok(())
+}
