@@ -26,7 +26,7 @@ fn subnet(third: u8, internal: bool) -> Segment<Ipv4Addr> {
         bridge: format!("br{third}"),
         vni: u32::from(third),
         internal,
-        mtu: 1450,
+        path_mtu: None,
         gateway: ip(1),
         first: ip(0),
         last: ip(255),
