@@ -228,6 +228,7 @@ impl Agent {
         work.tasks.spawn_critical(volumes.clone().recover());
         work.spawn_until_stopped(monitor::routes::run(
             meter.clone(),
+            gossip.subscribe(),
             outputs.node_description.clone(),
         ));
         parts.spawn_monitors(&config, &work);

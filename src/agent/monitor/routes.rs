@@ -1,6 +1,7 @@
 //! Reports the routes for which this node's proxy returns many 5xx responses.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use swarmr_state::objects::condition::FailingRoute;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 
+use crate::network::gossip_health::GossipHealth;
 use crate::usage::Meter;
 
 /// The number of samples over which the share of errors is computed, which makes 30 s.
@@ -21,11 +23,29 @@ const PERCENT_MIN: u8 = 10;
 const PERCENT_STEP: u8 = 20;
 /// A node's description has a size limit.
 const ROUTES_MAX: usize = 10;
+/// The number of samples after a node's return that may still have errors from its absence.
+const SAMPLES_AFTER_OUTAGE: usize = 2;
 
-pub(crate) async fn run(meter: Arc<Meter>, description: watch::Sender<NodeDescription>) {
+pub(crate) async fn run(
+    meter: Arc<Meter>,
+    mut gossip: watch::Receiver<Arc<GossipHealth>>,
+    description: watch::Sender<NodeDescription>,
+) {
     let mut window = ErrorWindow::default();
+    let mut absent = gossip.borrow().nodes.len();
     loop {
-        tick::sleep(Duration::from_secs(WINDOW_S)).await;
+        let mut sample_due = pin!(tick::sleep(Duration::from_secs(WINDOW_S)));
+        loop {
+            tokio::select! {
+                () = &mut sample_due => break,
+                Ok(()) = gossip.changed() => {
+                    let before = std::mem::replace(&mut absent, gossip.borrow().nodes.len());
+                    if absent < before {
+                        window.end_outage();
+                    }
+                }
+            }
+        }
         window.add(meter.routes());
         super::update(&description, |it| {
             it.failing_routes = window.failing(&it.failing_routes)
@@ -52,10 +72,19 @@ struct ErrorWindow {
     routes: BTreeMap<RouteKey, VecDeque<Counts>>,
     /// The first totals may include requests from long before the daemon started.
     has_started: bool,
+    /// How many of the next samples begin the window anew.
+    restarts: usize,
 }
 
 impl ErrorWindow {
+    /// Discards the errors of a node's absence, for which `status` would blame the application.
+    fn end_outage(&mut self) {
+        self.restarts = SAMPLES_AFTER_OUTAGE;
+    }
+
     fn add(&mut self, routes: Vec<RouteLoad>) {
+        let kept = if self.restarts > 0 { 1 } else { SAMPLES + 1 };
+        self.restarts = self.restarts.saturating_sub(1);
         let mut before = std::mem::take(&mut self.routes);
         for route in routes {
             let key = RouteKey {
@@ -73,7 +102,7 @@ impl ErrorWindow {
             // The totals begin again when the proxy is restarted.
             samples.retain(|it| it.requests <= counts.requests && it.errors <= counts.errors);
             samples.push_back(counts);
-            samples.drain(..samples.len().saturating_sub(SAMPLES + 1));
+            samples.drain(..samples.len().saturating_sub(kept));
             self.routes.insert(key, samples);
         }
         self.has_started = true;
@@ -109,7 +138,10 @@ mod tests {
 
     /// Returns the reported share after each pair of total requests and total errors.
     fn error_percentages(totals: &[(u64, u64)]) -> Vec<u8> {
-        let mut window = ErrorWindow::default();
+        error_percentages_in(ErrorWindow::default(), totals)
+    }
+
+    fn error_percentages_in(mut window: ErrorWindow, totals: &[(u64, u64)]) -> Vec<u8> {
         let mut reported = Vec::new();
         let error_percentages = totals.iter().map(|&(requests, errors)| {
             window.add(vec![RouteLoad {
@@ -142,6 +174,16 @@ mod tests {
             error_percentages(&burst),
             [0, 100, 100, 100, 100, 100, 100, 0]
         );
+    }
+
+    #[test]
+    fn only_errors_that_outlast_an_outage_are_a_failure() {
+        for (last_errors, percent) in [(60, 0), (100, 100)] {
+            let mut window = ErrorWindow::default();
+            window.end_outage();
+            let totals = [(50, 50), (100, 60), (140, last_errors)];
+            assert_eq!(error_percentages_in(window, &totals), [0, 0, percent]);
+        }
     }
 
     #[test]
