@@ -73,6 +73,11 @@ fn check_blocked_paths(hosts: &Hosts) -> Result<()> {
         restore_packets(&hosts[1])?;
         wait_until_healthy(&hosts[0])?;
     }
+    // A host that ignores pings has no fault.
+    hosts[1]
+        .sh("sysctl -w net.ipv4.icmp_echo_ignore_all=1")?
+        .ok()?;
+    hosts[0].swarmr(&["network", "doctor"])?.ok()?;
     drop_packets(&hosts[1], "eth0", &format!("tcp dport {PORT}"))?;
     let name = hosts[1].name();
     let report = format!("published port {PORT} of service site does not answer on node {name}");

@@ -135,21 +135,13 @@ impl Prober {
             .unwrap_or_default()
     }
 
-    /// Returns the ports of the `count` nodes that follow this one in the list of members. Every
-    /// node is then probed by that many others, whatever the size of the cluster.
+    /// Returns the ports of the `count` nodes that follow this one in the list of members.
     pub(crate) fn remote_ports(&self, count: usize) -> Vec<RemotePort> {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
-        let gossip = self.gossip.borrow();
-        let members = &assignment.members.0;
-        let (before, rest) =
-            members.split_at(members.partition_point(|it| it.node < assignment.node));
-        let peers = rest.iter().chain(before).filter(|member| {
-            member.node != assignment.node && !gossip.nodes.contains_key(&member.node)
-        });
         let mut targets = Vec::new();
-        for peer in peers.take(count) {
+        for peer in self.following_members(&assignment, count) {
             let is_manager = assignment.managers.iter().any(|it| it.node == peer.node);
             targets.extend(
                 served_ports(&assignment, is_manager).filter_map(|(port, purpose)| {

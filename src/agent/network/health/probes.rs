@@ -170,19 +170,25 @@ impl Prober {
         let tcp_targets = if with_tcp { targets } else { &[] };
         let (replied, tcp_answered) = tokio::join!(self.echo(full_size), self.tcp(tcp_targets));
         let lost = targets.iter().zip(&replied).filter(|(_, it)| !**it);
-        let small = lost.map(|(target, _)| (target.address, SMALL_BYTES));
-        let mut small_replied = self.echo(Vec::from_iter(small)).await.into_iter();
+        let lost = Vec::from_iter(lost.map(|(target, _)| target.clone()));
+        let small = lost.iter().map(|it| (it.address, SMALL_BYTES));
+        let (small_replied, lost_answered) = tokio::join!(self.echo(small), self.tcp(&lost));
+        let mut second_results = small_replied.into_iter().zip(lost_answered);
         let mut faults = Vec::new();
         let mut has_measured = false;
         for (at, target) in targets.iter().enumerate() {
-            faults.push(if replied[at] {
-                (tcp_answered.get(at) == Some(&false)).then_some(PathFault::NoTcp)
-            } else if small_replied.next() == Some(false) {
-                Some(PathFault::NoReply)
-            } else if std::mem::replace(&mut has_measured, true) {
-                Some(PathFault::LargePacketsLost { largest: None })
-            } else {
-                self.measure(target).await
+            if replied[at] {
+                faults.push((tcp_answered.get(at) == Some(&false)).then_some(PathFault::NoTcp));
+                continue;
+            }
+            faults.push(match second_results.next() {
+                // A host that ignores all echo requests still answers TCP.
+                Some((false, has_tcp)) => (!has_tcp).then_some(PathFault::NoReply),
+                _ if has_measured => Some(PathFault::LargePacketsLost { largest: None }),
+                _ => {
+                    has_measured = true;
+                    self.measure(target).await
+                }
             });
         }
         faults
@@ -215,7 +221,7 @@ impl Prober {
     async fn tcp(&self, targets: &[PeerTarget]) -> Vec<bool> {
         let probes = targets.iter().map(|target| async {
             let result = self.driver.connect((target.address, DISCARD_PORT).into());
-            !matches!(result.await, Some(Err(error)) if error.kind() == ErrorKind::TimedOut)
+            !matches!(result.await, Some(Err(error)) if error.kind() != ErrorKind::ConnectionRefused)
         });
         let probes = futures::stream::iter(Vec::from_iter(probes));
         probes.buffered(CONCURRENT_CONNECTIONS).collect().await
