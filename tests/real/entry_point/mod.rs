@@ -65,7 +65,7 @@ pub(super) fn install_keepalived(host: &Host) -> Result<()> {
 
 pub(super) fn floating_ip(hosts: &Hosts) -> Ipv4Addr {
     let [a, b, c, _] = hosts[0].address().octets();
-    Ipv4Addr::new(a, b, c, 200)
+    Ipv4Addr::new(a, b, c, 150)
 }
 
 /// Creates `web` with a route for every host name and a published port.
