@@ -132,7 +132,7 @@ fn create_site(hosts: &Hosts, host: &Host) -> Result<()> {
 fn create_service(manager: &Host, placement: &str) -> Result<()> {
     let publish = format!("--publish={PORT}:80");
     let script = format!(
-        "mkdir /tmp/www && head -c {LARGE_BYTES} /dev/zero >/tmp/www/large && \
+        "busybox mkdir /tmp/www && busybox head -c {LARGE_BYTES} /dev/zero >/tmp/www/large && \
          exec busybox httpd -f -h /tmp/www"
     );
     let create = ["service", "create", "--detach", "--no-resolve-image"];
