@@ -98,7 +98,7 @@ fn check_small_link(hosts: &Hosts) -> Result<()> {
 fn check_narrowing_path(hosts: &Hosts) -> Result<()> {
     create_site(hosts, &hosts[1])?;
     let container = &hosts[1].service_containers("site")?[0];
-    let gateway = "ip -4 -o address show type bridge | grep -m1 ' swr-' | awk '{print $4}'";
+    let gateway = "ip -4 -o address | grep -v swr-tunnel | grep -m1 ' swr-' | awk '{print $4}'";
     let gateway = hosts[0].sh(gateway)?.ok()?;
     let gateway = gateway.split('/').next().unwrap_or_default();
     // The second is below the smallest packet of QUIC, so only probes of the overlay can find it.
@@ -160,8 +160,13 @@ fn wait_until_served(hosts: &Hosts) -> Result<()> {
     })
 }
 
+/// Ignores alerts, which outlast their problems by up to a minute.
 fn wait_until_healthy(manager: &Host) -> Result<()> {
-    wait_until_reported(manager, "is healthy")
+    eventually("the status has no problem", WAIT_LIMIT, || {
+        let status = manager.swarmr(&["status"])?.ok()?;
+        ensure!(!status.contains("\nProblems\n"), "{status}");
+        Ok(())
+    })
 }
 
 fn wait_until_reported(manager: &Host, text: &str) -> Result<()> {
