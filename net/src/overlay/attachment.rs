@@ -114,7 +114,9 @@ fn veth_peer(link: &LinkMessage) -> Option<u32> {
         LinkAttribute::Link(index) => Some(*index),
         _ => None,
     });
-    peer.filter(|_| infos_of(link).contains(&LinkInfo::Kind(InfoKind::Veth)))
+    // Older kernels leave the peer's index out if it equals the link's own.
+    let is_veth = infos_of(link).contains(&LinkInfo::Kind(InfoKind::Veth));
+    is_veth.then(|| peer.unwrap_or(link.header.index))
 }
 
 /// Returns whether the host's link `index` is a veth on a bridge, and sets it up if so.

@@ -167,6 +167,24 @@ async fn a_new_sandbox_restarts_only_the_unfinished_containers_of_an_on_failure_
 }
 
 #[tokio::test]
+async fn a_disconnected_bare_pod_gets_a_new_sandbox() {
+    let (mut node, task) = workload(json!({"Image": "web:1"}), json!({}));
+    let agent = node.start();
+    agent.assign(as_bare_pod(&mut node, RestartCondition::Any));
+    wait_for_state(&agent, task, TaskState::Running).await;
+    let first_sandbox = sandbox(&node).id;
+    node.engine.disconnect(task);
+    tokio::time::pause();
+    detail(&agent, task, |it| {
+        it.ready && member(it, "main").restarts == 1
+    })
+    .await;
+    assert_ne!(sandbox(&node).id, first_sandbox);
+    WAIT.until("it is a backend again", || agent.dead().is_empty())
+        .await;
+}
+
+#[tokio::test]
 async fn a_bare_pod_that_never_restarts_fails_with_its_sandbox() {
     let (mut node, task) = workload(json!({"Image": "forever:1"}), json!({}));
     let agent = node.start();
