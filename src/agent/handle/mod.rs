@@ -77,6 +77,7 @@ pub struct Agent {
     paths: watch::Sender<Arc<Paths>>,
     outputs: Outputs,
     is_shutting_down: watch::Sender<bool>,
+    absent_daemons: watch::Sender<BTreeSet<NodeId>>,
     drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
@@ -177,6 +178,14 @@ impl Agent {
             }
             is_changed
         });
+    }
+
+    /// Updates the nodes whose daemons do not gossip. Unlike in [`Self::hear`], those whose hosts
+    /// answer are included.
+    pub fn set_absent_daemons(&self, mut nodes: BTreeSet<NodeId>) {
+        nodes.remove(&self.node);
+        self.absent_daemons
+            .send_if_modified(|known| std::mem::replace(known, nodes) != *known);
     }
 
     /// Updates the path MTUs to other nodes, to which the networks are then adjusted.

@@ -32,6 +32,7 @@ use crate::network::gossip_health::GossipHealth;
 use crate::network::health::HealthCheck;
 use crate::network::health::probes::Prober;
 use crate::network::progress::{Progress, Signals};
+use crate::network::proxy::cut_off::CutOffDetector;
 use crate::network::proxy::readiness::ReadinessMonitor;
 use crate::network::proxy::{self, ProxyDriver};
 use crate::network::reconciler::NetworkReconciler;
@@ -190,6 +191,7 @@ impl Agent {
         );
         let outputs = parts.outputs();
         let is_shutting_down = parts.readiness.is_shutting_down.clone();
+        let absent_daemons = parts.cut_off.absent_daemons.clone();
         let drift_checker = parts.drift_checker(&assignment);
         store_group.tasks.spawn_critical(store::persist_loop(
             store,
@@ -246,6 +248,7 @@ impl Agent {
             paths,
             outputs,
             is_shutting_down,
+            absent_daemons,
             drift_checker,
             standalone,
             images,
@@ -275,6 +278,7 @@ struct Components {
     reconciler: NetworkReconciler,
     routes: proxy::Tracker,
     readiness: ReadinessMonitor,
+    cut_off: CutOffDetector,
     key_rotator: KeyRotator,
     watcher: Watcher,
     prober: Arc<Prober>,
@@ -306,7 +310,9 @@ impl Components {
         let progress = watch::Sender::new(Progress::default());
         let (proxy, routes) = proxy::connect(config.proxy.clone(), progress.subscribe());
         let directory = config.keepalived.as_ref().map(Keepalived::directory);
-        let readiness = ReadinessMonitor::new(&proxy, &routes, gossip.clone(), directory);
+        let cut_off = CutOffDetector::new(&proxy, driver.clone(), assignment.subscribe());
+        let readiness =
+            ReadinessMonitor::new(&proxy, &routes, cut_off.is_cut_off.subscribe(), directory);
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
             cluster: config.cluster,
@@ -433,6 +439,7 @@ impl Components {
             reconciler,
             routes,
             readiness,
+            cut_off,
             key_rotator,
             watcher,
             prober,
@@ -516,6 +523,7 @@ impl Components {
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
         group.spawn_until_stopped(self.readiness.run());
+        group.spawn_until_stopped(self.cut_off.run());
         // Its tables cover the tasks of the whole cluster.
         let reconciler = self.reconciler.run(group.stop.clone());
         group.tasks.spawn_critical(own_thread::run(reconciler));

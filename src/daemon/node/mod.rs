@@ -181,6 +181,9 @@ impl Node {
             pool.clone(),
             node.stopping.clone(),
         ));
+        let absences = forward_absences(node.membership.view(), agent.clone());
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(absences));
         node.tracker.spawn_critical(unused::close_connections(
             pool.clone(),
             node.stopping.clone(),
@@ -352,6 +355,18 @@ impl Node {
             .is_err()
         {
             tracing::warn!("timed out waiting for the node's background tasks to stop");
+        }
+    }
+}
+
+/// Keeps the agent informed of the daemons that do not gossip, which decide its readiness.
+async fn forward_absences(mut view: watch::Receiver<Arc<View>>, agent: Arc<Agent>) {
+    loop {
+        let current = view.borrow_and_update().clone();
+        let absent = current.absent.keys().map(|it| NodeId::from_bits(it.0));
+        agent.set_absent_daemons(absent.collect());
+        if view.changed().await.is_err() {
+            return;
         }
     }
 }

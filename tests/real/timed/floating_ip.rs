@@ -146,6 +146,19 @@ fn settle(hosts: &Hosts) -> Result<&Host> {
     wait_for_holder(hosts, floating_ip(hosts))
 }
 
+fn ensure_stays_ready(hosts: &Hosts, host: &Host) -> Result<()> {
+    let start = Instant::now();
+    while start.elapsed() < FAILOVER_LIMIT {
+        ensure!(
+            ready_status(hosts, host)? == 200,
+            "{} is not ready",
+            host.name()
+        );
+        thread::sleep(PERIOD);
+    }
+    Ok(())
+}
+
 fn boot(host: &Host) -> Result<()> {
     host.power_on()?;
     host.start_engine()?;
@@ -161,17 +174,7 @@ fn extended_planned_events_fail_no_new_request() -> Result<()> {
 fn check_planned_events(hosts: &Hosts) -> Result<()> {
     tolerate_daemon_restarts(&hosts[0])?;
     let holder = only_holder(hosts)?;
-    let stays_ready = || {
-        let start = Instant::now();
-        while start.elapsed() < FAILOVER_LIMIT {
-            ensure!(
-                ready_status(hosts, holder)? == 200,
-                "the holder is not ready"
-            );
-            thread::sleep(PERIOD);
-        }
-        Ok(())
-    };
+    let stays_ready = || ensure_stays_ready(hosts, holder);
     check_undisturbed(hosts, "a daemon restart", || {
         holder.kill_daemon()?;
         stays_ready()?;
@@ -257,7 +260,16 @@ fn check_partition(hosts: &Hosts) -> Result<()> {
     let holder = only_holder(hosts)?;
     swarmr(holder, &format!("node drain --wait {}", holder.name()))?;
     let other = *others(hosts, holder).first().context("no other host")?;
-    // VRRP and the client still reach it.
+    // To gossip, this looks like the partition below.
+    tolerate_daemon_restarts(holder)?;
+    check_undisturbed(hosts, "stopped daemons", || {
+        let others = others(hosts, holder);
+        others.iter().try_for_each(|host| host.stop_daemon())?;
+        ensure_stays_ready(hosts, holder)?;
+        others.iter().try_for_each(|host| host.start_daemon(&[]))
+    })?;
+    settle(hosts)?;
+    // VRRP, pings and the client still reach it.
     let rules = |verb: &str| {
         let script = format!(
             "iptables {verb} INPUT -i eth0 -p udp -j DROP; iptables {verb} OUTPUT -o eth0 -p udp -j DROP"

@@ -4,6 +4,7 @@
 
 mod config;
 mod configurator;
+pub(crate) mod cut_off;
 mod draining;
 mod driver;
 mod external_names;

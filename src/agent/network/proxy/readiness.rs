@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swarmr_proxy::process::Status;
-use swarmr_spec::{NetworkId, NodeId};
+use swarmr_spec::NetworkId;
 use swarmr_state::assignment::{Assignment, Stamp};
 use tokio::sync::watch;
 
 use super::configurator::Configurator;
+use super::cut_off::Dependencies;
 use super::{Submitter, Tracker};
-use crate::network::backend_selection;
-use crate::network::gossip_health::{Exclusions, GossipHealth};
+use crate::network::gossip_health::Exclusions;
 
 /// Exists once the node has applied an assignment since its host started. A restarted daemon thus
 /// leaves the node ready while it verifies its networks.
@@ -48,10 +48,7 @@ impl Verdict {
 pub(super) struct Findings {
     /// Whether the networks of the routes and published ports are installed.
     has_networks: bool,
-    /// Whether all backends of a route or a published port are on unreachable nodes.
-    lacks_backends: bool,
-    node: NodeId,
-    managers: Vec<NodeId>,
+    pub(super) dependencies: Dependencies,
 }
 
 impl Findings {
@@ -71,35 +68,9 @@ impl Findings {
         let mut networks = assignment.networks.iter().map(|it| it.id);
         Some(Self {
             has_networks: networks.all(|id| in_force.contains(&id) || !needed.contains(&id)),
-            lacks_backends: !exclusions.silent.is_empty() && lacks_backends(assignment, exclusions),
-            node: assignment.node,
-            managers: assignment.managers.iter().map(|it| it.node).collect(),
+            dependencies: Dependencies::of(assignment, exclusions),
         })
     }
-
-    /// Without a majority of the managers, no leader can send this node other backends. Gossip shows
-    /// that seconds before the session with the leader times out.
-    fn is_cut_off(&self, gossip: &GossipHealth) -> bool {
-        let is_reachable = |it: &&NodeId| **it == self.node || !gossip.nodes.contains_key(it);
-        let reachable = self.managers.iter().filter(is_reachable).count();
-        self.lacks_backends && 2 * reachable <= self.managers.len()
-    }
-}
-
-fn lacks_backends(assignment: &Assignment, exclusions: &Exclusions) -> bool {
-    let are_all_silent = |nodes: Vec<NodeId>| {
-        !nodes.is_empty() && nodes.iter().all(|it| exclusions.silent.contains_key(it))
-    };
-    let routes = assignment.routing.routes.iter();
-    let routes = routes.map(|route| route.backends.iter().map(|it| it.node).collect());
-    let services = backend_selection::services(assignment);
-    let published = assignment.published.iter();
-    let published = published.filter_map(|port| services.get(&(port.network, port.service)));
-    let published = published.map(|service| {
-        let serving = service.endpoints.iter().filter(|it| it.serving);
-        serving.map(|it| it.node).collect()
-    });
-    routes.chain(published).any(are_all_silent)
 }
 
 /// Keeps the verdict current, and passes it to the proxy.
@@ -109,7 +80,7 @@ pub(crate) struct ReadinessMonitor {
     findings: watch::Receiver<Option<Findings>>,
     applied: watch::Receiver<Stamp>,
     proxy: watch::Receiver<Status>,
-    gossip: watch::Receiver<Arc<GossipHealth>>,
+    is_cut_off: watch::Receiver<bool>,
     /// Cleared by a reboot.
     directory: Option<PathBuf>,
     has_started: bool,
@@ -122,7 +93,7 @@ impl ReadinessMonitor {
     pub(crate) fn new(
         submitter: &Submitter,
         tracker: &Tracker,
-        gossip: watch::Receiver<Arc<GossipHealth>>,
+        is_cut_off: watch::Receiver<bool>,
         directory: Option<&Path>,
     ) -> Self {
         let monitor = Self {
@@ -130,7 +101,7 @@ impl ReadinessMonitor {
             findings: submitter.findings.subscribe(),
             applied: tracker.applied.subscribe(),
             proxy: tracker.proxy.clone(),
-            gossip,
+            is_cut_off,
             directory: directory.map(Path::to_owned),
             has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
             is_shutting_down: watch::Sender::new(false),
@@ -161,7 +132,7 @@ impl ReadinessMonitor {
                 Ok(()) = is_shutting_down.changed(), if is_used => {}
                 Ok(()) = self.applied.changed(), if is_used => {}
                 Ok(()) = self.proxy.changed(), if is_used => {}
-                Ok(()) = self.gossip.changed(), if is_used => {}
+                Ok(()) = self.is_cut_off.changed(), if is_used => {}
                 else => return,
             }
         }
@@ -175,7 +146,7 @@ impl ReadinessMonitor {
             Verdict::Starting
         } else if self.proxy.borrow().is_unbound {
             Verdict::Unbound
-        } else if findings.is_cut_off(&self.gossip.borrow()) {
+        } else if *self.is_cut_off.borrow() {
             Verdict::CutOff
         } else {
             Verdict::Ready
@@ -215,62 +186,8 @@ impl ReadinessMonitor {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_state::assignment::ManagerAddr;
-
     use super::super::config::tests::routed;
     use super::*;
-    use crate::network::gossip_health::PeerFailure;
-
-    /// Returns an assignment whose one route has its only backend on another node, and that node.
-    fn with_remote_backend() -> (Assignment, NodeId) {
-        let mut assignment = routed(&["shop.test=80"]);
-        assignment.published.clear();
-        assignment.routing.entry_point.ready_port = Some(8099);
-        let own = assignment.node;
-        let backends = &mut assignment.routing.routes[0].backends;
-        backends.retain(|it| it.node != own);
-        let remote = backends[0].node;
-        (assignment, remote)
-    }
-
-    fn is_cut_off(assignment: &Assignment, managers: &[NodeId], silent: &[NodeId]) -> bool {
-        let mut assignment = assignment.clone();
-        let addr = String::new;
-        assignment.managers = Vec::from_iter(
-            managers
-                .iter()
-                .map(|&node| ManagerAddr { node, addr: addr() }),
-        );
-        let gossip = GossipHealth {
-            nodes: silent
-                .iter()
-                .map(|it| (*it, PeerFailure::Suspected))
-                .collect(),
-            ..GossipHealth::default()
-        };
-        let exclusions = Exclusions::new(BTreeSet::new(), &gossip, &assignment);
-        let findings = Findings::of(&assignment, &exclusions, &BTreeSet::new());
-        findings.unwrap().is_cut_off(&gossip)
-    }
-
-    #[test]
-    fn a_node_withdraws_only_without_backends_and_without_managers() {
-        let (mut assignment, remote) = with_remote_backend();
-        let [second, third] = [98, 99].map(NodeId::from_bits);
-        let managers = [assignment.node, second, third];
-        assert!(is_cut_off(&assignment, &managers, &[remote, second, third]));
-        // The leader will replace the backend.
-        assert!(!is_cut_off(&assignment, &managers, &[remote, second]));
-        // Only the quorum is lost.
-        assert!(!is_cut_off(&assignment, &managers, &[second, third]));
-        // The application is broken.
-        assignment.routing.routes[0].backends.clear();
-        assert!(!is_cut_off(
-            &assignment,
-            &managers,
-            &[remote, second, third]
-        ));
-    }
 
     #[test]
     fn a_restarted_daemon_is_ready_at_once_and_a_rebooted_host_is_not() {
@@ -278,12 +195,13 @@ mod tests {
         let start = || {
             let (submitter, tracker) =
                 super::super::connect(None, watch::channel(Default::default()).1);
-            let gossip = watch::channel(Arc::default()).1;
+            let is_cut_off = watch::channel(false).1;
             let monitor =
-                ReadinessMonitor::new(&submitter, &tracker, gossip, Some(directory.path()));
+                ReadinessMonitor::new(&submitter, &tracker, is_cut_off, Some(directory.path()));
             (monitor, tracker)
         };
-        let (assignment, _) = with_remote_backend();
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.routing.entry_point.ready_port = Some(8099);
         let findings =
             |in_force| Findings::of(&assignment, &Exclusions::default(), &in_force).unwrap();
         let installed = findings(assignment.networks.iter().map(|it| it.id).collect());
