@@ -7,8 +7,8 @@ use crate::KeepalivedError;
 
 /// A candidate takes over after missing this many advertisements, plus its rank. Candidates with
 /// equal timers would all take the address at once.
-const MISSED_ADVERTISEMENTS: usize = 5;
-const ADVERTISEMENT_SECONDS: &str = "0.2";
+const MISSED_ADVERTISEMENTS: usize = 7;
+const ADVERTISEMENT_SECONDS: &str = "0.1";
 
 /// This node's part in the VRRP group of one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,7 +141,7 @@ mod tests {
         let text = render(&[instance()], Path::new("/run/penalty")).unwrap();
         for line in [
             "interface eth0.7",
-            "down_timer_adverts 6",
+            "down_timer_adverts 8",
             "192.0.2.2 min_ttl 255",
             "192.0.2.10/32",
         ] {

@@ -21,7 +21,7 @@ use super::proxy::readiness::Verdict;
 use crate::backoff::Backoff;
 
 /// Interval between checks of keepalived and of the addresses. The address of a killed keepalived
-/// must be gone within the second after which another candidate takes it.
+/// must be gone before another candidate takes it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The same on a node that is no candidate, which waits only for keepalived to be installed.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(2);

@@ -20,9 +20,9 @@ use crate::network::backend_selection;
 use crate::network::gossip_health::Exclusions;
 use crate::network_driver::NetworkDriver;
 
-/// Gossip takes a second to suspect the managers, and VRRP another to move an address. The regular
+/// Gossip and VRRP together take up to 2.4 s of the three in which an address must move. The regular
 /// probes of the overlays would take several more.
-const PROBE_DEADLINE: Duration = Duration::from_millis(400);
+const PROBE_DEADLINE: Duration = Duration::from_millis(300);
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Limits on the groups of backends that are probed in a round, and on the nodes of each.
 const GROUPS_MAX: usize = 8;
