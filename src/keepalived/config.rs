@@ -26,12 +26,23 @@ pub struct Instance {
     pub is_routed: bool,
 }
 
-/// Returns the configuration. `penalty_file` holds a number by which all priorities are lowered.
-pub(crate) fn render(
-    instances: &[Instance],
-    penalty_file: &Path,
-) -> Result<String, KeepalivedError> {
-    let penalty_file = plain(&penalty_file.to_string_lossy())?.to_owned();
+/// The paths that the configuration names.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Files<'a> {
+    /// Holds a number by which all priorities are lowered.
+    pub(crate) penalty: &'a Path,
+    /// Locked while the daemon runs.
+    pub(crate) presence: &'a Path,
+    pub(crate) flock: &'a Path,
+}
+
+/// Returns the configuration.
+pub(crate) fn render(instances: &[Instance], files: Files<'_>) -> Result<String, KeepalivedError> {
+    let plain_path = |path: &Path| plain(&path.to_string_lossy()).map(str::to_owned);
+    let penalty_file = plain_path(files.penalty)?;
+    let presence_file = plain_path(files.presence)?;
+    let flock = plain_path(files.flock)?;
+    // The script succeeds while the file is locked. Five failures take longer than a daemon restart.
     // When two holders meet, the loser advertises once more, so that the winner corrects the
     // neighbours' ARP caches. The delay lets the holder learn of a new candidate before that starts.
     let mut text = format!(
@@ -43,10 +54,19 @@ global_defs {{
     vrrp_startup_delay 1
     max_auto_priority -1
     dynamic_interfaces
+    script_user root
+    enable_script_security
+}}
+vrrp_script daemon {{
+    script \"{flock} --nonblock --conflict-exit-code 0 {presence_file} /bin/false\"
+    interval 3
+    fall 5
+    rise 1
+    weight -50
 }}
 track_file penalty {{
     file \"{penalty_file}\"
-    weight -50
+    weight -40
 }}
 "
     );
@@ -98,6 +118,9 @@ fn render_instance(instance: &Instance) -> Result<String, KeepalivedError> {
     track_file {{
         penalty
     }}
+    track_script {{
+        daemon
+    }}
 }}
 "
     ))
@@ -124,6 +147,14 @@ fn plain(text: &str) -> Result<&str, KeepalivedError> {
 mod tests {
     use super::*;
 
+    fn files(path: &str) -> Files<'_> {
+        Files {
+            penalty: Path::new(path),
+            presence: Path::new(path),
+            flock: Path::new(path),
+        }
+    }
+
     fn instance() -> Instance {
         Instance {
             address: [192, 0, 2, 10].into(),
@@ -138,7 +169,7 @@ mod tests {
 
     #[test]
     fn an_instance_is_unicast_and_waits_for_those_before_it() {
-        let text = render(&[instance()], Path::new("/run/penalty")).unwrap();
+        let text = render(&[instance()], files("/run/penalty")).unwrap();
         for line in [
             "interface eth0.7",
             "down_timer_adverts 8",
@@ -165,8 +196,8 @@ mod tests {
                 device: text.to_owned(),
                 ..instance()
             };
-            assert!(render(&[named], Path::new("/a")).is_err(), "{text:?}");
-            assert!(render(&[instance()], Path::new(text)).is_err(), "{text:?}");
+            assert!(render(&[named], files("/a")).is_err(), "{text:?}");
+            assert!(render(&[instance()], files(text)).is_err(), "{text:?}");
         }
     }
 }

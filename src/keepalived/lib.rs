@@ -27,6 +27,8 @@ const CONFIG: &str = "keepalived.conf";
 /// A copy of the configuration that the running process has been told to read.
 const LOADED: &str = "loaded.conf";
 const PENALTY: &str = "penalty";
+/// The daemon holds a lock on this file.
+const PRESENCE: &str = "daemon.lock";
 /// A line of `ADDRESS DEVICE` for each address that keepalived may have added.
 const ADDRESSES: &str = "addresses";
 const MAIN_PID: &str = "keepalived.pid";
@@ -59,8 +61,15 @@ pub enum KeepalivedError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
     Ready,
+    Degraded,
     NotReady,
     ShuttingDown,
+}
+
+/// Shows keepalived that the daemon runs, until it is dropped or the process ends.
+#[derive(Debug)]
+pub struct Presence {
+    _locked: fs::File,
 }
 
 /// The keepalived of one daemon, whether or not it runs.
@@ -103,10 +112,19 @@ impl Keepalived {
     pub fn set_priority(&self, priority: Priority) -> Result<(), KeepalivedError> {
         let penalty = match priority {
             Priority::Ready => "0\n",
-            Priority::NotReady => "1\n",
-            Priority::ShuttingDown => "2\n",
+            Priority::Degraded => "1\n",
+            Priority::NotReady => "2\n",
+            Priority::ShuttingDown => "3\n",
         };
         self.write(PENALTY, penalty)
+    }
+
+    /// Without the result, the node's priority falls after a while, because its backends become
+    /// outdated. Returns `None` while keepalived is testing the lock. The priority must have been set.
+    pub fn show_presence(&self) -> Option<Presence> {
+        let file = fs::File::create(self.directory.join(PRESENCE)).ok()?;
+        file.try_lock().ok()?;
+        Some(Presence { _locked: file })
     }
 
     /// Starts, adopts, reloads or stops the process so that it runs `instances`, and removes the
@@ -115,7 +133,12 @@ impl Keepalived {
         if instances.is_empty() {
             return self.stop().await;
         }
-        let config = config::render(instances, &self.directory.join(PENALTY))?;
+        let files = config::Files {
+            penalty: &self.directory.join(PENALTY),
+            presence: &self.directory.join(PRESENCE),
+            flock: &find_program("flock")?,
+        };
+        let config = config::render(instances, files)?;
         let running = self.process(MAIN_PID).filter(|_| self.is_running());
         if running.is_none() {
             self.stop().await?;

@@ -38,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) compressions: Arc<Semaphore>,
     pub(crate) connections: AtomicU64,
     pub(crate) refused: AtomicU64,
+    /// The requests that have failed because no backend could be reached.
+    pub(crate) undelivered: AtomicU64,
 }
 
 impl Proxy {
@@ -59,6 +61,7 @@ impl Proxy {
             compressions: Arc::new(Semaphore::new(MAX_COMPRESSIONS)),
             connections: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            undelivered: AtomicU64::new(0),
         }))
     }
 
@@ -80,6 +83,10 @@ impl Proxy {
     /// A response may stream forever, so the caller sets a deadline.
     pub async fn drained(&self) {
         self.0.endpoints.drained().await;
+    }
+
+    pub(crate) fn undelivered_requests(&self) -> u64 {
+        self.0.undelivered.load(Relaxed)
     }
 
     pub(crate) fn endpoints(&self) -> &Endpoints {

@@ -312,7 +312,7 @@ impl Components {
         let directory = config.keepalived.as_ref().map(Keepalived::directory);
         let cut_off = CutOffDetector::new(&proxy, driver.clone(), assignment.subscribe());
         let readiness =
-            ReadinessMonitor::new(&proxy, &routes, cut_off.is_cut_off.subscribe(), directory);
+            ReadinessMonitor::new(&proxy, &routes, cut_off.isolation.subscribe(), directory);
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
             cluster: config.cluster,

@@ -28,6 +28,8 @@ const RETIRE_TIMEOUT: Duration = Duration::from_secs(3600);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Interval between checks that the control socket still exists.
 const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than a restart of the daemon.
+const DAEMON_ABSENT_AFTER: Duration = Duration::from_secs(15);
 const CONNECTIONS_MAX: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -71,10 +73,12 @@ pub async fn serve(socket: ControlSocket) -> io::Result<()> {
         configured: watch::Sender::new(0),
         draining: watch::Sender::default(),
         unready_reason: watch::Sender::default(),
+        has_daemon: watch::Sender::new(false),
     };
     tokio::select! {
         () = server.accept(listener) => {}
         () = server.track_draining() => {}
+        () = server.withdraw_when_outdated() => {}
         () = server.wait_until_retired() => {}
         () = wait_until_deleted(&socket.file) => {
             tracing::warn!("the proxy's control socket was deleted; exiting");
@@ -104,6 +108,8 @@ struct Server {
     /// All of the activity but `waiting`.
     draining: watch::Sender<Activity>,
     unready_reason: watch::Sender<Option<String>>,
+    /// Whether any control connection is open.
+    has_daemon: watch::Sender<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,6 +132,9 @@ impl Server {
     async fn accept(&self, listener: UnixListener) {
         let mut connections = FuturesUnordered::new();
         loop {
+            let has_daemon = !connections.is_empty();
+            self.has_daemon
+                .send_if_modified(|known| std::mem::replace(known, has_daemon) != has_daemon);
             tokio::select! {
                 Some(()) = connections.next() => {}
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => {
@@ -283,6 +292,29 @@ impl Server {
             tokio::select! {
                 Ok(()) = configured.changed() => {}
                 () = changed => {}
+            }
+        }
+    }
+
+    /// Makes the node unready once its daemon is absent and a request shows that the backends have
+    /// changed. The absence alone must not count, because all daemons may be stopped together. The
+    /// next daemon's configuration ends it.
+    async fn withdraw_when_outdated(&self) {
+        let mut has_daemon = self.has_daemon.subscribe();
+        while has_daemon.wait_for(|it| !it).await.is_ok() {
+            let undelivered = self.proxy.undelivered_requests();
+            let withdraw = async {
+                sleep(DAEMON_ABSENT_AFTER).await;
+                while self.proxy.undelivered_requests() == undelivered {
+                    sleep(HEARTBEAT).await;
+                }
+                let reason = "the daemon is stopped, and the backends have changed";
+                self.unready_reason.send_replace(Some(reason.to_owned()));
+                std::future::pending().await
+            };
+            tokio::select! {
+                () = withdraw => {}
+                _ = has_daemon.wait_for(|it| *it) => {}
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Sending a request to a backend, and to another if that is safe.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Context;
 
 use http::header::SET_COOKIE;
@@ -150,6 +151,9 @@ pub(super) async fn forward(
             Some(retry_request) if tried.len() < MAX_BACKENDS_TRIED => request = retry_request,
             _ => break,
         }
+    }
+    if !tried.is_empty() {
+        shared.undelivered.fetch_add(1, Relaxed);
     }
     Err(refusal)
 }

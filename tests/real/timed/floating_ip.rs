@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use testhosts::{Host, Hosts};
+use testhosts::{Host, Hosts, eventually};
 
 use super::losses::nodes_ready;
 use crate::real::entry_point::{
@@ -16,7 +16,7 @@ use crate::real::entry_point::{
     wait_for_holder, wait_for_ready_status, write_script,
 };
 use crate::real::routes::swarmr;
-use crate::real::{form, tolerate_daemon_restarts};
+use crate::real::{WAIT_LIMIT, form, tolerate_daemon_restarts};
 
 const PERIOD: Duration = Duration::from_millis(20);
 const REQUESTS_MAX: usize = 6_000;
@@ -290,4 +290,45 @@ fn check_partition(hosts: &Hosts) -> Result<()> {
         rules("-D")?;
         settle(hosts).map(drop)
     })
+}
+
+#[test]
+fn extended_a_holder_that_cannot_serve_gives_up_the_address() -> Result<()> {
+    let hosts = serving_cluster("--replicas 1")?;
+    hosts.explain(check_broken_holders(&hosts))
+}
+
+fn check_broken_holders(hosts: &Hosts) -> Result<()> {
+    let holder = only_holder(hosts)?;
+    swarmr(holder, &format!("node drain --wait {}", holder.name()))?;
+    let block = |verb: &str| {
+        let rule = format!("iptables {verb} INPUT -i eth0 -p udp --dport 2378 -j DROP");
+        holder.sh(&rule)?.ok().map(drop)
+    };
+    block("-I")?;
+    wait_for_ready_status(hosts, holder, 503)?;
+    let successor = wait_for_holder(hosts, floating_ip(hosts))?;
+    ensure!(successor.name() != holder.name(), "it kept the address");
+    ensure_stays_ready(hosts, successor)?;
+    block("-D")?;
+    swarmr(
+        holder,
+        &format!("node update --availability active {}", holder.name()),
+    )?;
+
+    let holder = settle(hosts)?;
+    let other = *others(hosts, holder).first().context("no other host")?;
+    swarmr(other, &format!("node drain --wait {}", holder.name()))?;
+    holder.kill_daemon()?;
+    swarmr(other, "service update --force web")?;
+    eventually("the outdated node withdraws", WAIT_LIMIT, || {
+        // A balancer sends requests for as long as the node is ready.
+        drop(hosts.client().inside(|| Ok(request(holder.address()))));
+        ensure!(ready_status(hosts, holder)? == 503, "it is ready");
+        Ok(())
+    })?;
+    let successor = wait_for_holder(hosts, floating_ip(hosts))?;
+    ensure!(successor.name() != holder.name(), "it kept the address");
+    holder.start_daemon(&[])?;
+    settle(hosts).map(drop)
 }

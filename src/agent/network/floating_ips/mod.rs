@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_keepalived::{Instance, Keepalived, KeepalivedError, Priority, is_local};
+use swarmr_keepalived::{Instance, Keepalived, KeepalivedError, Presence, Priority, is_local};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::{AssignedEntryPoint, Assignment};
 use swarmr_state::objects::floating_ip::FloatingIpReport;
@@ -27,6 +27,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const STANDBY_INTERVAL: Duration = Duration::from_secs(2);
 /// Initial and maximum delay before keepalived is started again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+/// Delay before a new holder runs the command. A node that is cut off takes the address too, and
+/// needs this long to find that it is not ready.
+const COMMAND_DELAY: Duration = Duration::from_millis(1_500);
 /// A keepalived that exits sooner counts as failing.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
@@ -46,7 +49,10 @@ pub(crate) struct FloatingIps {
     is_removed: bool,
     /// The command for each address that this node holds.
     commands: BTreeMap<IpAddr, CommandRun>,
+    /// Since when this node holds each address.
+    held_since: BTreeMap<IpAddr, Instant>,
     release_mark: u64,
+    presence: Option<Presence>,
 }
 
 impl FloatingIps {
@@ -68,7 +74,9 @@ impl FloatingIps {
             error: None,
             is_removed: false,
             commands: BTreeMap::new(),
+            held_since: BTreeMap::new(),
             release_mark: 0,
+            presence: None,
         }
     }
 
@@ -100,19 +108,29 @@ impl FloatingIps {
         instances.retain(|_| is_installed);
         let priority = match *self.verdict.borrow_and_update() {
             Verdict::Ready => Priority::Ready,
+            Verdict::Degraded => Priority::Degraded,
             Verdict::ShuttingDown => Priority::ShuttingDown,
             Verdict::Starting | Verdict::Unbound | Verdict::CutOff => Priority::NotReady,
         };
         let priority_error = self.keepalived.set_priority(priority).err();
         if priority_error.is_none() {
+            if self.presence.is_none() {
+                self.presence = self.keepalived.show_presence();
+            }
             self.supervise(&instances).await;
         }
         let addresses = assigned.floating_ips.iter().map(|it| it.address);
         let held = Vec::from_iter(addresses.filter(|it| is_local(*it)));
-        self.run_commands(node, assigned, &held);
+        let is_ready = matches!(priority, Priority::Ready | Priority::Degraded);
+        self.run_commands(node, assigned, &held, is_ready);
+        let unclaimed = held.iter().find(|it| !self.commands.contains_key(it));
+        let unclaimed = unclaimed.filter(|_| assigned.command.is_some() && !is_ready);
+        let waiting =
+            unclaimed.map(|it| format!("the command for {it} waits until this node is ready"));
         let error = (priority_error.map(|it| it.to_string()))
             .or_else(|| self.error.clone())
-            .or_else(|| self.commands.values().find_map(CommandRun::error));
+            .or_else(|| self.commands.values().find_map(CommandRun::error))
+            .or(waiting);
         self.report(FloatingIpReport {
             held,
             lacks_keepalived: !is_installed,
@@ -131,6 +149,7 @@ impl FloatingIps {
             return None;
         }
         self.commands.clear();
+        self.held_since.clear();
         self.applied = None;
         self.error = None;
         let error = self.keepalived.remove().await.err();
@@ -179,7 +198,14 @@ impl FloatingIps {
         self.error = Some(error.to_string());
     }
 
-    fn run_commands(&mut self, node: NodeId, assigned: &AssignedEntryPoint, held: &[IpAddr]) {
+    fn run_commands(
+        &mut self,
+        node: NodeId,
+        assigned: &AssignedEntryPoint,
+        held: &[IpAddr],
+        is_ready: bool,
+    ) {
+        self.held_since.retain(|address, _| held.contains(address));
         let running = self.commands.len();
         self.commands.retain(|address, _| held.contains(address));
         if self.commands.len() < running {
@@ -190,6 +216,10 @@ impl FloatingIps {
         };
         let floating_ips = assigned.floating_ips.iter();
         for floating in floating_ips.filter(|it| held.contains(&it.address)) {
+            let since = self.held_since.entry(floating.address);
+            if since.or_insert_with(Instant::now).elapsed() < COMMAND_DELAY || !is_ready {
+                continue;
+            }
             let others = floating.candidates.iter().filter(|it| it.node != node);
             let marks = others.map(|it| it.release_mark).filter(|it| *it != 0);
             let trigger = Trigger {

@@ -122,9 +122,27 @@ fn served_ports(
 /// A TCP port of another node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RemotePort {
-    node: NodeId,
+    /// `None` for a floating address.
+    node: Option<NodeId>,
     address: SocketAddr,
     purpose: &'static str,
+}
+
+/// Returns the routes' ports at the floating addresses on this node's subnets. Firewalls often treat
+/// that interface differently from the one between the nodes.
+fn floating_ports(assignment: &Assignment) -> impl Iterator<Item = RemotePort> {
+    let entry_point = &assignment.routing.entry_point;
+    let on_link = entry_point.floating_ips.iter().filter(|floating| {
+        let mut candidates = floating.candidates.iter();
+        entry_point.command.is_none() && candidates.any(|it| it.node == assignment.node)
+    });
+    on_link.flat_map(|floating| {
+        served_ports(assignment, false).map(|(port, purpose)| RemotePort {
+            node: None,
+            address: SocketAddr::new(floating.address, port),
+            purpose,
+        })
+    })
 }
 
 impl Prober {
@@ -135,7 +153,8 @@ impl Prober {
             .unwrap_or_default()
     }
 
-    /// Returns the ports of the `count` nodes that follow this one in the list of members.
+    /// Returns the ports of the `count` nodes that follow this one in the list of members, and
+    /// those of the floating addresses.
     pub(crate) fn remote_ports(&self, count: usize) -> Vec<RemotePort> {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
@@ -147,13 +166,14 @@ impl Prober {
                 served_ports(&assignment, is_manager).filter_map(|(port, purpose)| {
                     let address = SocketAddr::new(peer.addr?.ip(), port);
                     Some(RemotePort {
-                        node: peer.node,
+                        node: Some(peer.node),
                         address,
                         purpose,
                     })
                 }),
             );
         }
+        targets.extend(floating_ports(&assignment));
         targets
     }
 
@@ -189,9 +209,15 @@ impl Prober {
         let example = command
             .map(|it| format!(", for example with {it}"))
             .unwrap_or_default();
+        let owner = match target.node {
+            Some(node) => format!("node {node}"),
+            // An address without a holder has an alert of its own.
+            None if error.kind() == ErrorKind::HostUnreachable => return None,
+            None => format!("the floating address {}", target.address.ip()),
+        };
         Some(format!(
-            "a firewall blocks port {port} ({}) of node {}: open it to clients and to the other nodes{example}",
-            target.purpose, target.node
+            "a firewall blocks port {port} ({}) of {owner}: open it to clients and to the other nodes{example}",
+            target.purpose
         ))
     }
 }

@@ -1,5 +1,5 @@
-//! Detects that this node can neither serve some route or published port, nor get other backends
-//! for it from a leader.
+//! Detects that this node cannot reach the backends of some service, and that no leader will send
+//! it others.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -28,9 +28,30 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const GROUPS_MAX: usize = 8;
 const NODES_MAX: usize = 8;
 
-/// The nodes that have the backends of one route or published port.
+/// How much of the cluster this node lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Isolation {
+    #[default]
+    None,
+    /// Some service is out of reach. Other nodes may be no better off, or requests may not need it.
+    Partial,
+    /// Requests fail here, and the fault is probably on this node's side.
+    CutOff,
+}
+
+/// Sorted by importance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum GroupKind {
+    /// A route or a published port.
+    Exposed,
+    /// Any other service, such as a database.
+    Internal,
+}
+
+/// The nodes that have the backends of one route, published port or service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct BackendGroup {
+    kind: GroupKind,
     network: NetworkId,
     nodes: BTreeSet<NodeId>,
 }
@@ -39,51 +60,106 @@ struct BackendGroup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dependencies {
     managers: Vec<NodeId>,
+    /// The number of nodes in the cluster.
+    members: usize,
     /// Only those that have backends, and none on this node.
     groups: BTreeSet<BackendGroup>,
+    /// Whether there is any route or published port, and whether one needs no other node.
+    has_exposed: bool,
+    serves_locally: bool,
     silent: BTreeSet<NodeId>,
 }
 
 impl Dependencies {
     pub(super) fn of(assignment: &Assignment, exclusions: &Exclusions) -> Self {
         let routes = assignment.routing.routes.iter().map(|route| BackendGroup {
+            kind: GroupKind::Exposed,
             network: route.network,
             nodes: route.backends.iter().map(|it| it.node).collect(),
         });
-        let services = backend_selection::services(assignment);
-        let published = assignment.published.iter().filter_map(|port| {
-            let endpoints = services
-                .get(&(port.network, port.service))?
-                .endpoints
-                .iter();
-            Some(BackendGroup {
-                network: port.network,
-                nodes: endpoints
-                    .filter(|it| it.serving)
-                    .map(|it| it.node)
-                    .collect(),
-            })
+        let published = assignment.published.iter();
+        let published = BTreeSet::from_iter(published.map(|it| (it.network, it.service)));
+        let services = backend_selection::services(assignment).into_iter();
+        let services = services.map(|(key @ (network, _), service)| {
+            let serving = service.endpoints.iter().filter(|it| it.serving);
+            BackendGroup {
+                kind: if published.contains(&key) {
+                    GroupKind::Exposed
+                } else {
+                    GroupKind::Internal
+                },
+                network,
+                nodes: serving.map(|it| it.node).collect(),
+            }
         });
         let is_remote =
             |it: &BackendGroup| !it.nodes.is_empty() && !it.nodes.contains(&assignment.node);
+        let mut groups = BTreeSet::from_iter(routes.chain(services));
+        let exposed = || groups.iter().filter(|it| it.kind == GroupKind::Exposed);
+        let has_exposed = exposed().next().is_some();
+        let serves_locally = exposed().any(|it| it.nodes.contains(&assignment.node));
+        groups.retain(is_remote);
         Self {
             managers: assignment.managers.iter().map(|it| it.node).collect(),
-            groups: routes.chain(published).filter(is_remote).collect(),
+            members: assignment.members.0.len(),
+            groups,
+            has_exposed,
+            serves_locally,
             silent: exclusions.silent.keys().copied().collect(),
         }
     }
 
-    /// Returns the groups that may be out of reach, or none while a leader can replace them. `absent`
-    /// are the nodes whose daemons do not gossip. Their containers may still serve.
-    fn doubtful_groups(&self, absent: &BTreeSet<NodeId>) -> Vec<&BackendGroup> {
-        let present = self.managers.iter().filter(|it| !absent.contains(it));
-        if 2 * present.count() > self.managers.len() {
+    /// Returns the groups that may be out of reach, each with what its loss would mean, or none while
+    /// a leader will replace them. `absent` are the nodes whose daemons do not gossip. Their
+    /// containers may still serve.
+    fn doubtful_groups(&self, absent: &BTreeSet<NodeId>) -> Vec<(&BackendGroup, Isolation)> {
+        let present_managers = self.managers.iter().filter(|it| !absent.contains(it));
+        let lacks_managers = 2 * present_managers.count() <= self.managers.len();
+        // The leader knows nothing of a fault that only the overlays have.
+        let blocked = self.silent.difference(absent).count();
+        if !lacks_managers && blocked == 0 {
             return Vec::new();
         }
-        let is_doubtful = |node: &NodeId| absent.contains(node) || self.silent.contains(node);
-        let groups = self.groups.iter();
-        let doubtful = groups.filter(|it| it.nodes.iter().all(is_doubtful));
-        doubtful.take(GROUPS_MAX).collect()
+        let reached = self.members.saturating_sub(absent.len() + blocked);
+        // Nodes that a leader has seen fail are on neither side.
+        let sides = if lacks_managers {
+            self.members
+        } else {
+            reached + blocked
+        };
+        let is_minority = 2 * reached < sides;
+        let is_doubtful = |group: &BackendGroup| {
+            let mut nodes = group.nodes.iter();
+            nodes.all(|node| absent.contains(node) || self.silent.contains(node))
+        };
+        let serves_nothing = !self.serves_locally && self.remote_exposed().all(is_doubtful);
+        let isolation = |group: &BackendGroup| match group.kind {
+            GroupKind::Exposed if is_minority || serves_nothing => Isolation::CutOff,
+            GroupKind::Internal if is_minority && reached <= 1 => Isolation::CutOff,
+            GroupKind::Exposed | GroupKind::Internal => Isolation::Partial,
+        };
+        let doubtful = self.groups.iter().filter(|it| is_doubtful(it));
+        let doubtful = doubtful.take(GROUPS_MAX);
+        doubtful.map(|it| (it, isolation(it))).collect()
+    }
+
+    /// Returns what follows from being on the smaller side of a partition. A leader there removes the
+    /// other side's backends, which leaves no group to probe.
+    fn known_isolation(&self) -> Isolation {
+        if 2 * self.silent.len() <= self.members {
+            Isolation::None
+        } else if self.has_exposed && !self.serves_locally && self.remote_exposed().next().is_none()
+        {
+            Isolation::CutOff
+        } else {
+            Isolation::Partial
+        }
+    }
+
+    fn remote_exposed(&self) -> impl Iterator<Item = &BackendGroup> {
+        self.groups
+            .iter()
+            .filter(|it| it.kind == GroupKind::Exposed)
     }
 }
 
@@ -92,7 +168,7 @@ pub(crate) struct CutOffDetector {
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     findings: watch::Receiver<Option<Findings>>,
     pub(crate) absent_daemons: watch::Sender<BTreeSet<NodeId>>,
-    pub(crate) is_cut_off: watch::Sender<bool>,
+    pub(crate) isolation: watch::Sender<Isolation>,
 }
 
 impl CutOffDetector {
@@ -106,7 +182,7 @@ impl CutOffDetector {
             assignment,
             findings: submitter.findings.subscribe(),
             absent_daemons: watch::Sender::default(),
-            is_cut_off: watch::Sender::default(),
+            isolation: watch::Sender::default(),
         }
     }
 
@@ -119,8 +195,13 @@ impl CutOffDetector {
                 .as_ref()
                 .map(|it| it.dependencies.doubtful_groups(&absent));
             let doubtful = doubtful.unwrap_or_default();
-            let reached = join_all(doubtful.iter().map(|it| self.reaches(it))).await;
-            publish(&self.is_cut_off, reached.contains(&false));
+            let reached = join_all(doubtful.iter().map(|(it, _)| self.reaches(it))).await;
+            let lost = doubtful.iter().zip(reached).filter(|(_, reached)| !reached);
+            let isolation = lost.map(|((_, isolation), _)| *isolation).max();
+            let known = findings
+                .as_ref()
+                .map(|it| it.dependencies.known_isolation());
+            publish(&self.isolation, isolation.max(known).unwrap_or_default());
             tokio::select! {
                 Ok(()) = self.findings.changed() => {}
                 Ok(()) = absent_daemons.changed(), if findings.is_some() => {}
@@ -170,10 +251,83 @@ mod tests {
     use super::super::config::tests::routed;
     use super::*;
 
+    fn nodes(bits: &[u128]) -> BTreeSet<NodeId> {
+        bits.iter().map(|it| NodeId::from_bits(*it)).collect()
+    }
+
+    /// Returns the view of node 1, which serves a site itself. Node 2 is the only manager, and has
+    /// the backends of one more group.
+    fn dependencies(kind: GroupKind, members: usize, silent: &[u128]) -> Dependencies {
+        Dependencies {
+            managers: vec![NodeId::from_bits(2)],
+            members,
+            groups: BTreeSet::from([BackendGroup {
+                kind,
+                network: NetworkId::from_bits(1),
+                nodes: nodes(&[2]),
+            }]),
+            has_exposed: true,
+            serves_locally: true,
+            silent: nodes(silent),
+        }
+    }
+
+    /// Returns the isolation if no probe is answered.
+    fn isolation(dependencies: &Dependencies, absent: &[u128]) -> Isolation {
+        let doubtful = dependencies.doubtful_groups(&nodes(absent));
+        let lost = doubtful.iter().map(|(_, isolation)| *isolation);
+        lost.fold(dependencies.known_isolation(), Isolation::max)
+    }
+
+    #[test]
+    fn blocked_overlays_cut_off_only_the_smaller_side() {
+        for (blocked, expected) in [
+            (&[2, 3][..], Isolation::CutOff),
+            (&[2], Isolation::Partial),
+            (&[3], Isolation::None),
+        ] {
+            let dependencies = dependencies(GroupKind::Exposed, 3, blocked);
+            assert_eq!(isolation(&dependencies, &[]), expected, "{blocked:?}");
+        }
+    }
+
+    #[test]
+    fn workers_stay_ready_without_their_manager_unless_they_serve_nothing() {
+        for members in [2, 3] {
+            let mut dependencies = dependencies(GroupKind::Exposed, members, &[2]);
+            assert_eq!(isolation(&dependencies, &[2]), Isolation::Partial);
+            dependencies.serves_locally = false;
+            assert_eq!(isolation(&dependencies, &[2]), Isolation::CutOff);
+        }
+    }
+
+    #[test]
+    fn a_lost_internal_service_cuts_off_only_a_node_that_is_alone() {
+        for (members, absent, expected) in [
+            (3, &[2, 3][..], Isolation::CutOff),
+            (5, &[2, 3, 4], Isolation::Partial),
+            (2, &[2], Isolation::Partial),
+        ] {
+            let dependencies = dependencies(GroupKind::Internal, members, absent);
+            assert_eq!(isolation(&dependencies, absent), expected, "{members}");
+        }
+    }
+
+    #[test]
+    fn a_leader_on_the_smaller_side_yields_although_it_has_removed_the_backends() {
+        let mut dependencies = dependencies(GroupKind::Exposed, 3, &[2, 3]);
+        dependencies.managers = vec![NodeId::from_bits(1)];
+        dependencies.groups.clear();
+        assert_eq!(isolation(&dependencies, &[2, 3]), Isolation::Partial);
+        dependencies.serves_locally = false;
+        assert_eq!(isolation(&dependencies, &[2, 3]), Isolation::CutOff);
+    }
+
     #[test]
     fn backends_are_doubted_only_without_a_majority_of_the_managers() {
         let mut assignment = routed(&["shop.test=80"]);
         assignment.published.clear();
+        assignment.networks.clear();
         let own = assignment.node;
         let remote = assignment.routing.routes[0].backends[1].node;
         let [second, third] = [98, 99].map(NodeId::from_bits);

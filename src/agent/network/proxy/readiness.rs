@@ -12,7 +12,7 @@ use swarmr_state::assignment::{Assignment, Stamp};
 use tokio::sync::watch;
 
 use super::configurator::Configurator;
-use super::cut_off::Dependencies;
+use super::cut_off::{Dependencies, Isolation};
 use super::{Submitter, Tracker};
 use crate::network::gossip_health::Exclusions;
 
@@ -23,6 +23,8 @@ const STARTED_FILE: &str = "started";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Verdict {
     Ready,
+    /// Ready, but a node that reaches all services should hold the floating addresses.
+    Degraded,
     #[default]
     Starting,
     ShuttingDown,
@@ -34,11 +36,11 @@ impl Verdict {
     /// The text names nothing of the cluster, because the endpoint has no authentication.
     pub(super) const fn unready_reason(self) -> Option<&'static str> {
         match self {
-            Self::Ready => None,
+            Self::Ready | Self::Degraded => None,
             Self::Starting => Some("the node is starting"),
             Self::ShuttingDown => Some("the host is shutting down"),
             Self::Unbound => Some("the proxy does not listen on the ports of the routes"),
-            Self::CutOff => Some("the node is cut off from backends and from the managers"),
+            Self::CutOff => Some("the node is cut off from the backends"),
         }
     }
 }
@@ -80,7 +82,7 @@ pub(crate) struct ReadinessMonitor {
     findings: watch::Receiver<Option<Findings>>,
     applied: watch::Receiver<Stamp>,
     proxy: watch::Receiver<Status>,
-    is_cut_off: watch::Receiver<bool>,
+    isolation: watch::Receiver<Isolation>,
     /// Cleared by a reboot.
     directory: Option<PathBuf>,
     has_started: bool,
@@ -93,7 +95,7 @@ impl ReadinessMonitor {
     pub(crate) fn new(
         submitter: &Submitter,
         tracker: &Tracker,
-        is_cut_off: watch::Receiver<bool>,
+        isolation: watch::Receiver<Isolation>,
         directory: Option<&Path>,
     ) -> Self {
         let monitor = Self {
@@ -101,7 +103,7 @@ impl ReadinessMonitor {
             findings: submitter.findings.subscribe(),
             applied: tracker.applied.subscribe(),
             proxy: tracker.proxy.clone(),
-            is_cut_off,
+            isolation,
             directory: directory.map(Path::to_owned),
             has_started: directory.is_some_and(|it| it.join(STARTED_FILE).exists()),
             is_shutting_down: watch::Sender::new(false),
@@ -132,7 +134,7 @@ impl ReadinessMonitor {
                 Ok(()) = is_shutting_down.changed(), if is_used => {}
                 Ok(()) = self.applied.changed(), if is_used => {}
                 Ok(()) = self.proxy.changed(), if is_used => {}
-                Ok(()) = self.is_cut_off.changed(), if is_used => {}
+                Ok(()) = self.isolation.changed(), if is_used => {}
                 else => return,
             }
         }
@@ -146,10 +148,12 @@ impl ReadinessMonitor {
             Verdict::Starting
         } else if self.proxy.borrow().is_unbound {
             Verdict::Unbound
-        } else if *self.is_cut_off.borrow() {
-            Verdict::CutOff
         } else {
-            Verdict::Ready
+            match *self.isolation.borrow() {
+                Isolation::None => Verdict::Ready,
+                Isolation::Partial => Verdict::Degraded,
+                Isolation::CutOff => Verdict::CutOff,
+            }
         }
     }
 
@@ -175,6 +179,9 @@ impl ReadinessMonitor {
         }
         match verdict.unready_reason() {
             Some(reason) => tracing::info!(reason, "this node is not ready for requests"),
+            None if verdict == Verdict::Degraded => {
+                tracing::info!("this node is ready for requests, but cannot reach some service");
+            }
             None => tracing::info!("this node is ready for requests"),
         }
         if let Some(configurator) = &self.configurator {
@@ -195,9 +202,9 @@ mod tests {
         let start = || {
             let (submitter, tracker) =
                 super::super::connect(None, watch::channel(Default::default()).1);
-            let is_cut_off = watch::channel(false).1;
+            let isolation = watch::channel(Isolation::None).1;
             let monitor =
-                ReadinessMonitor::new(&submitter, &tracker, is_cut_off, Some(directory.path()));
+                ReadinessMonitor::new(&submitter, &tracker, isolation, Some(directory.path()));
             (monitor, tracker)
         };
         let mut assignment = routed(&["shop.test=80"]);
