@@ -23,6 +23,9 @@ use crate::network_driver::NetworkDriver;
 /// Gossip and VRRP together take up to 2.4 s of the three in which an address must move. The regular
 /// probes of the overlays would take several more.
 const PROBE_DEADLINE: Duration = Duration::from_millis(300);
+/// When doubt arises, the node withdraws after this long already, so that VRRP's timer runs during
+/// the probes. A later answer reverts that before an address moves.
+const EARLY_DEADLINE: Duration = Duration::from_millis(50);
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Limits on the groups of backends that are probed in a round, and on the nodes of each.
 const GROUPS_MAX: usize = 8;
@@ -188,6 +191,7 @@ impl CutOffDetector {
 
     pub(crate) async fn run(mut self) {
         let mut absent_daemons = self.absent_daemons.subscribe();
+        let mut was_doubtful = false;
         loop {
             let findings = self.findings.borrow_and_update().clone();
             let absent = absent_daemons.borrow_and_update().clone();
@@ -195,7 +199,8 @@ impl CutOffDetector {
                 .as_ref()
                 .map(|it| it.dependencies.doubtful_groups(&absent));
             let doubtful = doubtful.unwrap_or_default();
-            let reached = join_all(doubtful.iter().map(|(it, _)| self.reaches(it))).await;
+            let is_new = !std::mem::replace(&mut was_doubtful, !doubtful.is_empty());
+            let reached = self.probe(&doubtful, is_new).await;
             let lost = doubtful.iter().zip(reached).filter(|(_, reached)| !reached);
             let isolation = lost.map(|((_, isolation), _)| *isolation).max();
             let known = findings
@@ -209,6 +214,18 @@ impl CutOffDetector {
                 else => return,
             }
         }
+    }
+
+    /// Returns whether each group is reached.
+    async fn probe(&self, groups: &[(&BackendGroup, Isolation)], is_doubt_new: bool) -> Vec<bool> {
+        let mut probing = std::pin::pin!(join_all(groups.iter().map(|(it, _)| self.reaches(it))));
+        if let Ok(reached) = timeout(EARLY_DEADLINE, &mut probing).await {
+            return reached;
+        }
+        if is_doubt_new && let Some(worst) = groups.iter().map(|(_, it)| *it).max() {
+            publish(&self.isolation, worst);
+        }
+        probing.await
     }
 
     /// Returns whether any node of the group answers across its overlay.
