@@ -42,6 +42,9 @@ fn check_faults(hosts: &Hosts) -> Result<()> {
 
     let has_own = worker.sh("command -v keepalived")?.ok().is_ok();
     ensure!(!has_own, "this test needs a machine without keepalived");
+    let unheld = manager.swarmr(&["update", "--floating-ip", &address.to_string()])?;
+    let is_explained = unheld.stderr.contains("no node holds");
+    ensure!(is_explained && !unheld.succeeded(), "{}", unheld.stderr);
     install_keepalived(manager)?;
     swarmr(manager, &format!("update --floating-ip {address}"))?;
     wait_for_status(manager, "node h2 cannot hold a floating IP address")?;

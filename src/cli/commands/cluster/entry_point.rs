@@ -95,15 +95,22 @@ impl EntryPointFlags {
             }
             sleep(POLL_PERIOD).await;
         };
+        let mut faults = Vec::new();
         for floating in &report.floating_ips {
             let address = floating.address;
-            context.say(&match floating.holders.as_slice() {
-                [holder] => format!("Node {holder} holds {address}."),
-                [] => format!("warning: no node holds {address}; \"swarmr status\" shows why"),
-                _ => format!("warning: several nodes hold {address}; see \"swarmr status\""),
-            });
+            match floating.holders.as_slice() {
+                [holder] => context.say(&format!("Node {holder} holds {address}.")),
+                [] => faults.push(format!("no node holds {address}")),
+                _ => faults.push(format!("several nodes hold {address}")),
+            }
         }
-        Ok(())
+        if faults.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::error(format!(
+            "the setting is saved, but {}; \"swarmr status\" shows why",
+            faults.join(", and ")
+        )))
     }
 }
 
