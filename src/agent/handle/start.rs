@@ -404,6 +404,7 @@ impl Components {
             progress: progress.subscribe(),
             gossip: gossip.clone(),
             paths: paths.clone(),
+            disrupted: statuses.disrupted(),
             reachability: watch::Sender::default(),
             node_description: watcher.node_description.subscribe(),
         });

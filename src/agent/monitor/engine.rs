@@ -15,7 +15,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::node::engine::EngineState;
-use crate::task::disruptions;
 use crate::task::status_table::TaskStatusTable;
 
 const PING_INTERVAL: Duration = Duration::from_secs(3);
@@ -26,7 +25,6 @@ const REPORT_AFTER: Duration = Duration::from_secs(8);
 const OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A node's description has a size limit.
 const REASON_BYTES_MAX: usize = 512;
-const DISRUPTIONS_MAX: usize = 3;
 
 pub(crate) struct EngineMonitor {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -53,25 +51,11 @@ impl EngineMonitor {
                     OUTAGE_CHECK_INTERVAL
                 }
             };
-            self.report_disruptions();
             tokio::select! {
                 () = tick::sleep(delay) => {}
                 Ok(()) = self.engine.changed() => {}
             }
         }
-    }
-
-    fn report_disruptions(&self) {
-        let disrupted = self.statuses.disrupted().borrow().clone();
-        let lasting = disrupted.iter().filter(|(_, it)| it.is_lasting);
-        let texts = lasting.map(|(task, it)| format!("task {task}: {}", it.disruption));
-        let text = Vec::from_iter(texts.take(DISRUPTIONS_MAX)).join("; ");
-        let error = Some(text.as_str()).filter(|it| !it.is_empty());
-        super::update(&self.description, |condition| {
-            // `record_attempt` would keep the first error, although other tasks may be affected by now.
-            condition.failing_loops.remove(disruptions::ACTIVITY);
-            condition.record_attempt(disruptions::ACTIVITY, error);
-        });
     }
 
     /// Returns why the engine is unavailable, or `None` if it answers.

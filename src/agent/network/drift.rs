@@ -23,7 +23,6 @@ use super::health::PROBED_NODES;
 use super::health::probes::Prober;
 use super::progress::Signals;
 use crate::network_driver::NetworkDriver;
-use crate::task::disruptions;
 use crate::task::pod::owns_network;
 
 /// How long repairs may take before the remaining drift is reported.
@@ -86,15 +85,10 @@ impl DriftChecker {
 
     /// Returns the frozen and disconnected containers that the node reports. It repairs them in its
     /// own time.
-    fn disrupted_tasks(&self) -> Option<Drift> {
-        let description = self.prober.node_description.borrow();
-        let what = description
-            .condition
-            .failing_loops
-            .get(disruptions::ACTIVITY)?;
-        Some(Drift {
+    fn disrupted_tasks(&self) -> impl Iterator<Item = Drift> {
+        self.prober.disrupted_tasks().into_iter().map(|what| Drift {
             part: Part::Container.to_string(),
-            what: what.clone(),
+            what,
         })
     }
 

@@ -13,8 +13,6 @@ use tokio::time::Instant;
 const CONFIRM_AFTER: Duration = Duration::from_millis(400);
 /// A disconnected task is replaced after this time, unless it was connected again.
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
-/// The node reports a disruption after this time, as it does the faults of its network.
-const REPORT_AFTER: Duration = Duration::from_secs(8);
 /// A frozen container is resumed after this time, which lets `docker commit` and short backups end.
 const RESUME_AFTER: Duration = Duration::from_secs(30);
 /// Interval between attempts to resume a container.
@@ -22,16 +20,14 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(5);
 /// A task is replaced after this many attempts that had no effect.
 const RESUME_ATTEMPTS: u32 = 3;
 
-/// The activity under which the node reports its disrupted tasks.
-pub(crate) const ACTIVITY: &str = "reaching its tasks";
-
-/// A disruption that has taken a task out of load balancing.
+/// A confirmed disruption of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DisruptedTask {
     pub(crate) container: ContainerStatus,
     pub(crate) disruption: Disruption,
-    /// Whether it has lasted long enough for the node to report it.
-    pub(crate) is_lasting: bool,
+    /// Whether the task stays in load balancing. Clients are better off waiting for a frozen task
+    /// than being refused by a service that has no other.
+    pub(crate) keeps_traffic: bool,
     /// Whether it cannot be repaired, so that the container must be replaced.
     pub(crate) is_fatal: bool,
 }
@@ -78,13 +74,14 @@ impl Episode {
         self.attempts += u32::from(counts);
     }
 
-    /// Returns `None` until the disruption is confirmed.
-    pub(crate) fn verdict(&self, now: Instant) -> Option<DisruptedTask> {
+    /// Returns `None` until the disruption is confirmed. `has_alternative` is whether the task's
+    /// clients can use another.
+    pub(crate) fn verdict(&self, now: Instant, has_alternative: bool) -> Option<DisruptedTask> {
         let age = now - self.since;
         (age >= CONFIRM_AFTER).then(|| DisruptedTask {
             container: self.container.clone(),
             disruption: self.disruption,
-            is_lasting: age >= REPORT_AFTER,
+            keeps_traffic: !has_alternative && !self.is_disconnected(),
             is_fatal: if self.is_disconnected() {
                 age >= REPLACE_AFTER
             } else {
@@ -108,16 +105,18 @@ mod tests {
             let start = Instant::now();
             let container = ContainerStatus::default();
             let mut episode = Episode::follow(None, &container, Disruption::Frozen, start);
-            assert_eq!(episode.verdict(start), None);
-            assert!(!episode.needs_resume(start + REPORT_AFTER));
+            assert_eq!(episode.verdict(start, true), None);
+            assert!(!episode.needs_resume(start + RESUME_AFTER / 2));
             let mut now = start + RESUME_AFTER;
             for _ in 0..RESUME_ATTEMPTS {
                 assert!(episode.needs_resume(now));
                 episode.record_resume(counts, now);
-                assert!(!episode.needs_resume(now) && !episode.verdict(now).unwrap().is_fatal);
+                assert!(
+                    !episode.needs_resume(now) && !episode.verdict(now, true).unwrap().is_fatal
+                );
                 now += RESUME_INTERVAL;
             }
-            assert_eq!(episode.verdict(now).unwrap().is_fatal, is_fatal);
+            assert_eq!(episode.verdict(now, true).unwrap().is_fatal, is_fatal);
         }
     }
 }

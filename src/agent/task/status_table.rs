@@ -144,7 +144,9 @@ impl TaskStatusTable {
     /// Returns the tasks that must get no traffic, because they are dead or disrupted.
     pub(crate) fn dead(&self) -> BTreeSet<TaskId> {
         let mut dead = self.inner().dead.clone();
-        dead.extend(self.disrupted.borrow().keys());
+        let disrupted = self.disrupted.borrow();
+        let excluded = disrupted.iter().filter(|(_, it)| !it.keeps_traffic);
+        dead.extend(excluded.map(|(task, _)| *task));
         dead
     }
 

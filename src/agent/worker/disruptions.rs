@@ -77,7 +77,13 @@ impl DisruptionMonitor {
             self.episodes.extend(episode.map(|it| (task, it)));
         }
         let episodes = self.episodes.iter();
-        let verdicts = episodes.filter_map(|(task, it)| Some((*task, it.verdict(now)?)));
+        let assignment = self.shared.assignment.borrow().clone();
+        let verdicts = episodes.filter_map(|(task, episode)| {
+            let is_only = assignment
+                .as_ref()
+                .is_some_and(|it| is_only_backend(it, *task));
+            Some((*task, episode.verdict(now, !is_only)?))
+        });
         self.shared.statuses.set_disrupted(verdicts.collect());
     }
 
@@ -117,6 +123,21 @@ impl DisruptionMonitor {
     }
 }
 
+/// Returns whether `task` is a backend, and no service or selector service of it has another.
+fn is_only_backend(assignment: &Assignment, task: TaskId) -> bool {
+    let services = assignment.networks.iter().flat_map(|it| &it.services);
+    let services = services.map(|service| {
+        let serving = service.endpoints.iter().filter(|it| it.serving);
+        Vec::from_iter(serving.map(|it| it.task))
+    });
+    let selectors = assignment.selectors.iter().map(|selector| {
+        let serving = selector.members.iter().filter(|it| it.serving);
+        Vec::from_iter(serving.map(|it| it.task))
+    });
+    let sizes = services.chain(selectors).filter(|it| it.contains(&task));
+    sizes.map(|backends| backends.len()).max() == Some(1)
+}
+
 /// Returns the overlay addresses of each task that should be running.
 fn overlays(assignment: &Assignment) -> BTreeMap<TaskId, Vec<OverlayAddress>> {
     let gateways = BTreeMap::from_iter(assignment.networks.iter().map(|it| (it.id, it.gateway)));
@@ -132,4 +153,25 @@ fn overlays(assignment: &Assignment) -> BTreeMap<TaskId, Vec<OverlayAddress>> {
         (task.id, addresses.collect())
     });
     with_addresses.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::desired::tests::assignment;
+
+    #[test]
+    fn a_task_is_the_only_backend_once_no_other_serves() {
+        let task = TaskId::from_bits(1);
+        let mut assignment = assignment();
+        assert!(!is_only_backend(&assignment, task));
+        let services = assignment
+            .networks
+            .iter_mut()
+            .flat_map(|it| &mut it.services);
+        for endpoint in services.flat_map(|it| &mut it.endpoints) {
+            endpoint.serving = endpoint.task == task;
+        }
+        assert!(is_only_backend(&assignment, task));
+    }
 }

@@ -18,6 +18,7 @@ use crate::network::desired::Paths;
 use crate::network::gossip_health::GossipHealth;
 use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
+use crate::task::disruptions::DisruptedTasks;
 
 /// The size of a packet that every working path carries.
 const SMALL_BYTES: u16 = 64;
@@ -92,6 +93,7 @@ pub(crate) struct Prober {
     /// The path MTUs that the daemon has measured.
     pub(crate) paths: watch::Receiver<Arc<Paths>>,
     pub(crate) node_description: watch::Receiver<NodeDescription>,
+    pub(crate) disrupted: watch::Receiver<DisruptedTasks>,
     pub(crate) reachability: watch::Sender<Reachability>,
 }
 
@@ -234,6 +236,14 @@ impl Prober {
         let progress = self.progress.borrow();
         faults.extend(progress.problems.values().cloned());
         faults.extend(progress.apply_error.clone());
+        faults.extend(self.disrupted_tasks());
         faults
+    }
+
+    /// Describes this node's tasks that were frozen or disconnected from outside.
+    pub(crate) fn disrupted_tasks(&self) -> Vec<String> {
+        let disrupted = self.disrupted.borrow();
+        let tasks = disrupted.iter();
+        Vec::from_iter(tasks.map(|(task, it)| format!("task {task}: {}", it.disruption)))
     }
 }

@@ -41,7 +41,7 @@ async fn a_container_that_stays_paused_is_reported_and_then_resumed() {
     let (node, agent, task, container) = running().await;
     node.engine.set_paused(&container, true).await.unwrap();
     tokio::time::pause();
-    let faults = || agent.describe().condition.failing_loops;
+    let faults = || agent.describe().condition.network_faults;
     WAIT.until("the node reports it", || !faults().is_empty())
         .await;
     assert_eq!(node.engine.paused(), 1);
