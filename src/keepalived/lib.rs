@@ -99,8 +99,11 @@ impl Keepalived {
         self.directory.join(PENALTY).exists()
     }
 
+    /// A process that a signal has stopped does not count, because it keeps its addresses while
+    /// another node takes them.
     pub fn is_running(&self) -> bool {
-        self.process(MAIN_PID).is_some() && self.process(VRRP_PID).is_some()
+        let runs = |pid_file| self.process(pid_file).is_some_and(|pid| !is_stopped(pid));
+        runs(MAIN_PID) && runs(VRRP_PID)
     }
 
     /// Returns the addresses that keepalived may have added, which are not the host's own.
@@ -319,6 +322,13 @@ pub fn is_local(address: IpAddr) -> bool {
         socket.local_addr()
     });
     source.is_ok_and(|it| it.ip() == address)
+}
+
+fn is_stopped(pid: Pid) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The state follows the program's name.
+    stat.rsplit_once(") ")
+        .is_some_and(|(_, rest)| rest.starts_with('T'))
 }
 
 async fn remove_address(address: IpAddr, device: &str) -> Result<(), KeepalivedError> {

@@ -54,21 +54,23 @@ fn check_faults(hosts: &Hosts) -> Result<()> {
     wait_for_status(manager, HEALTHY)?;
 
     // Neither process gets to remove the address.
-    let holder = wait_for_holder(hosts, address)?;
-    let killed = keepalived_processes(holder);
-    ensure!(killed.len() == 2, "{} processes", killed.len());
-    for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
-        killed.iter().for_each(|process| process.signal(signal));
+    for signals in [&[Signal::SIGSTOP, Signal::SIGKILL][..], &[Signal::SIGSTOP]] {
+        let holder = wait_for_holder(hosts, address)?;
+        let killed = keepalived_processes(holder);
+        ensure!(killed.len() == 2, "{} processes", killed.len());
+        for signal in signals {
+            killed.iter().for_each(|process| process.signal(*signal));
+        }
+        eventually("keepalived is restarted", WAIT_LIMIT, || {
+            let running = keepalived_processes(holder);
+            let is_new = running
+                .iter()
+                .all(|it| killed.iter().all(|old| old.pid != it.pid));
+            ensure!(running.len() == 2 && is_new, "not yet");
+            Ok(())
+        })?;
+        wait_for_holder(hosts, address)?;
     }
-    eventually("keepalived is restarted", WAIT_LIMIT, || {
-        let running = keepalived_processes(holder);
-        let is_new = running
-            .iter()
-            .all(|it| killed.iter().all(|old| old.pid != it.pid));
-        ensure!(running.len() == 2 && is_new, "not yet");
-        Ok(())
-    })?;
-    wait_for_holder(hosts, address)?;
 
     hosts.each(|host| host.sh(DROP_VRRP)?.ok())?;
     wait_for_status(manager, "floating-ip-duplicate")?;
