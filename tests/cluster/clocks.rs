@@ -65,7 +65,7 @@ fn assert_delays_respected(node: &LocalNode, name: &str) {
 }
 
 #[test]
-fn delays_survive_jumps_of_the_only_manager_and_its_restart() {
+fn extended_delays_survive_jumps_of_the_only_manager_and_its_restart() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
     let node = &local[0];
     node.set_clock_error(0).unwrap();
@@ -116,7 +116,7 @@ fn events_are_delivered_after_the_clock_was_set_back() {
 }
 
 #[test]
-fn delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
+fn extended_delays_survive_a_change_to_a_leader_whose_clock_is_ahead() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
     let all: Vec<&LocalNode> = local.iter().collect();
     for node in &all {

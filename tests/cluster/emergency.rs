@@ -15,7 +15,7 @@ use super::peer_client::PeerClient;
 use super::refusal::command;
 
 #[test]
-fn emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
+fn extended_emergency_rotation_drops_the_old_root_and_offline_nodes_rejoin() {
     let local = cluster(3, 5).unwrap();
     let node = &local[0];
     // A manager and a worker.

@@ -117,7 +117,7 @@ fn update_continues_under_the_next_leader() {
 }
 
 #[test]
-fn waiting_update_command_survives_leader_failure() {
+fn extended_waiting_update_command_survives_leader_failure() {
     let local = cluster(3, 4).unwrap();
     let leader_index = leader(&local).unwrap();
     let rest = others(&local, leader_index);

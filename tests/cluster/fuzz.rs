@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 const SECONDS: &str = "40";
 
 #[test]
-fn api_survives_valid_and_invalid_fuzzed_requests() -> Result<()> {
+fn extended_api_survives_valid_and_invalid_fuzzed_requests() -> Result<()> {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1)?;
     local.form(1)?;
     let env_or =

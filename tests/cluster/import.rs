@@ -51,7 +51,7 @@ fn versions(node: &LocalNode) -> Vec<Value> {
 }
 
 #[test]
-fn services_go_over_and_come_back() {
+fn extended_services_go_over_and_come_back() {
     let local = daemons(2).unwrap();
     let fixture = Fixture {
         source: &local[0],

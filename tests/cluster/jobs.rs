@@ -79,7 +79,7 @@ fn job_runs_to_completion_and_failure_is_reported() {
 }
 
 #[test]
-fn schedule_survives_its_leader_and_a_run_can_be_requested() {
+fn extended_schedule_survives_its_leader_and_a_run_can_be_requested() {
     let local = cluster(3, 3).unwrap();
     let node = &local[0];
     let out = node

@@ -271,7 +271,7 @@ fn invalid_addresses_are_rejected_with_the_local_alternatives() {
 }
 
 #[test]
-fn init_and_join_are_atomic_when_the_daemon_is_killed() {
+fn extended_init_and_join_are_atomic_when_the_daemon_is_killed() {
     let (mut random, seed) = Random::seeded().unwrap();
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(4).unwrap();

@@ -164,7 +164,7 @@ fn restore(from: &LocalNode, to: &LocalNode) {
 }
 
 #[test]
-fn objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
+fn extended_objects_at_each_limit_are_processed_and_those_beyond_it_are_refused() {
     let (mut random, seed) = Random::seeded().unwrap();
     println!("SWARMR_TEST_SEED={seed}");
     let local = daemons(2).unwrap();

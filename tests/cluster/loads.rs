@@ -15,7 +15,7 @@ fn count(report: &Value, kind: &str) -> usize {
 }
 
 #[test]
-fn every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
+fn extended_every_manager_reports_all_task_usage_and_unresponsive_nodes() -> Result<()> {
     let local = cluster(3, 3)?;
     run(
         &local[0],

@@ -167,7 +167,7 @@ fn removed_configs_give_their_disk_space_back() {
 }
 
 #[test]
-fn distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() {
+fn extended_distant_managers_lengthen_their_election_timeout_and_elect_after_a_restart() {
     let hosts = Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
     let first = &hosts[0];
     let second = &hosts[1];

@@ -88,7 +88,7 @@ fn restart(local: &Local, index: usize) -> Result<()> {
 }
 
 #[test]
-fn rebooting_host_drains_its_tasks_first() {
+fn extended_rebooting_host_drains_its_tasks_first() {
     let local = cluster(MANAGERS, NODES).unwrap();
     run(&local[0], "service create -d --name web --replicas 8 web:1");
     let leader_index = leader(&local).unwrap();

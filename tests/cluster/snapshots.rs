@@ -35,7 +35,7 @@ fn write_many(node: &LocalNode) {
 }
 
 #[test]
-fn new_or_restarted_manager_catches_up_from_a_snapshot() {
+fn extended_new_or_restarted_manager_catches_up_from_a_snapshot() {
     let local = cluster(3, 4).unwrap();
     let offline = &local[2];
     let late = &local[3];

@@ -51,7 +51,7 @@ fn wait_until_clone_is_inactive(cloned_node: &LocalNode) {
 }
 
 #[test]
-fn cloned_worker_is_rejected_with_advice() {
+fn extended_cloned_worker_is_rejected_with_advice() {
     let local = cluster(1, 3).unwrap();
     let spare = spare();
     let manager = &local[0];

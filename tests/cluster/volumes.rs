@@ -191,7 +191,7 @@ fn changing_the_pin_restarts_nothing() {
 }
 
 #[test]
-fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
+fn extended_a_move_survives_the_death_of_either_node_and_of_the_leader() {
     let local = cluster(3, 5).unwrap();
     let mut source = 3;
     let mut target = 4;

@@ -113,7 +113,7 @@ fn scenario(steps: fn(&Fixture) -> Result<()>) {
 }
 
 #[test]
-fn local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
+fn extended_local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
     scenario(|fixture| {
         let image = &fixture.image;
         let first = &fixture.hosts[0];
@@ -201,7 +201,7 @@ fn tags_follow_the_registry_and_an_outage_is_reported() {
 }
 
 #[test]
-fn transfers_keep_the_registry_digest_and_respect_the_platform() {
+fn extended_transfers_keep_the_registry_digest_and_respect_the_platform() {
     scenario(|fixture| {
         let image = &fixture.image;
         let first = &fixture.hosts[0];

@@ -67,7 +67,7 @@ fn wait_until_restored(host: &Host, before: &Dump) -> Result<()> {
 }
 
 #[test]
-fn removed_networks_and_services_leave_nothing_behind() {
+fn extended_removed_networks_and_services_leave_nothing_behind() {
     let swarmr = env!("CARGO_BIN_EXE_swarmr");
     let hosts = Hosts::with_engines(&Setup::swarmr(2, swarmr)).unwrap();
     check_no_leaks(&hosts).unwrap();

@@ -8,7 +8,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 use super::{WAIT_LIMIT, cluster, running};
 
 #[test]
-fn a_service_is_reached_by_name_by_address_and_on_every_host() {
+fn extended_a_service_is_reached_by_name_by_address_and_on_every_host() {
     let hosts = cluster(3).unwrap();
     check_reachability(&hosts).unwrap();
 }

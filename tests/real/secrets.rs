@@ -24,7 +24,7 @@ fn a_secret_is_in_its_container_and_on_no_disk() {
 }
 
 #[test]
-fn a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
+fn extended_a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr")))?;
     let host = &hosts[0];
     let steps = || {

@@ -161,7 +161,7 @@ fn check_socket_redirection(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-fn mounted_sockets_survive_restarts() {
+fn extended_mounted_sockets_survive_restarts() {
     let hosts = hosts(1).unwrap();
     hosts.explain(survive_restarts(&hosts)).unwrap();
 }
@@ -227,7 +227,7 @@ fn survive_restarts(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-fn alongside_swarm_new_tasks_get_the_bare_engine_and_running_ones_are_kept() {
+fn extended_alongside_swarm_new_tasks_get_the_bare_engine_and_running_ones_are_kept() {
     let hosts = hosts(1).unwrap();
     hosts.explain(alongside_swarm(&hosts[0])).unwrap();
 }

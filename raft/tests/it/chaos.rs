@@ -186,7 +186,7 @@ async fn run_chaos(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_stay_linearizable_and_writes_durable_under_faults() {
+async fn extended_reads_stay_linearizable_and_writes_durable_under_faults() {
     for seed in [1, 2] {
         run_chaos(seed).await;
     }

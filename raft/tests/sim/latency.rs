@@ -93,7 +93,7 @@ pub(super) async fn time_to_write(
 }
 
 #[test]
-fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
+fn extended_distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
     for (round_trip, flush, longest) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
         simulate(&what, move |cluster| async move {
@@ -115,7 +115,7 @@ fn distant_and_slow_members_form_a_group_keep_their_leader_and_fail_over() {
 }
 
 #[test]
-fn leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
+fn extended_leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
     for (round_trip, flush, _) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
         simulate(&what, move |cluster| async move {
@@ -134,7 +134,7 @@ fn leader_survives_a_sudden_slowdown_and_the_timing_recovers() {
 }
 
 #[test]
-fn distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
+fn extended_distant_and_slow_members_elect_a_leader_after_all_have_restarted() {
     for (round_trip, flush, _) in CONDITIONS {
         let what = format!("round trip {round_trip} ms, flush {flush} ms");
         simulate(&what, move |cluster| async move {

@@ -64,7 +64,7 @@ async fn tasks_are_started_adopted_and_removed() {
 }
 
 #[tokio::test]
-async fn init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
+async fn extended_init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
     let engine = engine::engine().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
@@ -164,7 +164,7 @@ const CALLER_SCRIPT: &str = "until nslookup -type=a web0 127.0.0.11 > /tmp/answe
      [ \"$(nc -w 3 $address 80 < /dev/null)\" = hello ]; do sleep 0.1; done";
 
 #[test]
-fn task_reaches_a_service_by_name_through_the_local_data_path() {
+fn extended_task_reaches_a_service_by_name_through_the_local_data_path() {
     let host_runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

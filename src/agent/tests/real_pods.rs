@@ -16,7 +16,7 @@ mod real {
     use crate::fixture::{Fixture, WAIT, wait_for_state};
 
     #[tokio::test]
-    async fn containers_share_namespaces_and_volumes_across_a_restart() {
+    async fn extended_containers_share_namespaces_and_volumes_across_a_restart() {
         let engine = engine::engine().await;
         let mut fixture = Fixture::new();
         let namespaces =
@@ -69,7 +69,7 @@ mod real {
     }
 
     #[tokio::test]
-    async fn a_kubernetes_pod_has_its_names_its_user_and_nested_mounts() {
+    async fn extended_a_kubernetes_pod_has_its_names_its_user_and_nested_mounts() {
         let engine = engine::engine().await;
         let mut fixture = Fixture::new();
         let host = tempfile::tempdir().unwrap();
@@ -117,7 +117,7 @@ mod real {
     }
 
     #[tokio::test]
-    async fn another_image_under_the_name_of_the_sandbox_is_replaced() {
+    async fn extended_another_image_under_the_name_of_the_sandbox_is_replaced() {
         let engine = engine::dedicated_engine().await;
         let client = engine.client().await;
         let docker = Docker::new(&engine.socket());

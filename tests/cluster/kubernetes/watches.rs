@@ -135,7 +135,7 @@ fn no_event_is_lost_across_leader_changes() {
 }
 
 #[test]
-fn a_client_that_is_too_far_behind_gets_410() {
+fn extended_a_client_that_is_too_far_behind_gets_410() {
     let cluster = Cluster::start(1);
     let admin = &cluster.admin;
     let from = format!(

@@ -30,7 +30,7 @@ const LONGEST: (usize, usize) = (2, 10);
 type Outcomes = BTreeMap<Fault, Vec<Duration>>;
 
 #[test]
-fn no_acknowledged_write_is_lost_under_manager_faults() {
+fn extended_no_acknowledged_write_is_lost_under_manager_faults() {
     let rounds = match std::env::var("SWARMR_TEST_FAULTS") {
         Ok(text) => text.parse().expect("SWARMR_TEST_FAULTS is a number"),
         Err(_) => ROUNDS,

@@ -27,7 +27,7 @@ const CALL_API: &str = r#"kubectl exec app -- sh -ec 'cd /var/run/secrets/kubern
     done'"#;
 
 #[test]
-fn a_pod_keeps_running_and_reaching_the_api() {
+fn extended_a_pod_keeps_running_and_reaching_the_api() {
     let hosts = cluster(3).unwrap();
     hosts.explain(run(&hosts)).unwrap();
 }

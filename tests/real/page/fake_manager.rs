@@ -13,7 +13,7 @@ use crate::page::ui_client::link;
 
 /// The fake engine has no proxy, so the figures come from a fake manager.
 #[tokio::test]
-async fn usage_and_traffic_are_shown() {
+async fn extended_usage_and_traffic_are_shown() {
     let server = with_traffic().await;
     let link = link(&server, "operator", 3_600_000_000_000).await;
     let check_views = move || {
@@ -33,7 +33,7 @@ async fn usage_and_traffic_are_shown() {
 }
 
 #[tokio::test]
-async fn a_team_switches_its_selector_service() {
+async fn extended_a_team_switches_its_selector_service() {
     let server = with_team().await;
     let link = team_link(&server, "operator").await;
     let switch_selector = move || {
@@ -72,7 +72,7 @@ async fn a_team_switches_its_selector_service() {
 }
 
 #[tokio::test]
-async fn the_containers_of_a_task_are_shown() {
+async fn extended_the_containers_of_a_task_are_shown() {
     let pod = Pod::start().await;
     pod.report(2, 1, ContainerPhase::Running, false);
     let link = link(&pod.server, "operator", 3_600_000_000_000).await;

@@ -19,7 +19,7 @@ const ENTER: &str = testhosts::Browser::ENTER;
 const DOWN: &str = "\u{e015}";
 
 #[test]
-fn web_ui_views_and_actions_work_in_a_browser() {
+fn extended_web_ui_views_and_actions_work_in_a_browser() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 3).unwrap();
     local.form(1).unwrap();
     let first = &local[0];
@@ -48,7 +48,7 @@ fn web_ui_views_and_actions_work_in_a_browser() {
 }
 
 #[test]
-fn an_application_is_created_edited_moved_and_backed_up() {
+fn extended_an_application_is_created_edited_moved_and_backed_up() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 2).unwrap();
     local.form(1).unwrap();
     let browser = Browser::open().unwrap();
@@ -61,7 +61,7 @@ fn an_application_is_created_edited_moved_and_backed_up() {
 
 /// The fake engine echoes the input.
 #[tokio::test]
-async fn web_shell_works_in_a_browser() {
+async fn extended_web_shell_works_in_a_browser() {
     let (_engine, server, task) = with_container().await;
     let link = link(&server, "admin", 3_600_000_000_000).await;
     let use_shell = move || {

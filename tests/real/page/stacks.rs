@@ -21,7 +21,7 @@ secrets:
 ";
 
 #[test]
-fn a_stack_is_redeployed_and_rolled_back() {
+fn extended_a_stack_is_redeployed_and_rolled_back() {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
     local.form(1).unwrap();
     let node = &local[0];

@@ -7,7 +7,7 @@ use super::{curl, status, wait_until_all_nodes_serve};
 use crate::real::cluster;
 
 #[test]
-fn example_stacks_work_as_documented() {
+fn extended_example_stacks_work_as_documented() {
     let hosts = cluster(1).unwrap();
     examples(&hosts).unwrap();
 }

@@ -18,7 +18,7 @@ const SETTLES_WITHIN: Duration = WINDOW.saturating_add(Duration::from_secs(25));
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
-fn autoscaling_loses_no_request_and_scales_from_zero() {
+fn extended_autoscaling_loses_no_request_and_scales_from_zero() {
     let hosts = cluster(3).unwrap();
     check_scaling_follows_load(&hosts).unwrap();
     check_scale_to_and_from_zero(&hosts).unwrap();

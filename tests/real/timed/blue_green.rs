@@ -8,7 +8,7 @@ use testhosts::{Hosts, WEB_PORT, eventually};
 use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, published};
 
 #[test]
-fn changing_a_selector_loses_no_request() {
+fn extended_changing_a_selector_loses_no_request() {
     let hosts = cluster(3).unwrap();
     hosts.explain(switch(&hosts)).unwrap();
 }

@@ -8,7 +8,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, running, serve};
 
 #[test]
-fn data_plane_survives_a_killed_or_replaced_daemon() {
+fn extended_data_plane_survives_a_killed_or_replaced_daemon() {
     let hosts = cluster(2).unwrap();
     check_no_interruption(&hosts).unwrap();
 }

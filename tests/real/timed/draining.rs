@@ -11,7 +11,7 @@ use super::losses::nodes_ready;
 use crate::real::{WAIT_LIMIT, check_no_failed_requests, cluster, high_rate_probe, running, serve};
 
 #[test]
-fn planned_task_changes_lose_no_request() {
+fn extended_planned_task_changes_lose_no_request() {
     let hosts = cluster(3).unwrap();
     check_no_request_lost(&hosts).unwrap();
 }

@@ -176,7 +176,7 @@ fn check_registry_login(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-fn a_large_layer_reaches_each_of_five_hosts_once() {
+fn extended_a_large_layer_reaches_each_of_five_hosts_once() {
     let setup = Setup::swarmr(5, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::new(&setup).unwrap();
     check_large_layer(&hosts).unwrap();

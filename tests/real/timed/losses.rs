@@ -64,7 +64,7 @@ fn check_power_cycle(hosts: &Hosts) -> Result<()> {
 }
 
 #[test]
-fn update_continues_without_the_leader_that_began_it() {
+fn extended_update_continues_without_the_leader_that_began_it() {
     let hosts = cluster(3).unwrap();
     check_update_continues(&hosts).unwrap();
 }

@@ -11,7 +11,7 @@ use super::losses::nodes_ready;
 use crate::real::{WAIT_LIMIT, cluster};
 
 #[test]
-fn partitioned_host_is_fenced_before_its_replacement_starts() {
+fn extended_partitioned_host_is_fenced_before_its_replacement_starts() {
     let hosts = cluster(3).unwrap();
     check_single_writer(&hosts).unwrap();
 }

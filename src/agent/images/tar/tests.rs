@@ -91,7 +91,7 @@ fn an_overstated_size_is_reported_as_truncation() {
 }
 
 #[test]
-fn extended_headers_are_limited_but_content_is_not() {
+fn pax_and_gnu_headers_are_limited_but_content_is_not() {
     let large = vec![7; 1 << 20];
     let archive = tar(&[("a", &large), ("empty", b""), ("b", &large)]);
     assert_eq!(read(&archive, 100_000).unwrap().len(), 3);

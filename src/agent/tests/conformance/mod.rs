@@ -15,12 +15,15 @@ macro_rules! conformance {
         }
 
         mod on_real {
-            use super::*;
-
             $(
-                #[tokio::test]
-                async fn $case() {
-                    super::$case(&EngineUnderTest::docker().await).await;
+                // A macro cannot add a prefix to a name, so each case becomes a module.
+                mod $case {
+                    use super::super::{EngineUnderTest, $case};
+
+                    #[tokio::test]
+                    async fn extended_on_docker() {
+                        $case(&EngineUnderTest::docker().await).await;
+                    }
                 }
             )+
         }

@@ -64,7 +64,7 @@ proptest! {
     #![proptest_config(rounds(100))]
 
     #[test]
-    fn a_history_has_the_same_outcome_with_and_without_jumps(
+    fn extended_a_history_has_the_same_outcome_with_and_without_jumps(
         seed in any::<u64>(),
         first in shape(),
         events in prop::collection::vec((event(), prop::option::weighted(0.4, error())), 1..40),

@@ -21,7 +21,7 @@ echo -en 'Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n'
 exec cat"#;
 
 #[test]
-fn no_request_is_lost_in_an_update_a_daemon_restart_or_a_proxy_upgrade() {
+fn extended_no_request_is_lost_in_an_update_a_daemon_restart_or_a_proxy_upgrade() {
     let hosts = cluster(3).unwrap();
     check_update_restart_and_upgrade(&hosts).unwrap();
 }

@@ -230,7 +230,7 @@ fn run(seed: u64, nodes: usize, first: &[Step], steps: &[Step]) {
 }
 
 #[test]
-fn no_history_breaks_a_quota_a_budget_or_an_order() {
+fn extended_no_history_breaks_a_quota_a_budget_or_an_order() {
     let histories = (
         any::<u64>(),
         1..4usize,

@@ -25,7 +25,7 @@ proptest! {
     #![proptest_config(rounds(150))]
 
     #[test]
-    fn an_undisturbed_update_keeps_the_service_up(
+    fn extended_an_undisturbed_update_keeps_the_service_up(
         seed in any::<u64>(),
         replicas in 1..9u64,
         mut shape in shape(),
@@ -86,7 +86,7 @@ proptest! {
 
     /// Losing the leader at any moment does not change the outcome of an update.
     #[test]
-    fn update_is_independent_of_the_leader(
+    fn extended_update_is_independent_of_the_leader(
         seed in any::<u64>(),
         replicas in 1..7u64,
         mut shape in shape(),
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn a_drain_keeps_the_service_up(
+    fn extended_a_drain_keeps_the_service_up(
         seed in any::<u64>(),
         replicas in 1..9u64,
         mut shape in shape(),

@@ -10,7 +10,7 @@ use testhosts::{Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Probe, Setup, eventually};
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 #[test]
-fn hosts_run_engines_reachable_from_external_client() -> Result<()> {
+fn extended_hosts_run_engines_reachable_from_external_client() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(2))?;
     let run = ["run", "-d", "--name", "web", "-p", "8080:80", IMAGE_WEB_1];
     hosts.each(|host| host.docker(&run)?.ok())?;
@@ -40,7 +40,7 @@ fn hosts_run_engines_reachable_from_external_client() -> Result<()> {
 }
 
 #[test]
-fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
+fn extended_containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(1))?;
     let host = &hosts[0];
     host.docker(&[
@@ -94,7 +94,7 @@ fn containers_outlive_a_killed_engine_but_no_power_loss() -> Result<()> {
 }
 
 #[test]
-fn probe_counts_failures_while_the_server_is_down() -> Result<()> {
+fn extended_probe_counts_failures_while_the_server_is_down() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(1))?;
     let host = &hosts[0];
     host.docker(&["run", "-d", "--name", "web", "-p", "80:80", IMAGE_WEB_1])?
@@ -121,7 +121,7 @@ fn probe_counts_failures_while_the_server_is_down() -> Result<()> {
 }
 
 #[test]
-fn probe_with_in_flight_limit_counts_timeouts() -> Result<()> {
+fn extended_probe_with_in_flight_limit_counts_timeouts() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::engines(1))?;
     let host = &hosts[0];
     host.sh("iptables --insert INPUT --protocol tcp --dport 80 --jump DROP")?
@@ -141,7 +141,7 @@ fn probe_with_in_flight_limit_counts_timeouts() -> Result<()> {
 }
 
 #[test]
-fn a_panic_leaves_no_process_file_or_cgroup() -> Result<()> {
+fn extended_a_panic_leaves_no_process_file_or_cgroup() -> Result<()> {
     let mut name = String::new();
     let mut pid = 0;
     let test = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
