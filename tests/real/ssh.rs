@@ -4,51 +4,53 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, Hosts, Output, Setup};
+use anyhow::{Result, ensure};
+use testhosts::{Fixture, Host, Hosts, Output, Setup, assert_cases};
 
 use super::sshd::{self, GUEST};
 
 const LIST_NODES: &str = "node ls --format '{{.Hostname}}'";
 
-type Case = fn(&Pair) -> Result<()>;
+type Check = (&'static str, fn(&Pair) -> Result<()>);
 
 #[test]
-fn commands_reach_the_daemon_through_ssh() -> Result<()> {
+fn commands_reach_the_daemon_through_ssh() {
+    let checks: [Check; 5] = [
+        ("one_login", one_login),
+        ("variables_and_contexts", variables_and_contexts),
+        ("user_configuration", user_configuration),
+        ("errors_of_ssh", errors_of_ssh),
+        ("errors_on_the_host", errors_on_the_host),
+    ];
     // As on hardened hosts.
-    run_cases(
-        &["-oDisableForwarding=yes"],
-        &[
-            ("one_login", one_login),
-            ("variables_and_contexts", variables_and_contexts),
-            ("user_configuration", user_configuration),
-            ("errors_of_ssh", errors_of_ssh),
-            ("errors_on_the_host", errors_on_the_host),
-        ],
-    )
+    assert_cases(|| Pair::new(&["-oDisableForwarding=yes"]), checks);
 }
 
 #[test]
-fn extended_host_with_an_older_swarmr_is_reached_by_forwarding() -> Result<()> {
-    run_cases(&[], &[("older_host", older_host)])
-}
-
-fn run_cases(sshd_options: &[&str], cases: &[(&str, Case)]) -> Result<()> {
-    let pair = Pair(Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr")))?);
-    let server = pair.server();
-    sshd::prepare_client(pair.client())?;
-    sshd::start(server, "server", pair.client(), sshd_options)?;
-    server.start_fake_daemon(&[])?;
-    server.swarmr(&["init"])?.ok()?;
-    for (name, case) in cases {
-        pair.0.explain(case(&pair).context((*name).to_owned()))?;
-    }
-    Ok(())
+fn extended_host_with_an_older_swarmr_is_reached_by_forwarding() {
+    let check: Check = ("older_host", older_host);
+    assert_cases(|| Pair::new(&[]), [check]);
 }
 
 struct Pair(Hosts);
 
+impl Fixture for Pair {
+    fn logs(&self) -> String {
+        self.0.logs()
+    }
+}
+
 impl Pair {
+    fn new(sshd_options: &[&str]) -> Result<Self> {
+        let pair = Self(Hosts::new(&Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr")))?);
+        let server = pair.server();
+        sshd::prepare_client(pair.client())?;
+        sshd::start(server, "server", pair.client(), sshd_options)?;
+        server.start_fake_daemon(&[])?;
+        server.swarmr(&["init"])?.ok()?;
+        Ok(pair)
+    }
+
     fn client(&self) -> &Host {
         &self.0[0]
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use testhosts::{Host, Hosts, Output, Setup, eventually};
+use testhosts::{Case, Fixture, Host, Hosts, Output, Setup, assert_cases, eventually};
 
 use super::routes::acme::start_pebble_with_lifetime;
 use super::{WAIT_LIMIT, sshd};
@@ -78,13 +78,24 @@ fn every_block_has_a_step() -> Result<()> {
 
 #[test]
 fn the_tutorial_deploys_changes_and_rolls_back_on_one_node() -> Result<()> {
-    Tutorial::new(1)?.follow(&STEPS[..ONE_NODE_STEPS])
+    follow(1, &STEPS[..ONE_NODE_STEPS])
 }
 
 /// `scripts/test --full` repeats this on the newest engine.
 #[test]
 fn extended_builds_and_all_other_steps_of_the_tutorial_work_as_written() -> Result<()> {
-    Tutorial::new(3)?.follow(&STEPS)
+    follow(3, &STEPS)
+}
+
+fn follow(nodes: u8, steps: &[(&'static str, Step)]) -> Result<()> {
+    let cases = steps
+        .iter()
+        .zip(scripts(PAGE)?)
+        .map(|(&(name, step), script)| {
+            Case::new(name, move |tutorial: &mut Tutorial| step(tutorial, &script)).required()
+        });
+    assert_cases(|| Tutorial::new(nodes), cases);
+    Ok(())
 }
 
 /// Returns the page's scripts. Fails unless its blocks, except sample output, are exactly those of [`STEPS`].
@@ -119,10 +130,18 @@ struct Tutorial {
     hosts: Hosts,
 }
 
+impl Fixture for Tutorial {
+    fn logs(&self) -> String {
+        self.hosts.logs()
+    }
+}
+
 impl Tutorial {
     fn new(nodes: u8) -> Result<Self> {
         let hosts = Hosts::new(&Setup::swarmr(nodes + 1, env!("CARGO_BIN_EXE_swarmr")))?;
-        Ok(Self { hosts })
+        let tutorial = Self { hosts };
+        tutorial.hosts.explain(tutorial.prepare())?;
+        Ok(tutorial)
     }
 
     fn client(&self) -> &Host {
@@ -131,16 +150,6 @@ impl Tutorial {
 
     fn nodes(&self) -> impl Iterator<Item = &Host> {
         self.hosts.iter().skip(1)
-    }
-
-    fn follow(&self, steps: &[(&str, Step)]) -> Result<()> {
-        self.hosts.explain(self.prepare())?;
-        for ((name, step), script) in steps.iter().zip(scripts(PAGE)?) {
-            println!("--- {name}");
-            let result = step(self, &script).with_context(|| format!("block {name}"));
-            self.hosts.explain(result)?;
-        }
-        Ok(())
     }
 
     /// Starts the engines and sshd. The daemons are started by `init` and `join`, as on the page.

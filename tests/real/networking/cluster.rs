@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Setup, Topology, eventually};
+use testhosts::{Fixture, Host, Hosts, IMAGE_TOOLS, Output, Setup, Topology, eventually};
 
 use super::container::Container;
 use super::subnet::Subnet;
@@ -249,15 +249,24 @@ impl Cluster {
         });
         removed.map(drop)
     }
+}
 
-    /// The cluster's status and tasks, to explain a failure.
-    pub(super) fn describe(&self) -> String {
-        let lines = ["status", "service ps --no-trunc $(swarmr service ls -q)"];
-        let outputs = lines.map(|line| match swarmr(self.manager(), line) {
-            Ok(output) => output.to_string(),
-            Err(error) => format!("{error:#}"),
-        });
-        outputs.join("\n")
+impl Fixture for Cluster {
+    fn after_failure(&self) {
+        for line in ["status", "service ps --no-trunc $(swarmr service ls -q)"] {
+            match swarmr(self.manager(), line) {
+                Ok(output) => println!("{output}"),
+                Err(error) => println!("{error:#}"),
+            }
+        }
+    }
+
+    fn clean_up(&self) -> Result<()> {
+        self.remove_workloads()
+    }
+
+    fn logs(&self) -> String {
+        self.hosts.logs()
     }
 }
 

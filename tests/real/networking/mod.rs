@@ -1,7 +1,6 @@
 //! Networking on ordinary hosts: a manager and a worker in 10.0.0.0/16, in two routed subnets.
 //!
-//! Starting a cluster is slow, so each test runs several checks on one and reports all that fail.
-//! `SWARMR_TEST_CHECK=TEXT` runs only the checks whose name contains TEXT. Only
+//! Starting a cluster is slow, so each test runs several checks on one. Only
 //! `scripts/test --full` runs the tests whose names start with `extended_`.
 //!
 //! Containers are idle. Servers and clients are sockets that the test opens in their network
@@ -31,12 +30,11 @@ mod subnets;
 mod upstream;
 mod user_rules;
 
-use std::panic::resume_unwind;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster::Cluster;
-use testhosts::{Hosts, eventually};
+use testhosts::{Hosts, assert_cases, eventually};
 
 /// The time that a change may take to reach the data path once the containers run.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,12 +55,15 @@ fn networks_isolate_resolve_publish_and_enforce_policies() {
         // Last, because an engine cannot publish ports after its chains were flushed.
         firewall::CHECKS,
     ];
-    run(Cluster::new, &checks);
+    assert_cases(Cluster::new, checks.concat());
 }
 
 #[test]
 fn extended_checks_of_subnets_and_address_changes() {
-    run(subnets::cluster, &[subnets::CHECKS, addresses::CHANGES]);
+    assert_cases(
+        subnets::cluster,
+        [subnets::CHECKS, addresses::CHANGES].concat(),
+    );
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn extended_checks_of_access_and_fault_reports() {
         policies::EXTENDED_CHECKS,
         health::CHECKS,
     ];
-    run(Cluster::new, &checks);
+    assert_cases(Cluster::new, checks.concat());
 }
 
 #[test]
@@ -85,38 +86,38 @@ fn extended_checks_of_forwarding_and_attachments() {
         node_local::EXTENDED_CHECKS,
         attachable::EXTENDED_CHECKS,
     ];
-    run(Cluster::new, &checks);
+    assert_cases(Cluster::new, checks.concat());
 }
 
 #[test]
 fn extended_firewall_checks_with_ufw() {
-    run(
+    assert_cases(
         host_firewalls::cluster_behind_ufw,
-        &[host_firewalls::UFW_CHECKS],
+        host_firewalls::UFW_CHECKS.to_vec(),
     );
 }
 
 #[test]
 fn extended_firewall_checks_with_firewalld() {
-    run(
+    assert_cases(
         host_firewalls::cluster_behind_firewalld,
-        &[host_firewalls::FIREWALLD_CHECKS],
+        host_firewalls::FIREWALLD_CHECKS.to_vec(),
     );
 }
 
 #[test]
 fn extended_firewall_checks_with_the_administrators_rules() {
-    run(Cluster::new, &[user_rules::CHECKS]);
+    assert_cases(Cluster::new, user_rules::CHECKS.to_vec());
 }
 
 #[test]
 fn extended_firewall_checks_with_faults_during_the_repair() {
-    run(Cluster::new, &[firewall::FAULT_CHECKS]);
+    assert_cases(Cluster::new, firewall::FAULT_CHECKS.to_vec());
 }
 
 #[test]
 fn extended_checks_behind_one_to_one_nat() {
-    run(addresses::cluster_behind_nat, &[addresses::NAT]);
+    assert_cases(addresses::cluster_behind_nat, addresses::NAT.to_vec());
 }
 
 /// Waits until a task of `service` on each host resolves all of its `replicas`.
@@ -133,48 +134,6 @@ pub(super) fn tasks_resolve_each_other(
             Ok(())
         })
     })
-}
-
-/// Runs the checks in order on one cluster. The failures are printed last, below the hosts' logs.
-fn run(create: fn() -> Result<Cluster>, groups: &[&[Check]]) {
-    let filter = std::env::var("SWARMR_TEST_CHECK").unwrap_or_default();
-    let mut checks = groups.concat();
-    checks.retain(|(name, _)| name.contains(&filter));
-    if checks.is_empty() {
-        return;
-    }
-    let cluster = create().unwrap();
-    let mut failures = Vec::new();
-    for (name, check) in &checks {
-        let start = Instant::now();
-        let result = check(&cluster);
-        if result.is_err() {
-            println!("{}", cluster.describe());
-        }
-        let result = result.and(cluster.remove_workloads());
-        let seconds = start.elapsed().as_secs_f64();
-        match result {
-            Ok(()) => println!("{seconds:5.1} s  {name}: ok"),
-            Err(error) => {
-                println!("{seconds:5.1} s  {name}: FAILED: {error:#}");
-                failures.push(format!("{name}: {error:#}"));
-            }
-        }
-    }
-    if failures.is_empty() {
-        return;
-    }
-    println!("{}", cluster.hosts.logs());
-    drop(cluster);
-    let failed = failures.len();
-    let all = checks.len();
-    let summary = format!(
-        "{failed} of {all} checks failed:\n{}",
-        failures.join("\n\n")
-    );
-    println!("\n{summary}");
-    // Fails the test without a backtrace, which would only show this loop.
-    resume_unwind(Box::new(summary));
 }
 
 /// Retries until `attempt` succeeds, for at most [`CONVERGENCE_TIMEOUT`].

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testhosts::eventually;
+use testhosts::{Case, assert_cases, eventually};
 
 use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::{cluster_with_app_network, fewest, serve};
-use super::{Rule, jobs, run_rules};
+use super::{Rule, jobs};
 use crate::real::{check_no_failed_requests, wait_for_running_status};
 
 const EXTENDED_RULES: &[Rule] = &[
@@ -36,14 +36,17 @@ const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
 
 #[test]
 fn jobs_run_and_a_new_node_gets_its_share_of_tasks() {
-    let cluster = TestCluster::of_two().unwrap();
-    run_rules(cluster, &[&BEGIN, jobs::RULES, &END].concat());
+    let begin = BEGIN.map(|rule| Case::from(rule).prerequisite());
+    let rest = [jobs::RULES, &END].concat().into_iter().map(Case::from);
+    assert_cases(TestCluster::of_two, begin.into_iter().chain(rest));
 }
 
 #[test]
 fn extended_job_and_drain_rules() {
-    let cluster = cluster_with_app_network(Managers::One).unwrap();
-    run_rules(cluster, &[jobs::EXTENDED_RULES, EXTENDED_RULES].concat());
+    assert_cases(
+        || cluster_with_app_network(Managers::One),
+        [jobs::EXTENDED_RULES, EXTENDED_RULES].concat(),
+    );
 }
 
 /// Drains h2, which has some of the six tasks of `web`, and returns the observations.

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use testhosts::assert_cases;
 
 use super::journal::Journal;
 use super::test_cluster::{Managers, TestCluster};
 use super::web::cluster_with_app_network;
-use super::{Rule, run_rules, sharing};
+use super::{Rule, sharing};
 
 const RULES: &[Rule] = &[
     ("slots start upwards, and stop downwards", ordered),
@@ -18,17 +19,17 @@ const EXTENDED_RULES: &[Rule] = &[("surge and unavailability as percentages", pe
 
 #[test]
 fn tasks_are_ordered_and_namespaces_share_the_cluster() {
-    run_rules(
-        cluster_with_app_network(Managers::One).unwrap(),
-        &[RULES, sharing::RULES].concat(),
+    assert_cases(
+        || cluster_with_app_network(Managers::One),
+        [RULES, sharing::RULES].concat(),
     );
 }
 
 #[test]
 fn extended_ordering_and_sharing_rules() {
-    run_rules(
-        cluster_with_app_network(Managers::One).unwrap(),
-        &[EXTENDED_RULES, sharing::EXTENDED_RULES].concat(),
+    assert_cases(
+        || cluster_with_app_network(Managers::One),
+        [EXTENDED_RULES, sharing::EXTENDED_RULES].concat(),
     );
 }
 

@@ -4,11 +4,12 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use testhosts::assert_cases;
 
+use super::Rule;
 use super::journal::Journal;
 use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
-use super::{Rule, run_rules};
 use crate::real::tolerate_daemon_restarts;
 
 const RULES: &[Rule] = &[
@@ -27,14 +28,14 @@ const EXTENDED_RULES: &[Rule] = &[
 
 #[test]
 fn tasks_run_several_containers() {
-    run_rules(cluster_with_app_network(Managers::Three).unwrap(), RULES);
+    assert_cases(|| cluster_with_app_network(Managers::Three), RULES.to_vec());
 }
 
 #[test]
 fn extended_pod_rules() {
-    run_rules(
-        cluster_with_app_network(Managers::Three).unwrap(),
-        EXTENDED_RULES,
+    assert_cases(
+        || cluster_with_app_network(Managers::Three),
+        EXTENDED_RULES.to_vec(),
     );
 }
 

@@ -5,12 +5,12 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::Host;
+use testhosts::{Host, assert_cases};
 
 use super::journal::Journal;
 use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
-use super::{Rule, run_rules, task_files};
+use super::{Rule, task_files};
 
 const RULES: &[Rule] = &[
     ("a task that is not ready gets no traffic", readiness),
@@ -20,17 +20,17 @@ const EXTENDED_RULES: &[Rule] = &[("an update stops at a task that is not ready"
 
 #[test]
 fn probes_and_files_act_inside_containers() {
-    run_rules(
-        cluster_with_app_network(Managers::Three).unwrap(),
-        &[RULES, task_files::RULES].concat(),
+    assert_cases(
+        || cluster_with_app_network(Managers::Three),
+        [RULES, task_files::RULES].concat(),
     );
 }
 
 #[test]
 fn extended_probe_and_file_rules() {
-    run_rules(
-        cluster_with_app_network(Managers::Three).unwrap(),
-        &[EXTENDED_RULES, task_files::EXTENDED_RULES].concat(),
+    assert_cases(
+        || cluster_with_app_network(Managers::Three),
+        [EXTENDED_RULES, task_files::EXTENDED_RULES].concat(),
     );
 }
 

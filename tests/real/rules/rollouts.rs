@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2};
+use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2, assert_cases};
 
 use super::canary::wait_for_stable_versions;
 use super::test_cluster::{Managers, TestCluster};
 use super::web::{cluster_with_app_network, fewest, serve};
-use super::{Rule, canary, run_rules};
+use super::{Rule, canary};
 use crate::real::{check_no_failed_requests, published, tolerate_daemon_restarts};
 
 const RULES: &[Rule] = &[
@@ -33,17 +33,17 @@ const EXTENDED_RULES: &[Rule] = &[
 
 #[test]
 fn updates_roll_out_in_steps_and_roll_back() {
-    run_rules(
-        update_cluster(Managers::One).unwrap(),
-        &[canary::RULES, RULES].concat(),
+    assert_cases(
+        || update_cluster(Managers::One),
+        [canary::RULES, RULES].concat(),
     );
 }
 
 #[test]
 fn extended_update_rules() {
-    run_rules(
-        update_cluster(Managers::Three).unwrap(),
-        &[canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
+    assert_cases(
+        || update_cluster(Managers::Three),
+        [canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
     );
 }
 

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::eventually;
+use testhosts::{Case, assert_cases, eventually};
 
+use super::Rule;
 use super::test_cluster::{Managers, TestCluster};
-use super::{Rule, run_rules};
 
 const RULES: [Rule; 3] = [
     ("a suspended schedule starts no runs", suspended),
@@ -32,7 +32,8 @@ const WINDOW_SECONDS: u32 = 5;
 
 #[test]
 fn schedules_pause_and_catch_up_as_configured() {
-    run_rules(TestCluster::new(Managers::Three).unwrap(), &RULES);
+    let cases = RULES.map(|rule| Case::from(rule).prerequisite());
+    assert_cases(|| TestCluster::new(Managers::Three), cases);
 }
 
 /// Returns a time on the hosts' clock in the engines' format. `of` is passed to `date -d`.

@@ -1,10 +1,10 @@
 //! Task placement. Resource reservations are tested in `resources`.
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, IMAGE_WEB_2};
+use testhosts::{Host, IMAGE_WEB_2, assert_cases};
 
 use super::test_cluster::{Managers, TestCluster};
-use super::{Rule, resources, run_rules};
+use super::{Rule, resources};
 
 const RULES: &[Rule] = &[
     ("a constraint, also once a label changes", constraint),
@@ -28,17 +28,17 @@ const EXTENDED_RULES: &[Rule] = &[
 
 #[test]
 fn scheduler_follows_placement_rules() {
-    run_rules(
-        TestCluster::with_daemons(Managers::One, inventory).unwrap(),
-        &[RULES, resources::RULES].concat(),
+    assert_cases(
+        || TestCluster::with_daemons(Managers::One, inventory),
+        [RULES, resources::RULES].concat(),
     );
 }
 
 #[test]
 fn extended_placement_rules() {
-    run_rules(
-        TestCluster::with_daemons(Managers::One, inventory).unwrap(),
-        &[EXTENDED_RULES, resources::EXTENDED_RULES].concat(),
+    assert_cases(
+        || TestCluster::with_daemons(Managers::One, inventory),
+        [EXTENDED_RULES, resources::EXTENDED_RULES].concat(),
     );
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testhosts::IMAGE_WEB_1;
+use testhosts::{IMAGE_WEB_1, assert_cases};
 
+use super::Rule;
 use super::test_cluster::{Managers, TestCluster};
 use super::web::{cluster_with_app_network, serve};
-use super::{Rule, run_rules};
 use crate::real::check_no_failed_requests;
 
 const RULES: &[Rule] = &[
@@ -39,14 +39,14 @@ const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
 
 #[test]
 fn tasks_start_exit_and_restart() {
-    run_rules(cluster_with_app_network(Managers::One).unwrap(), RULES);
+    assert_cases(|| cluster_with_app_network(Managers::One), RULES.to_vec());
 }
 
 #[test]
 fn extended_start_and_restart_rules() {
-    run_rules(
-        cluster_with_app_network(Managers::One).unwrap(),
-        EXTENDED_RULES,
+    assert_cases(
+        || cluster_with_app_network(Managers::One),
+        EXTENDED_RULES.to_vec(),
     );
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
-use testhosts::{Host, Hosts, Output, Setup, eventually};
+use testhosts::{Fixture, Host, Hosts, Output, Setup, eventually};
 
 use crate::real::{WAIT_LIMIT, form, form_with_one_manager, init, join_as};
 
@@ -346,24 +346,6 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Removes the services that rules created, except kept ones, and activates all nodes.
-    pub(super) fn clear(&self) -> Result<()> {
-        let kept = self.kept.borrow();
-        let all = self.swarmr("service ls --format '{{.Name}}'")?;
-        let gone: Vec<&str> = all.lines().filter(|name| !kept.contains(*name)).collect();
-        if !gone.is_empty() {
-            self.swarmr(&format!("service rm {}", gone.join(" ")))?;
-        }
-        self.swarmr("node activate $(swarmr node ls -q)")?;
-        self.until("nothing is left of a rule", || {
-            let mut left = self.all_containers()?;
-            left.retain(|it| !kept.iter().any(|service| it.is_of(service)));
-            let names: Vec<&str> = left.iter().map(|it| it.name.as_str()).collect();
-            ensure!(names.is_empty(), "{names:?}");
-            Ok(())
-        })
-    }
-
     /// Returns what swarmr and the engines report about all services, for diagnosis.
     pub(super) fn diagnostics(&self) -> String {
         let tasks = self.try_swarmr("service ps --no-trunc $(swarmr service ls -q)");
@@ -399,5 +381,33 @@ impl TestCluster {
             }
         }
         Ok(all)
+    }
+}
+
+impl Fixture for TestCluster {
+    fn after_failure(&self) {
+        println!("{}", self.diagnostics());
+    }
+
+    /// Removes the services that rules created, except kept ones, and activates all nodes.
+    fn clean_up(&self) -> Result<()> {
+        let kept = self.kept.borrow();
+        let all = self.swarmr("service ls --format '{{.Name}}'")?;
+        let gone: Vec<&str> = all.lines().filter(|name| !kept.contains(*name)).collect();
+        if !gone.is_empty() {
+            self.swarmr(&format!("service rm {}", gone.join(" ")))?;
+        }
+        self.swarmr("node activate $(swarmr node ls -q)")?;
+        self.until("nothing is left of a rule", || {
+            let mut left = self.all_containers()?;
+            left.retain(|it| !kept.iter().any(|service| it.is_of(service)));
+            let names: Vec<&str> = left.iter().map(|it| it.name.as_str()).collect();
+            ensure!(names.is_empty(), "{names:?}");
+            Ok(())
+        })
+    }
+
+    fn logs(&self) -> String {
+        self.hosts.logs()
     }
 }

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use testhosts::play;
+use testhosts::run_cases;
 
-use steps::STEPS;
+use steps::steps;
 use testbed::Testbed;
 
 fn main() -> ExitCode {
@@ -34,13 +34,7 @@ fn run() -> Result<bool> {
         testhosts::sweep()?;
         return Ok(true);
     };
-    let mut testbed = Testbed::new(swarmr)?;
-    Ok(play(&mut testbed, &STEPS, |testbed| {
-        println!("{}", testbed.hosts.logs());
-        if let Err(error) = testbed.repair() {
-            println!("  not repaired: {error:#}");
-        }
-    }))
+    run_cases(|| Testbed::new(swarmr), steps())
 }
 
 /// Returns the `swarmr` program to run, or `None` if only leftovers are to be removed.

@@ -7,53 +7,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
-use testhosts::{IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Step, eventually};
+use testhosts::{Case, IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, eventually};
 
 use crate::failures::{all_killed, leader_killed, power_loss};
 use crate::testbed::{Testbed, WAIT_LIMIT, list};
 
-pub(crate) const STEPS: [Step<Testbed>; 8] = [
-    Step {
-        title: "A cluster of three",
-        required: true,
-        play: cluster,
-    },
-    Step {
-        title: "A service on three engines",
-        required: true,
-        play: service,
-    },
-    Step {
-        title: "Scaled up and down",
-        required: false,
-        play: scale,
-    },
-    Step {
-        title: "A rolling update",
-        required: false,
-        play: update,
-    },
-    Step {
-        title: "A broken update rolls back by itself",
-        required: false,
-        play: broken_update,
-    },
-    Step {
-        title: "A host loses its power and comes back",
-        required: false,
-        play: power_loss,
-    },
-    Step {
-        title: "The leader is killed during an update",
-        required: false,
-        play: leader_killed,
-    },
-    Step {
-        title: "All daemons killed, then all engines",
-        required: false,
-        play: all_killed,
-    },
-];
+pub(crate) fn steps() -> [Case<Testbed>; 8] {
+    [
+        Case::new("A cluster of three", cluster).required(),
+        Case::new("A service on three engines", service).required(),
+        Case::new("Scaled up and down", scale).prerequisite(),
+        Case::new("A rolling update", update).prerequisite(),
+        Case::new("A broken update rolls back by itself", broken_update),
+        Case::new("A host loses its power and comes back", power_loss).prerequisite(),
+        Case::new("The leader is killed during an update", leader_killed).prerequisite(),
+        Case::new("All daemons killed, then all engines", all_killed),
+    ]
+}
 
 fn cluster(testbed: &mut Testbed) -> Result<String> {
     let first = &testbed.hosts[0];

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use testhosts::{Apps, Host, Hosts, Output, Probe, Setup, Window, eventually};
+use testhosts::{Apps, Fixture, Host, Hosts, Output, Probe, Setup, Window, eventually};
 
 /// The port that the service publishes.
 pub(crate) const PUBLISHED: u16 = 8080;
@@ -21,6 +21,15 @@ pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 pub(crate) struct Testbed {
     pub(crate) hosts: Hosts,
     probe: Option<Probe>,
+}
+
+impl Fixture for Testbed {
+    fn after_failure(&self) {
+        println!("{}", self.hosts.logs());
+        if let Err(error) = self.repair() {
+            println!("  not repaired: {error:#}");
+        }
+    }
 }
 
 impl Testbed {
@@ -218,7 +227,7 @@ impl Testbed {
 
     /// Powers on and starts whatever is not running after a failed step, so that the next steps can
     /// run.
-    pub(crate) fn repair(&self) -> Result<()> {
+    fn repair(&self) -> Result<()> {
         for host in self.hosts.iter() {
             if !host.is_on() {
                 host.power_on()?;

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use testhosts::play;
+use testhosts::run_cases;
 
-use steps::STEPS;
+use steps::steps;
 use testbed::Testbed;
 
 const USAGE: &str = "usage: vm-scenarios --former PACKAGE --package PACKAGE";
@@ -37,6 +37,6 @@ fn run() -> Result<bool> {
     let ["--former", previous, "--package", package] = args[..] else {
         bail!(USAGE);
     };
-    let mut testbed = Testbed::new(Path::new(previous), PathBuf::from(package))?;
-    Ok(play(&mut testbed, &STEPS, Testbed::repair))
+    let create = || Testbed::new(Path::new(previous), PathBuf::from(package));
+    run_cases(create, steps())
 }

@@ -4,39 +4,21 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Machine, Step};
+use testhosts::{Case, Machine};
 
 use crate::testbed::Testbed;
 
 const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../machines/shop.yml");
 
-pub(crate) const STEPS: [Step<Testbed>; 5] = [
-    Step {
-        title: "A stack on three machines",
-        required: true,
-        play: stack,
-    },
-    Step {
-        title: "The next build, one machine after the other",
-        required: false,
-        play: upgrade,
-    },
-    Step {
-        title: "Each machine restarts",
-        required: false,
-        play: restarts,
-    },
-    Step {
-        title: "The leader loses its power",
-        required: false,
-        play: power_cut,
-    },
-    Step {
-        title: "A disk is lost and its machine replaced",
-        required: false,
-        play: lost_disk,
-    },
-];
+pub(crate) fn steps() -> [Case<Testbed>; 5] {
+    [
+        Case::new("A stack on three machines", stack).required(),
+        Case::new("The next build, one machine after the other", upgrade).prerequisite(),
+        Case::new("Each machine restarts", restarts),
+        Case::new("The leader loses its power", power_cut),
+        Case::new("A disk is lost and its machine replaced", lost_disk),
+    ]
+}
 
 fn stack(testbed: &mut Testbed) -> Result<String> {
     testbed.wait_stable()?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::http::Api;
-use testhosts::{Ledger, Machine, Machines, Probe, Window, eventually_on_vm};
+use testhosts::{Fixture, Ledger, Machine, Machines, Probe, Window, eventually_on_vm};
 
 use crate::slots::SlotWatcher;
 
@@ -195,23 +195,6 @@ impl Testbed {
         ))
     }
 
-    /// Prints the machines' logs after a failed step, and powers on those that are off.
-    pub(crate) fn repair(&self) {
-        for machine in self.machines.iter() {
-            let log = machine.run("journalctl --unit swarmr --lines 100 --no-pager");
-            match log.and_then(testhosts::Output::ok) {
-                Ok(log) => println!("{}:\n{log}", machine.name()),
-                Err(_) => drop(machine.power_on()),
-            }
-        }
-        if let Some(watch) = &self.watch {
-            watch.probe.set_targets(self.ports(None));
-            // Do not count the failed step's errors against the next one.
-            drop((watch.probe.take(), watch.slots.duplicates()));
-            watch.answered.set(0);
-        }
-    }
-
     /// Returns the names of the service's containers on each machine.
     pub(crate) fn container_names(&self) -> Result<Vec<Vec<String>>> {
         let engines = self
@@ -251,5 +234,24 @@ impl Testbed {
 
     fn watching(&self) -> Result<&Watch> {
         self.watch.as_ref().context("nothing is watched yet")
+    }
+}
+
+impl Fixture for Testbed {
+    /// Prints the machines' logs after a failed step, and powers on those that are off.
+    fn after_failure(&self) {
+        for machine in self.machines.iter() {
+            let log = machine.run("journalctl --unit swarmr --lines 100 --no-pager");
+            match log.and_then(testhosts::Output::ok) {
+                Ok(log) => println!("{}:\n{log}", machine.name()),
+                Err(_) => drop(machine.power_on()),
+            }
+        }
+        if let Some(watch) = &self.watch {
+            watch.probe.set_targets(self.ports(None));
+            // Do not count the failed step's errors against the next one.
+            drop((watch.probe.take(), watch.slots.duplicates()));
+            watch.answered.set(0);
+        }
     }
 }
