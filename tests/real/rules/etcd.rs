@@ -31,7 +31,7 @@ done"#;
 const HEALTH: &str = "http=2379/health,period=1s,timeout=3s,failures=2";
 
 #[test]
-fn etcd_keeps_its_data_and_its_quorum() {
+fn extended_etcd_keeps_its_data_and_its_quorum() {
     let cluster = cluster_with_app_network(Managers::Three).unwrap();
     let result = run(&cluster);
     if result.is_err() {

@@ -31,7 +31,7 @@ const IN_TIME: u32 = 45;
 const WINDOW_SECONDS: u32 = 5;
 
 #[test]
-fn schedules_pause_and_catch_up_as_configured() {
+fn extended_schedules_pause_and_catch_up_as_configured() {
     let cases = RULES.map(|rule| Case::from(rule).prerequisite());
     assert_cases(|| TestCluster::new(Managers::Three), cases);
 }
