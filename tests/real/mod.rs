@@ -46,11 +46,14 @@ mod volume_archives;
 mod volume_prune;
 mod web_ui;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Apps, Host, Hosts, Probe, Setup, WEB_PORT, Window, eventually};
+use testhosts::cluster::{
+    form, form_with_one_manager, init, join_as, published, shorten_conntrack_timeout,
+    wait_for_published_ports,
+};
+use testhosts::{Apps, Host, Hosts, Probe, Setup, Window, eventually};
 
 /// How long anything here may take before it counts as not happening.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
@@ -74,55 +77,10 @@ fn cluster_with_one_manager(hosts: u8) -> Result<Hosts> {
     Ok(hosts)
 }
 
-/// Makes one cluster of hosts whose daemons run, all of them managers.
-fn form(hosts: &Hosts) -> Result<()> {
-    let mut hosts = hosts.iter();
-    let first = hosts.next().context("no host")?;
-    init(first)?;
-    hosts.try_for_each(|host| join_as(first, host, "manager"))
-}
-
-/// Makes one cluster of hosts whose daemons run. The first is the manager, and the others are workers.
-fn form_with_one_manager(hosts: &Hosts) -> Result<()> {
-    let manager = &hosts[0];
-    init(manager)?;
-    for host in hosts.iter().skip(1) {
-        join_as(manager, host, "worker")?;
-    }
-    eventually("all nodes are ready", WAIT_LIMIT, || {
-        manager.swarmr_api()?.ensure_stable(hosts.iter().count(), 1)
-    })
-}
-
-/// Makes a cluster of one.
-fn init(first: &Host) -> Result<()> {
-    let address = first.address().to_string();
-    let words = ["swarm", "init", "--advertise-addr", &address];
-    first.docker_on_swarmr(&words)?.ok().map(drop)
-}
-
-/// Makes a host a manager or a worker of the first one's cluster.
-fn join_as(first: &Host, host: &Host, role: &str) -> Result<()> {
-    let token = first
-        .docker_on_swarmr(&["swarm", "join-token", "-q", role])?
-        .ok()?;
-    let manager = format!("{}:2377", first.address());
-    host.docker_on_swarmr(&["swarm", "join", "--token", token.trim(), &manager])
-        .and_then(testhosts::Output::ok)
-        .map(drop)
-        .with_context(|| format!("{} joins", host.name()))
-}
-
 /// Lets a node keep its tasks while its daemon is away, however long a slow machine takes to bring that back.
 fn tolerate_daemon_restarts(manager: &Host) -> Result<()> {
     let words = ["update", "--dispatcher-heartbeat", "1m"];
     manager.swarmr(&words)?.ok().map(drop)
-}
-
-/// Conntrack keeps closed connections for two minutes, which would delay scaling to zero.
-fn shorten_conntrack_timeout(hosts: &Hosts) -> Result<()> {
-    let script = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
-    hosts.each(|host| host.sh(script)?.ok()).map(drop)
 }
 
 /// Waits until `service` has that many running containers, on all hosts together.
@@ -160,14 +118,6 @@ fn wait_for_running_status(manager: &Host, service: &str, count: usize) -> Resul
     })
 }
 
-/// Where the service's port is published, on those hosts that are wanted.
-fn published(hosts: &Hosts, selected: impl Fn(&Host) -> bool) -> Vec<SocketAddr> {
-    let selected = hosts.iter().filter(|host| selected(host));
-    selected
-        .map(|host| SocketAddr::from((host.address(), WEB_PORT)))
-        .collect()
-}
-
 /// Creates the service `web`, and waits until its tasks and every host's published port answer.
 fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     hosts[0].create_web(replicas)?;
@@ -175,17 +125,6 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     Apps::new(hosts.iter(), 80).wait(replicas, WAIT_LIMIT)?;
     wait_for_running_status(&hosts[0], "web", replicas)?;
     wait_for_published_ports(hosts)
-}
-
-/// Waits until `web` answers on every host. A task accepts connections before the nodes have added
-/// it to load balancing.
-fn wait_for_published_ports(hosts: &Hosts) -> Result<()> {
-    for target in published(hosts, |_| true) {
-        eventually("the published port answers", WAIT_LIMIT, || {
-            hosts.client().get(target, "/", Duration::from_secs(2))
-        })?;
-    }
-    Ok(())
 }
 
 /// Waits for a leader and returns it. A busy machine can cause an election at any time.

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 
 use crate::host::Host;
 use crate::http::get;
@@ -49,6 +51,30 @@ impl<'a> Apps<'a> {
         self.seen.values().filter(|accepted| **accepted).count()
     }
 
+    /// Runs `work` while sampling [`accepting`](Self::accepting) at this interval. Returns the lowest
+    /// count and the result of `work`.
+    pub fn fewest_during<T>(
+        &mut self,
+        interval: Duration,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<(usize, T)> {
+        let is_done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            let sampler = scope.spawn(|| {
+                let mut fewest = self.accepting();
+                while !is_done.load(Ordering::SeqCst) {
+                    fewest = fewest.min(self.accepting());
+                    thread::sleep(interval);
+                }
+                fewest
+            });
+            let result = work();
+            is_done.store(true, Ordering::SeqCst);
+            let fewest = sampler.join().map_err(|_| anyhow!("sampling panicked"))?;
+            Ok((fewest, result?))
+        })
+    }
+
     /// Returns whether every host has a container whose application responds to `GET /` with `body`.
     #[must_use]
     pub fn all_serve(&self, body: &str) -> bool {
@@ -80,7 +106,7 @@ impl<'a> Apps<'a> {
                     self.seen.len()
                 );
             }
-            std::thread::sleep(Duration::from_millis(2));
+            thread::sleep(Duration::from_millis(2));
         }
     }
 }

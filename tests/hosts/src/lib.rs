@@ -23,6 +23,7 @@ mod bench;
 mod bridge;
 mod browser;
 mod cases;
+pub mod cluster;
 mod daemon;
 mod disk;
 mod engine;

@@ -1,10 +1,8 @@
 //! A web service that is published on every host, and a stream of requests to it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use testhosts::{Apps, IMAGE_WEB_1, Probe};
 
 use super::test_cluster::{Managers, TestCluster};
@@ -45,7 +43,6 @@ pub(super) fn fewest<T>(
     all: usize,
     work: impl FnOnce() -> Result<T>,
 ) -> Result<(usize, T)> {
-    let stop = AtomicBool::new(false);
     let mut apps = Apps::new(cluster.hosts.iter(), 80);
     cluster.until("all containers can be counted", || {
         let accepting = apps.accepting();
@@ -53,19 +50,6 @@ pub(super) fn fewest<T>(
         Ok(())
     })?;
     wait_for_running_status(&cluster.hosts[0], "web", all)?;
-    thread::scope(|scope| {
-        let stop = &stop;
-        let counting = scope.spawn(move || {
-            let mut fewest = all;
-            while !stop.load(Ordering::SeqCst) {
-                fewest = fewest.min(apps.accepting());
-                thread::sleep(Duration::from_millis(5));
-            }
-            fewest
-        });
-        let done = work();
-        stop.store(true, Ordering::SeqCst);
-        let fewest = counting.join().map_err(|_| anyhow!("counting panicked"))?;
-        Ok((fewest, done?))
-    })
+    let (fewest, result) = apps.fewest_during(Duration::from_millis(5), work)?;
+    Ok((fewest.min(all), result))
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::json;
+use testhosts::cluster::form_with_client;
 use testhosts::{
     Apps, ArgParser, Host, Hosts, IMAGE_POSTGRES, Report, Setup, bench, eventually,
     require_program, unpack_package,
@@ -189,15 +190,9 @@ impl Testbed {
         })?;
         let first = &self.hosts[0];
         first.import_postgres()?;
-        let leader = first.address();
-        self.command(first, &format!("swarm init --advertise-addr {leader}"))?;
-        let token = self.command(first, "swarm join-token -q manager")?;
-        for host in self.hosts.iter().skip(1) {
-            let address = host.address();
-            let join =
-                format!("swarm join --token {token} --advertise-addr {address} {leader}:2377");
-            self.command(host, &join)?;
-        }
+        form_with_client(&self.hosts, "manager", |host, args| {
+            self.command(host, &args.join(" "))
+        })?;
         let api = match self.system {
             System::Swarmr => first.swarmr_api()?,
             System::Swarm => first.engine()?,

@@ -8,6 +8,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use testhosts::cluster::form_with_one_manager;
 use testhosts::{
     ArgParser, FileSystem, Host, Hosts, IMAGE_POSTGRES, Postgres, Report, Setup, bench, eventually,
     require_program,
@@ -190,16 +191,11 @@ impl<'a> Cluster<'a> {
             host.import_postgres()?;
             host.start_daemon(&[])
         })?;
-        let cluster = Self {
+        form_with_one_manager(hosts)?;
+        Ok(Self {
             holder: &hosts[0],
             source: &hosts[1],
-        };
-        let address = cluster.holder.address().to_string();
-        cluster.swarmr(&["init", "--advertise-addr", &address])?;
-        let token = cluster.swarmr(&["join-token", "-q", "worker"])?;
-        let join = ["join", "--token", token.trim(), &format!("{address}:2377")];
-        cluster.source.swarmr(&join)?.ok()?;
-        Ok(cluster)
+        })
     }
 
     fn swarmr(&self, args: &[&str]) -> Result<String> {

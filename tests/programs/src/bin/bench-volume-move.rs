@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use testhosts::cluster::form_with_one_manager;
 use testhosts::{
     ArgParser, Host, Hosts, IMAGE_TOOLS, Report, Setup, bench, eventually, require_program,
 };
@@ -74,13 +75,7 @@ fn run(options: &Options) -> Result<()> {
 
 fn form(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
-    let address = hosts[0].address().to_string();
-    hosts[0]
-        .swarmr(&["init", "--advertise-addr", &address])?
-        .ok()?;
-    let token = hosts[0].swarmr(&["join-token", "-q", "worker"])?.ok()?;
-    let join = ["join", "--token", token.trim(), &format!("{address}:2377")];
-    hosts[1].swarmr(&join)?.ok().map(drop)
+    form_with_one_manager(hosts)
 }
 
 fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {

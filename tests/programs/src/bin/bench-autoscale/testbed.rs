@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Apps, Host, Hosts, Output, Setup, WEB_PORT, eventually};
+use testhosts::{Apps, Host, Hosts, Output, Setup, WEB_PORT, cluster, eventually};
 
 const HOSTS: u8 = 3;
 /// Target requests per second for each task.
@@ -47,37 +47,21 @@ impl Testbed {
 
     fn form(&self) -> Result<()> {
         self.hosts.each(|host| host.start_daemon(&[]))?;
-        let first = &self.hosts[0];
-        let address = first.address().to_string();
-        swarmr(first, &["swarm", "init", "--advertise-addr", &address])?;
-        let token = swarmr(first, &["swarm", "join-token", "-q", "manager"])?;
-        let manager = format!("{address}:2377");
-        for host in self.hosts.iter().skip(1) {
-            swarmr(host, &["swarm", "join", "--token", &token, &manager])?;
-        }
+        cluster::form(&self.hosts)?;
         eventually("the managers are stable", WAIT_LIMIT, || {
             let managers = usize::from(HOSTS);
-            let api = first.swarmr_api()?.within(RESPONSE_TIMEOUT);
+            let api = self.hosts[0].swarmr_api()?.within(RESPONSE_TIMEOUT);
             api.ensure_stable(managers, managers)
         })
     }
 
     /// Creates the service and waits until the published port responds on every host.
     fn serve(&self) -> Result<()> {
-        self.hosts.each(|host| {
-            // Conntrack keeps closed connections for two minutes, which would delay scaling to zero
-            // that long.
-            let forget = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
-            host.sh(forget)?.ok()
-        })?;
+        cluster::shorten_conntrack_timeout(&self.hosts)?;
         let first = &self.hosts[0];
         first.create_web(1)?;
         Apps::new(self.hosts.iter(), 80).wait(1, WAIT_LIMIT)?;
-        for port in self.ports() {
-            eventually("the published port answers", WAIT_LIMIT, || {
-                self.hosts.client().get(port, "/", RESPONSE_TIMEOUT)
-            })?;
-        }
+        cluster::wait_for_published_ports(&self.hosts)?;
         let settings =
             format!("min=0,max={MAX_TASKS},requests={PER_TASK}/s,scale-down-after={WINDOW_S}s");
         let scale = [
@@ -93,10 +77,7 @@ impl Testbed {
 
     /// Returns the addresses at which the service is published.
     pub(crate) fn ports(&self) -> Vec<SocketAddr> {
-        let hosts = self.hosts.iter();
-        hosts
-            .map(|host| SocketAddr::from((host.address(), WEB_PORT)))
-            .collect()
+        cluster::published(&self.hosts, |_| true)
     }
 
     /// Returns the task counts from the first manager that responds.

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use testhosts::{Host, Hosts, IMAGE_WEB_1, Report, Setup, eventually};
+use testhosts::{Host, Hosts, IMAGE_WEB_1, Report, Setup, cluster, eventually};
 
 use crate::testbed::WAIT_LIMIT;
 
@@ -25,15 +25,9 @@ pub(crate) fn run(swarmr: &Path, rounds: usize) -> Result<Report> {
 /// Forms a cluster of a manager and a worker. All containers run on the worker.
 fn prepare(hosts: &Hosts) -> Result<()> {
     hosts.each(|host| host.start_daemon(&[]))?;
+    cluster::form_with_one_manager(hosts)?;
     let manager = &hosts[0];
     let worker = &hosts[1];
-    let address = manager.address();
-    sh(manager, &format!("swarmr init --advertise-addr {address}"))?;
-    let token = sh(manager, "swarmr swarm join-token -q worker")?;
-    sh(
-        worker,
-        &format!("swarmr join --token {token} {address}:2377"),
-    )?;
     for (name, port, settings) in [
         ("paused", PAUSED_PORT, "idle=pause,scale-down-after=2s"),
         ("stopped", STOPPED_PORT, "idle=stop"),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::json;
-use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, Setup, eventually};
+use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, Setup, cluster, eventually};
 
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(90);
 const HOSTS: u8 = 4;
@@ -51,17 +51,14 @@ impl Testbed {
         self.hosts
             .each(|host| host.start_daemon(&[&self.log_level]))?;
         let first = &self.hosts[0];
-        let address = first.address().to_string();
-        swarmr(first, &["swarm", "init", "--advertise-addr", &address])?;
+        cluster::init(first)?;
         for (number, host) in self.hosts.iter().enumerate().skip(1) {
             let role = if number == WORKER {
                 "worker"
             } else {
                 "manager"
             };
-            let token = swarmr(first, &["swarm", "join-token", "-q", role])?;
-            let manager = format!("{address}:2377");
-            swarmr(host, &["swarm", "join", "--token", token.trim(), &manager])?;
+            cluster::join_as(first, host, role)?;
         }
         self.ready(first)?;
         first.create_web(TASKS)?;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use testhosts::cluster::form_with_client;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, LinkEnd, Report, Setup, eventually};
 
 const READY_LIMIT: Duration = Duration::from_secs(60);
@@ -60,20 +61,7 @@ fn cluster(swarmr: Option<&Path>) -> Result<Hosts> {
         Some(_) => host.docker_on_swarmr(args)?.ok(),
         None => host.docker(args)?.ok(),
     };
-    let address = |host: &Host| host.address().to_string();
-    let first = address(&hosts[0]);
-    command(&hosts[0], &["swarm", "init", "--advertise-addr", &first])?;
-    let token = command(&hosts[0], &["swarm", "join-token", "-q", "worker"])?;
-    let join = [
-        "swarm",
-        "join",
-        "--token",
-        token.trim(),
-        "--advertise-addr",
-        &address(&hosts[1]),
-        &format!("{first}:2377"),
-    ];
-    command(&hosts[1], &join)?;
+    form_with_client(&hosts, "worker", command)?;
     Ok(hosts)
 }
 

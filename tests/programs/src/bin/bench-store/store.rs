@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use testhosts::cluster::form_with_client;
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, Output, Setup, eventually};
 
@@ -158,25 +159,9 @@ impl Store {
                 System::Swarm | System::Etcd => Ok(()),
             }
         })?;
-        let first = &self.hosts[0];
-        let address = first.address().to_string();
-        self.command(first, &["swarm", "init", "--advertise-addr", &address])?;
-        let token = self.command(first, &["swarm", "join-token", "-q", "manager"])?;
-        let manager = format!("{address}:2377");
-        for host in self.hosts.iter().skip(1) {
-            let own = host.address().to_string();
-            let args = [
-                "swarm",
-                "join",
-                "--token",
-                &token,
-                "--advertise-addr",
-                &own,
-                &manager,
-            ];
-            self.command(host, &args)?;
-        }
-        Ok(())
+        form_with_client(&self.hosts, "manager", |host, args| {
+            self.command(host, args)
+        })
     }
 
     /// Runs Docker's client.

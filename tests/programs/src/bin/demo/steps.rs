@@ -1,11 +1,9 @@
 //! The eight steps. Each returns what it observed, or why it failed.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use testhosts::{Case, IMAGE_BROKEN, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, eventually};
 
@@ -259,22 +257,10 @@ fn broken_update(testbed: &mut Testbed) -> Result<String> {
 
 /// Returns the minimum number of applications that accepted connections at any time during `work`.
 fn min_serving_during(testbed: &Testbed, work: impl FnOnce() -> Result<()>) -> Result<usize> {
-    let done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let watch = scope.spawn(|| {
-            let mut apps = testbed.apps();
-            let mut fewest = apps.accepting();
-            while !done.load(Ordering::Relaxed) {
-                fewest = fewest.min(apps.accepting());
-                thread::sleep(Duration::from_millis(20));
-            }
-            fewest
-        });
-        let result = work();
-        done.store(true, Ordering::Relaxed);
-        let fewest = watch.join().map_err(|_| anyhow!("the watch panicked"))?;
-        result.map(|()| fewest)
-    })
+    let (fewest, ()) = testbed
+        .apps()
+        .fewest_during(Duration::from_millis(20), work)?;
+    Ok(fewest)
 }
 
 /// Waits until 20 consecutive responses all have this version.

@@ -86,17 +86,10 @@ impl Testbed {
 
     /// Returns the leader's host, as `by` sees it.
     pub(crate) fn leader(&self, by: &Host) -> Result<&Host> {
-        let nodes = self.api_get(by, "/nodes")?;
-        let leader = list(&nodes)
-            .iter()
-            .find(|node| node["ManagerStatus"]["Leader"] == true);
-        let address = leader.context("there is no leader")?["ManagerStatus"]["Addr"].to_string();
-        let address = address.trim_matches('"');
-        let address = address
-            .rsplit_once(':')
-            .map_or(address, |(address, _)| address);
+        let api = by.swarmr_api()?.within(Duration::from_secs(5));
+        let address = api.leader()?.to_string();
         self.hosts
-            .by_address(address)
+            .by_address(&address)
             .with_context(|| format!("{address:?} does not belong to a test host"))
     }
 
