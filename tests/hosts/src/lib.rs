@@ -76,5 +76,5 @@ pub use sleepers::Sleepers;
 pub use swarm::config_body;
 pub use terminal::Terminal;
 pub use topology::Topology;
-pub use wait::{eventually, eventually_on_vm};
+pub use wait::{eventually, eventually_by_command, eventually_on_vm};
 pub use window::Window;

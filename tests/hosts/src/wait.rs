@@ -21,6 +21,16 @@ pub fn eventually<T>(
     poll_until(what, deadline, PAUSE, check)
 }
 
+/// Like [`eventually`], for a check that starts a process. It always uses the longest interval, because
+/// the process competes for the CPU with what it waits for.
+pub fn eventually_by_command<T>(
+    what: &str,
+    deadline: Duration,
+    check: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    poll_until(what, deadline, *PAUSE.end()..=*PAUSE.end(), check)
+}
+
 /// Like [`eventually`], for virtual machines. Emulated ones take minutes for what normally takes
 /// seconds, and each poll takes much of their CPU.
 pub fn eventually_on_vm<T>(what: &str, check: impl FnMut() -> Result<T>) -> Result<T> {

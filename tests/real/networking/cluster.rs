@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use testhosts::{Fixture, Host, Hosts, IMAGE_TOOLS, Output, Setup, Topology, eventually};
+use testhosts::{
+    Fixture, Host, Hosts, IMAGE_TOOLS, Output, Setup, Topology, eventually_by_command,
+};
 
 use super::container::Container;
 use super::subnet::Subnet;
@@ -207,7 +209,7 @@ impl Cluster {
 
     /// Waits until `swarmr status` reports a problem that mentions all of `words`.
     pub(super) fn wait_for_problem(&self, words: &[&str]) -> Result<()> {
-        eventually(&format!("status mentions {words:?}"), WAIT_LIMIT, || {
+        eventually_by_command(&format!("status mentions {words:?}"), WAIT_LIMIT, || {
             let problems = self.problems()?;
             let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
             ensure!(problems.iter().any(matches), "problems: {problems:?}");
@@ -217,7 +219,7 @@ impl Cluster {
 
     /// Waits until neither `swarmr status` nor `swarmr network doctor` finds a fault.
     pub(super) fn wait_until_healthy(&self) -> Result<()> {
-        eventually("the cluster is reported healthy", WAIT_LIMIT, || {
+        eventually_by_command("the cluster is reported healthy", WAIT_LIMIT, || {
             let problems = self.problems()?;
             ensure!(problems.is_empty(), "problems: {problems:?}");
             swarmr(self.manager(), "network doctor --dry-run")?.ok()

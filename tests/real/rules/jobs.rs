@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::eventually;
+use testhosts::eventually_by_command;
 
 use super::Rule;
 use super::test_cluster::{Container, TestCluster};
@@ -232,7 +232,7 @@ fn begin_schedule(cluster: &TestCluster) -> Result<String> {
 }
 
 fn scheduled(cluster: &TestCluster) -> Result<String> {
-    let (counts, runs) = eventually("the schedule runs it", DUE_WITHIN, || {
+    let (counts, runs) = eventually_by_command("the schedule runs it", DUE_WITHIN, || {
         let runs = runs(cluster, "tick")?;
         ensure!(
             runs.iter().any(|run| run.ends_with("completed schedule 2")),

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{Host, assert_cases};
+use testhosts::assert_cases;
+use testhosts::http::Connection;
 
 use super::journal::Journal;
 use super::test_cluster::{Container, Managers, TestCluster};
@@ -46,36 +48,46 @@ http {
     }
 }"#;
 
-/// Returns the host names that 30 requests get, or `failed`.
-fn responding_servers(
-    run: impl Fn(&str) -> Result<String>,
-    request: &str,
-) -> Result<BTreeSet<String>> {
-    let script = format!("for i in $(busybox seq 30); do {request} || echo failed; done");
-    Ok(run(&script)?.lines().map(str::to_owned).collect())
+/// The number of requests on each path to a service.
+const REQUESTS: usize = 30;
+
+/// Returns the host names that requests from a task to the VIP get, or `failed`.
+fn servers_behind_vip(cluster: &TestCluster, client: &Container) -> Result<BTreeSet<String>> {
+    let script =
+        format!("for i in $(busybox seq {REQUESTS}); do wget -qO- web || echo failed; done");
+    let output = cluster.exec(client, &script)?;
+    Ok(output.lines().map(str::to_owned).collect())
+}
+
+/// Returns the host names that requests from h2 to a port of h3 get, or why they failed.
+fn servers_behind_port(cluster: &TestCluster, port: u16) -> Result<BTreeSet<String>> {
+    let address = SocketAddr::from((cluster.hosts[2].address(), port));
+    let timeout = Duration::from_secs(2);
+    let request = || -> Result<String> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        let reply = Connection::new(stream, "web.test").send("GET", "/", "text/plain", b"")?;
+        ensure!(reply.status == 200, "status {}", reply.status);
+        Ok(reply.text().trim().to_owned())
+    };
+    cluster.hosts[1].inside(|| {
+        let server = |_| request().unwrap_or_else(|error| format!("failed: {error:#}"));
+        Ok((0..REQUESTS).map(server).collect())
+    })
 }
 
 /// Waits until the VIP, the published port, the route and DNS lead to exactly these slots.
 fn wait_until_served_by(cluster: &TestCluster, client: &Container, slots: &[&str]) -> Result<()> {
-    let outside: &Host = &cluster.hosts[1];
-    let node = cluster.hosts[2].address();
-    let in_task = |script: &str| cluster.exec(client, script);
-    let on_host = |script: &str| outside.sh(script)?.ok();
     cluster.until(&format!("{slots:?} serve"), || {
-        for (path, servers) in [
-            ("the VIP", responding_servers(in_task, "wget -qO- web")?),
-            (
-                "the port",
-                responding_servers(on_host, &format!("curl -sfm 2 {node}:8080"))?,
-            ),
-            (
-                "the route",
-                responding_servers(on_host, &format!("curl -sfm 2 -H 'Host: web.test' {node}"))?,
-            ),
-        ] {
+        let check = |path: &str, servers: BTreeSet<String>| {
             ensure!(servers.iter().eq(slots), "{path} leads to {servers:?}");
-        }
-        let listed = in_task("getent hosts tasks.web | wc -l")?;
+            Ok(())
+        };
+        check("the port", servers_behind_port(cluster, 8080)?)?;
+        check("the route", servers_behind_port(cluster, 80)?)?;
+        // These start processes, so they come last.
+        check("the VIP", servers_behind_vip(cluster, client)?)?;
+        let listed = cluster.exec(client, "getent hosts tasks.web | wc -l")?;
         ensure!(
             listed.trim() == slots.len().to_string(),
             "DNS lists {listed}"

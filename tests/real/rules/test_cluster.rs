@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
-use testhosts::{Fixture, Host, Hosts, Output, Setup, eventually};
+use testhosts::{Fixture, Host, Hosts, Output, Setup, eventually, eventually_by_command};
 
 use crate::real::{WAIT_LIMIT, form, form_with_one_manager, init, join_as};
 
@@ -192,11 +192,15 @@ impl TestCluster {
         script: &str,
         expected: &str,
     ) -> Result<()> {
-        self.until(&format!("`{script}` prints {expected:?}"), || {
-            let printed = self.exec(container, script)?;
-            ensure!(printed.trim() == expected, "it prints {printed:?}");
-            Ok(())
-        })
+        eventually_by_command(
+            &format!("`{script}` prints {expected:?}"),
+            WAIT_LIMIT,
+            || {
+                let printed = self.exec(container, script)?;
+                ensure!(printed.trim() == expected, "it prints {printed:?}");
+                Ok(())
+            },
+        )
     }
 
     /// Returns the number of a service's running containers on each host.
@@ -298,7 +302,8 @@ impl TestCluster {
 
     /// Waits until `service ps` shows this reason for a task of the service.
     pub(super) fn wait_for_task_reason(&self, service: &str, reason: &str) -> Result<String> {
-        self.until(&format!("a task of {service} reports {reason:?}"), || {
+        let what = format!("a task of {service} reports {reason:?}");
+        eventually_by_command(&what, WAIT_LIMIT, || {
             let tasks = self.tasks(service)?;
             let line = tasks.lines().find(|line| line.contains(reason));
             line.map(str::to_owned).ok_or_else(|| anyhow!("{tasks}"))
@@ -321,7 +326,8 @@ impl TestCluster {
 
     /// Waits until the service's update is in this state.
     pub(super) fn wait_for_update_state(&self, service: &str, state: &str) -> Result<String> {
-        self.until(&format!("the update of {service} is {state}"), || {
+        let what = format!("the update of {service} is {state}");
+        eventually_by_command(&what, WAIT_LIMIT, || {
             let now = self.field(service, "{{.UpdateStatus.State}} {{.UpdateStatus.Message}}")?;
             ensure!(now.split(' ').next() == Some(state), "{now}");
             Ok(now)
@@ -392,12 +398,21 @@ impl Fixture for TestCluster {
     /// Removes the services that rules created, except kept ones, and activates all nodes.
     fn clean_up(&self) -> Result<()> {
         let kept = self.kept.borrow();
-        let all = self.swarmr("service ls --format '{{.Name}}'")?;
-        let gone: Vec<&str> = all.lines().filter(|name| !kept.contains(*name)).collect();
-        if !gone.is_empty() {
-            self.swarmr(&format!("service rm {}", gone.join(" ")))?;
+        let api = self.hosts[0].swarmr_api()?;
+        let services = api.get("/services")?;
+        for service in services.as_array().context("no list of services")? {
+            let name = service["Spec"]["Name"].as_str().context("no name")?;
+            if !kept.contains(name) {
+                api.delete(&format!("/services/{name}"))?;
+            }
         }
-        self.swarmr("node activate $(swarmr node ls -q)")?;
+        let nodes = api.get("/nodes")?;
+        for node in nodes.as_array().context("no list of nodes")? {
+            if node["Spec"]["Availability"] != "active" {
+                let id = node["ID"].as_str().context("no ID")?;
+                self.swarmr(&format!("node activate {id}"))?;
+            }
+        }
         self.until("nothing is left of a rule", || {
             let mut left = self.all_containers()?;
             left.retain(|it| !kept.iter().any(|service| it.is_of(service)));
