@@ -1,7 +1,7 @@
 //! Verifies each rule of the planner once on three real engines. The checks use the engines'
 //! containers and HTTP responses, never swarmr's own view.
 //!
-//! Each subject has one cluster. Its rules run in sequence, and each is cleaned up completely.
+//! Several subjects share a cluster. Their rules run in sequence, and each is cleaned up completely.
 //! `scripts/test` runs a subject's `RULES`, which cover each feature once, and `--full` adds its
 //! `EXTENDED_RULES`.
 

@@ -1,5 +1,5 @@
-//! Draining and rebalancing nodes under a stream of requests. The job rules run on the same
-//! cluster.
+//! Draining and rebalancing nodes under a stream of requests. The rules of jobs and of
+//! starting tasks run on the same cluster, while rebalancing waits for a new node.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use testhosts::{Case, assert_cases, eventually};
 
 use super::test_cluster::{Container, Managers, TestCluster};
-use super::web::{cluster_with_app_network, fewest, serve};
-use super::{Rule, jobs};
+use super::web::{cluster_with_app_network, create_app_network, fewest, serve};
+use super::{Rule, jobs, starting};
 use crate::real::{check_no_failed_requests, wait_for_running_status};
 
 const EXTENDED_RULES: &[Rule] = &[
@@ -35,10 +35,16 @@ const END: [Rule; 2] = [
 const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
 
 #[test]
-fn jobs_run_and_a_new_node_gets_its_share_of_tasks() {
+fn tasks_and_jobs_run_and_a_new_node_gets_its_share() {
+    let create = || {
+        let cluster = TestCluster::of_two()?;
+        create_app_network(&cluster)?;
+        Ok(cluster)
+    };
     let begin = BEGIN.map(|rule| Case::from(rule).prerequisite());
-    let rest = [jobs::RULES, &END].concat().into_iter().map(Case::from);
-    assert_cases(TestCluster::of_two, begin.into_iter().chain(rest));
+    let rest = [jobs::RULES, starting::RULES, &END].concat();
+    let rest = rest.into_iter().map(Case::from);
+    assert_cases(create, begin.into_iter().chain(rest));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
 use crate::real::tolerate_daemon_restarts;
 
-const RULES: &[Rule] = &[
+pub(super) const RULES: &[Rule] = &[
     ("containers share a task's resources", sharing),
     ("containers start and stop in order", order),
     ("a container restarts in place", in_place),
@@ -25,11 +25,6 @@ const EXTENDED_RULES: &[Rule] = &[
     ("containers restart without a quorum", without_quorum),
     ("a full scratch volume evicts its task", eviction),
 ];
-
-#[test]
-fn tasks_run_several_containers() {
-    assert_cases(|| cluster_with_app_network(Managers::Three), RULES.to_vec());
-}
 
 #[test]
 fn extended_pod_rules() {

@@ -12,7 +12,7 @@ use testhosts::http::Connection;
 use super::journal::Journal;
 use super::test_cluster::{Container, Managers, TestCluster};
 use super::web::cluster_with_app_network;
-use super::{Rule, task_files};
+use super::{Rule, pods, task_files};
 
 const RULES: &[Rule] = &[
     ("a task that is not ready gets no traffic", readiness),
@@ -21,10 +21,10 @@ const RULES: &[Rule] = &[
 const EXTENDED_RULES: &[Rule] = &[("an update stops at a task that is not ready", update)];
 
 #[test]
-fn probes_and_files_act_inside_containers() {
+fn probes_files_and_sidecars_work_in_tasks() {
     assert_cases(
         || cluster_with_app_network(Managers::Three),
-        [RULES, task_files::RULES].concat(),
+        [RULES, task_files::RULES, pods::RULES].concat(),
     );
 }
 

@@ -8,11 +8,11 @@ use testhosts::{Host, IMAGE_BROKEN, IMAGE_WEB_1, IMAGE_WEB_2, assert_cases};
 
 use super::canary::wait_for_stable_versions;
 use super::test_cluster::{Managers, TestCluster};
-use super::web::{cluster_with_app_network, fewest, serve};
+use super::web::{create_app_network, fewest, serve};
 use super::{Rule, canary};
 use crate::real::{check_no_failed_requests, published, tolerate_daemon_restarts};
 
-const RULES: &[Rule] = &[
+pub(super) const RULES: &[Rule] = &[
     ("a deadline for tasks that cannot be scheduled", deadline),
     ("a broken update pauses", pauses),
     ("plan and --dry-run change nothing", dry_runs),
@@ -32,23 +32,15 @@ const EXTENDED_RULES: &[Rule] = &[
 ];
 
 #[test]
-fn updates_roll_out_in_steps_and_roll_back() {
-    assert_cases(
-        || update_cluster(Managers::One),
-        [canary::RULES, RULES].concat(),
-    );
-}
-
-#[test]
 fn extended_update_rules() {
     assert_cases(
-        || update_cluster(Managers::Three),
+        || prepare_for_updates(TestCluster::new(Managers::Three)?),
         [canary::EXTENDED_RULES, EXTENDED_RULES].concat(),
     );
 }
 
-fn update_cluster(managers: Managers) -> Result<TestCluster> {
-    let cluster = cluster_with_app_network(managers)?;
+pub(super) fn prepare_for_updates(cluster: TestCluster) -> Result<TestCluster> {
+    create_app_network(&cluster)?;
     tolerate_daemon_restarts(&cluster.hosts[0])?;
     Ok(cluster)
 }

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_WEB_2, assert_cases};
 
 use super::test_cluster::{Managers, TestCluster};
-use super::{Rule, resources};
+use super::{Rule, canary, resources, rollouts};
 
 const RULES: &[Rule] = &[
     ("a constraint, also once a label changes", constraint),
@@ -27,10 +27,10 @@ const EXTENDED_RULES: &[Rule] = &[
 ];
 
 #[test]
-fn scheduler_follows_placement_rules() {
+fn updates_roll_out_and_the_scheduler_follows_placement_rules() {
     assert_cases(
-        || TestCluster::with_daemons(Managers::One, inventory),
-        [RULES, resources::RULES].concat(),
+        || rollouts::prepare_for_updates(TestCluster::with_daemons(Managers::One, inventory)?),
+        [canary::RULES, rollouts::RULES, RULES, resources::RULES].concat(),
     );
 }
 

@@ -11,7 +11,7 @@ use super::test_cluster::{Managers, TestCluster};
 use super::web::{cluster_with_app_network, serve};
 use crate::real::check_no_failed_requests;
 
-const RULES: &[Rule] = &[
+pub(super) const RULES: &[Rule] = &[
     ("depends on healthy", healthy),
     ("init containers run to completion, in order", inits),
     (
@@ -36,11 +36,6 @@ const EXTENDED_RULES: &[Rule] = &[
 /// A health check that passes once `/tmp/well` exists.
 const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
     --health-retries 1000 --health-start-period 60s";
-
-#[test]
-fn tasks_start_exit_and_restart() {
-    assert_cases(|| cluster_with_app_network(Managers::One), RULES.to_vec());
-}
 
 #[test]
 fn extended_start_and_restart_rules() {

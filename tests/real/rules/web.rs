@@ -11,8 +11,14 @@ use crate::real::{RATE, published, wait_for_published_ports, wait_for_running_st
 /// Creates a cluster with the service's network.
 pub(super) fn cluster_with_app_network(managers: Managers) -> Result<TestCluster> {
     let cluster = TestCluster::new(managers)?;
-    cluster.swarmr("network create --driver overlay app")?;
+    create_app_network(&cluster)?;
     Ok(cluster)
+}
+
+pub(super) fn create_app_network(cluster: &TestCluster) -> Result<()> {
+    cluster
+        .swarmr("network create --driver overlay app")
+        .map(drop)
 }
 
 /// Creates the service `web` from `web:1` on port 8080 of every host. Starts a stream of requests
