@@ -1,15 +1,14 @@
 //! A real engine for tests, in its own namespaces, with images built from a static busybox.
 //!
-//! One engine serves all tests of the process. It exits whenever the process does, because its
-//! supervisor reads commands from a pipe that only this process writes to.
+//! Dropping an engine stops it. It also exits if the test is killed, because its supervisor reads
+//! commands from a pipe that only this process writes to.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::process::{Child, Command, Stdio};
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdin, ChildStdout};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::process::{ChildStdin, ChildStdout};
+use tokio::sync::Mutex;
 
 use crate::fixture::WAIT;
 
@@ -27,9 +26,19 @@ pub(crate) struct Engine {
 
 #[derive(Debug)]
 struct Supervisor {
-    _child: Child,
     stdin: ChildStdin,
     replies: Lines<BufReader<ChildStdout>>,
+    /// Dropped after `stdin`, whose end makes it exit.
+    _process: WaitOnDrop,
+}
+
+#[derive(Debug)]
+struct WaitOnDrop(Child);
+
+impl Drop for WaitOnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.wait();
+    }
 }
 
 /// Returns the first prerequisite of a test engine that this host lacks.
@@ -54,14 +63,8 @@ fn missing() -> Option<&'static str> {
     .find_map(|(program, lack)| (!has(program)).then_some(lack))
 }
 
-/// Returns the shared engine.
-pub(crate) async fn engine() -> Arc<Engine> {
-    static ENGINE: OnceCell<Arc<Engine>> = OnceCell::const_new();
-    ENGINE.get_or_init(dedicated_engine).await.clone()
-}
-
-/// Starts a dedicated engine, for tests that kill it.
-pub(crate) async fn dedicated_engine() -> Arc<Engine> {
+/// Starts an engine.
+pub(crate) async fn start() -> Engine {
     assert_eq!(
         missing(),
         None,
@@ -71,7 +74,7 @@ pub(crate) async fn dedicated_engine() -> Arc<Engine> {
     engine.send_command("start").await;
     engine.wait_until_ready().await;
     engine.import_images().await;
-    Arc::new(engine)
+    engine
 }
 
 impl Engine {
@@ -84,7 +87,7 @@ impl Engine {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/engine.sh");
         let cgroup = format!("/{}", dir.file_name().unwrap().to_str().unwrap());
         // The outer shell outlives everything in the namespaces and cleans up afterwards.
-        let mut child = tokio::process::Command::new("sh")
+        let mut child = Command::new("sh")
             .args([
                 "-c",
                 "unshare --net --mount --uts --pid --fork --kill-child --mount-proc \
@@ -100,14 +103,14 @@ impl Engine {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let stdin = child.stdin.take().unwrap();
-        let replies = BufReader::new(child.stdout.take().unwrap()).lines();
+        let stdin = ChildStdin::from_std(child.stdin.take().unwrap()).unwrap();
+        let stdout = ChildStdout::from_std(child.stdout.take().unwrap()).unwrap();
         Self {
             dir,
             supervisor: Mutex::new(Supervisor {
-                _child: child,
                 stdin,
-                replies,
+                replies: BufReader::new(stdout).lines(),
+                _process: WaitOnDrop(child),
             }),
         }
     }

@@ -96,7 +96,7 @@ mod real {
 
     #[tokio::test]
     async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
-        let engine = engine::engine().await;
+        let engine = engine::start().await;
         let mut fixture = Fixture::new();
         let dir = tempfile::tempdir().unwrap();
         // The engine has its own mount namespace, and sees only mounts that existed before it started.

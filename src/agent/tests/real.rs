@@ -17,7 +17,7 @@ use crate::fixture::{Fixture, WAIT, report_of, wait_for_state};
 
 #[tokio::test]
 async fn tasks_are_started_adopted_and_removed() {
-    let engine = engine::engine().await;
+    let engine = engine::start().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
@@ -65,7 +65,7 @@ async fn tasks_are_started_adopted_and_removed() {
 
 #[tokio::test]
 async fn extended_init_containers_share_the_tasks_mounts_and_are_gone_when_it_runs() {
-    let engine = engine::engine().await;
+    let engine = engine::start().await;
     let docker = || Docker::new(&engine.socket());
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
@@ -127,7 +127,7 @@ async fn extended_init_containers_share_the_tasks_mounts_and_are_gone_when_it_ru
 
 #[tokio::test]
 async fn an_engine_killed_with_live_restore_on_changes_nothing() {
-    let engine = engine::dedicated_engine().await;
+    let engine = engine::start().await;
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
     let driver = FakeNetworkDriver::default();
@@ -169,7 +169,7 @@ fn extended_task_reaches_a_service_by_name_through_the_local_data_path() {
         .enable_all()
         .build()
         .unwrap();
-    let engine = host_runtime.block_on(engine::dedicated_engine());
+    let engine = host_runtime.block_on(engine::start());
     // Run the agent's threads in the engine's network namespace, which acts as the host network.
     let netns = format!("/proc/{}/ns/net", engine.pid());
     let node = tokio::runtime::Builder::new_multi_thread()

@@ -17,7 +17,7 @@ mod real {
 
     #[tokio::test]
     async fn extended_containers_share_namespaces_and_volumes_across_a_restart() {
-        let engine = engine::engine().await;
+        let engine = engine::start().await;
         let mut fixture = Fixture::new();
         let namespaces =
             "$(busybox readlink /proc/self/ns/net; busybox readlink /proc/self/ns/ipc)";
@@ -70,7 +70,7 @@ mod real {
 
     #[tokio::test]
     async fn extended_a_kubernetes_pod_has_its_names_its_user_and_nested_mounts() {
-        let engine = engine::engine().await;
+        let engine = engine::start().await;
         let mut fixture = Fixture::new();
         let host = tempfile::tempdir().unwrap();
         // The domain is longer than the kernel's limit for one.
@@ -118,7 +118,7 @@ mod real {
 
     #[tokio::test]
     async fn extended_another_image_under_the_name_of_the_sandbox_is_replaced() {
-        let engine = engine::dedicated_engine().await;
+        let engine = engine::start().await;
         let client = engine.client().await;
         let docker = Docker::new(&engine.socket());
         let (repository, tag) = SANDBOX_IMAGE.split_once(':').unwrap();

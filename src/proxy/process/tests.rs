@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 use test_support::WaitLimit;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -35,7 +37,7 @@ fn proxy_process() {
     }
 }
 
-/// A state directory and two ports. Deleting the directory ends the processes.
+/// A state directory and two ports. Dropping it kills the processes.
 struct Host {
     _directory: tempfile::TempDir,
     folder: PathBuf,
@@ -124,6 +126,25 @@ impl Host {
         let pids = self.pids();
         assert_eq!(pids.len(), 1, "{pids:?}");
         pids[0]
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        // The sockets are no guide, because some tests delete them or fake them.
+        let folder = self.folder.as_os_str().as_bytes();
+        for entry in fs::read_dir("/proc").unwrap().flatten() {
+            let Ok(pid) = entry.file_name().to_string_lossy().parse() else {
+                continue;
+            };
+            let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
+            if command.split(|byte| *byte == 0).any(|word| word == folder) {
+                let pid = Pid::from_raw(pid);
+                // It may have exited by itself meanwhile.
+                let _ = kill(pid, Signal::SIGKILL);
+                let _ = waitpid(pid, None);
+            }
+        }
     }
 }
 

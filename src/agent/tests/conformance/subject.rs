@@ -25,6 +25,7 @@ pub(super) struct EngineUnderTest {
     pub(super) broken: ImageAndArgs,
     pub(super) ignores_sigterm: ImageAndArgs,
     pub(super) missing: ImageAndArgs,
+    _engine: Option<engine::Engine>,
 }
 
 type ImageAndArgs = (&'static str, &'static [&'static str]);
@@ -38,11 +39,12 @@ impl EngineUnderTest {
             broken: ("broken:1", &[]),
             ignores_sigterm: ("stubborn:1", &[]),
             missing: ("missing:1", &[]),
+            _engine: None,
         }
     }
 
     pub(super) async fn docker() -> Self {
-        let engine = engine::engine().await;
+        let engine = engine::start().await;
         Self {
             runtime: Arc::new(Docker::new(&engine.socket())),
             cluster: ClusterId::from_bits(rand::random()),
@@ -51,6 +53,7 @@ impl EngineUnderTest {
             // Without a signal handler, a container's PID 1 ignores SIGTERM.
             ignores_sigterm: (engine::TOOLS, &["/bin/sleep", "1000"]),
             missing: ("localhost:1/nowhere/nothing:1", &[]),
+            _engine: Some(engine),
         }
     }
 
