@@ -80,6 +80,7 @@ impl Browser {
     fn open(&self, method: &str, path: &str, form: &str) -> Result<Box<dyn Stream>> {
         let tcp = TcpStream::connect(self.address)?;
         tcp.set_read_timeout(Some(WAIT_LIMIT))?;
+        tcp.set_nodelay(true)?;
         let mut stream: Box<dyn Stream> = match &self.tls {
             None => Box::new(tcp),
             Some(config) => {

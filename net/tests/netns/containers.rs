@@ -84,6 +84,15 @@ pub(crate) fn assert_unreachable(netns: &str, address: impl Into<IpAddr>, port: 
     assert!(is_unreachable, "from {netns} to {address}: {result:?}");
 }
 
+/// Like [`assert_unreachable`], for several addresses at once, because each may take the whole deadline.
+pub(crate) fn assert_all_unreachable(netns: &str, addresses: &[IpAddr], port: u16) {
+    thread::scope(|scope| {
+        for address in addresses {
+            scope.spawn(|| assert_unreachable(netns, *address, port));
+        }
+    });
+}
+
 /// Like [`call`], for a thread that is already in its namespace.
 pub(crate) fn call_in_current_netns(address: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;

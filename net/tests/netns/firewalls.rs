@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
 use net::balance::ProxyProtocol;
 
-use crate::containers::{Server, assert_unreachable, read_response};
+use crate::containers::{Server, assert_all_unreachable, assert_unreachable, read_response};
 use crate::lab::{WAIT_LIMIT, exec, inside, ip};
 use crate::reach::{self, Kind, Probe};
 use crate::site::{SAMPLE_CALLS, Site, distinct_responses, set};
@@ -35,8 +35,8 @@ fn check(site: &Site) {
         let both = ["b", "c"].map(|name| format!("{name} {client}"));
         assert_eq!(outer, both.into(), "{to}");
     }
-    assert_unreachable(&outside, site.overlay.ip(12), 8080);
-    assert_unreachable(&outside, site.overlay.ip6(12), 8080);
+    let backend = [site.overlay.ip(12).into(), site.overlay.ip6(12).into()];
+    assert_all_unreachable(&outside, &backend, 8080);
 }
 
 fn site() -> (Site, Vec<Server>) {

@@ -6,7 +6,8 @@ use std::thread;
 use net::balance::Protocol;
 
 use crate::containers::{
-    Load, PendingConnection, Server, UdpClient, assert_unreachable, call, read_response, start_udp,
+    Load, PendingConnection, Server, UdpClient, assert_all_unreachable, assert_unreachable, call,
+    read_response, start_udp,
 };
 use crate::fixtures::published;
 use crate::lab::{exec, inside, ip};
@@ -203,9 +204,8 @@ fn outside_clients_cannot_bypass_the_balancer() {
     site.apply(&[], &[site.port(80, &[11, 21])]);
     let outside = site.lab.outside();
     ip(&outside, "-6 route add fd00:0:0:1::/64 via fd77::1");
-    for last in [11, 21] {
-        assert_unreachable(&outside, site.overlay.ip6(last), 8080);
-    }
+    let backends = [11, 21].map(|last| site.overlay.ip6(last).into());
+    assert_all_unreachable(&outside, &backends, 8080);
     let replies = distinct_responses(SAMPLE_CALLS, || {
         read_response(&outside, site.lab.hosts[0].address6, 80)
     });

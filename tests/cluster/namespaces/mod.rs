@@ -107,6 +107,8 @@ impl Client {
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<Reply> {
         let tcp = TcpStream::connect(self.address)?;
         tcp.set_read_timeout(Some(WAIT_LIMIT))?;
+        // Otherwise the request waits 40 ms for the acknowledgement of the handshake's last message.
+        tcp.set_nodelay(true)?;
         let session = ClientConnection::new(self.tls.clone(), ServerName::from(self.address.ip()))?;
         let stream = StreamOwned::new(session, tcp);
         let mut connection = Connection::new(stream, &self.address.to_string());

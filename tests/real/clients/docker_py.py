@@ -56,7 +56,8 @@ assert "hello" not in refused(409, client.api.create_config, "greeting", b"hello
 service = client.services.create(
     "tools:latest",
     # Without a handler, the first process ignores SIGTERM, and each stop takes the grace period.
-    ["sh", "-c", "trap 'exit 0' TERM; cat /greeting; echo; sleep 1000000 & wait"],
+    # Without a server on the published port, each start waits for one.
+    ["sh", "-c", "trap 'exit 0' TERM; cat /greeting; echo; busybox httpd -p 80; sleep 1000000 & wait"],
     name="python",
     mode=ServiceMode("replicated", 2),
     networks=["python"],

@@ -7,6 +7,7 @@ use super::{create_web, curl, swarmr, wait_until_all_nodes_serve};
 use crate::real::{WAIT_LIMIT, cluster_with_one_manager, running, shorten_conntrack_timeout};
 
 const URL: &str = "http://web.test";
+const IDLE_URL: &str = "http://idle.test";
 const UPDATE: &str = "service update --detach --no-resolve-image";
 
 #[test]
@@ -17,6 +18,8 @@ fn requests_drive_a_canary_a_rollback_and_scaling_from_zero() {
     swarmr(&hosts[0], "network create --driver overlay --internal back").unwrap();
     create_web(&hosts[0], "--network back --replicas 2 --route web.test=80").unwrap();
     wait_until_all_nodes_serve(&hosts, URL).unwrap();
+    // A service takes almost a minute to count as idle, so a second one does that meanwhile.
+    create_idle_service(&hosts).unwrap();
     canary(&hosts).unwrap();
     check_rollback(&hosts).unwrap();
     check_scale_from_zero(&hosts).unwrap();
@@ -59,7 +62,10 @@ fn check_rollback(hosts: &Hosts) -> Result<()> {
     words.extend(["--args", "nc -ll -p 80 -e /bin/echo", "web"]);
     hosts[0].swarmr(&words)?.ok()?;
     eventually("the update rolls back", 2 * WAIT_LIMIT, || {
-        curl(hosts, &hosts[1], &format!("--data x '{URL}/[1-40]'"))?;
+        // Each proxy avoids a backend for some seconds after a failure, so two collect errors sooner.
+        for node in hosts.iter() {
+            curl(hosts, node, &format!("--data x '{URL}/[1-20]'"))?;
+        }
         let state = update_status(&hosts[0], "State")?;
         ensure!(state.starts_with("rollback"), "{state}");
         Ok(())
@@ -69,13 +75,22 @@ fn check_rollback(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-fn check_scale_from_zero(hosts: &Hosts) -> Result<()> {
+/// Creates the service `idle`, sends it requests through every node, and lets it scale to zero.
+fn create_idle_service(hosts: &Hosts) -> Result<()> {
+    let create = "service create --quiet --no-resolve-image --name idle";
+    let options = "--network back --replicas 2 --route idle.test=80";
+    swarmr(&hosts[0], &format!("{create} {options} {IMAGE_WEB_2}"))?;
+    wait_until_all_nodes_serve(hosts, IDLE_URL)?;
     let autoscale = "--autoscale min=0,max=2,requests=100/s,scale-down-after=10s";
-    swarmr(&hosts[0], &format!("{UPDATE} {autoscale} web"))?;
+    swarmr(&hosts[0], &format!("{UPDATE} {autoscale} idle")).map(drop)
+}
+
+fn check_scale_from_zero(hosts: &Hosts) -> Result<()> {
     eventually("the service sleeps", 4 * WAIT_LIMIT, || {
-        running(hosts, "web", 0)
+        running(hosts, "idle", 0)
     })?;
-    ensure!(count_v2_responses(hosts, 1)? == 1);
+    let body = curl(hosts, &hosts[0], IDLE_URL)?.ok()?;
+    ensure!(body.contains("version=2"), "{body}");
     Ok(())
 }
 
