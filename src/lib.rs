@@ -9,7 +9,6 @@ pub use swarmr_io::{clock, credential, http as post};
 pub use swarmr_manager as manager;
 pub use swarmr_metrics as metrics;
 pub use swarmr_plan as plan;
-pub use swarmr_protocol as message;
 pub use swarmr_spec as spec;
 pub use swarmr_state::backup;
 pub use swarmr_ui as page;
@@ -21,6 +20,16 @@ pub mod access {
     /// Deprecated name of [`BodyCheck`].
     #[doc(hidden)]
     pub use self::BodyCheck as Look;
+}
+
+pub mod message {
+    pub use swarmr_protocol::*;
+
+    #[doc(hidden)]
+    pub mod shared_codecs {
+        #[deprecated(note = "does nothing")]
+        pub const fn instantiate() {}
+    }
 }
 
 pub mod state {
@@ -103,7 +112,6 @@ pub mod agent {
 pub mod api {
     pub use swarmr_api_types as wire;
     pub use swarmr_api_types::alert_kind::{KINDS as ALERT_KINDS, Kind as AlertKind};
-    pub use swarmr_client as client;
     pub use swarmr_control::daemon::Control;
     pub use swarmr_control::request::caller::Invitation;
     pub use swarmr_control::status::status_report;
@@ -114,6 +122,16 @@ pub mod api {
     pub use swarmr_io::engine_address::{EngineAddress, ParseEngineAddressError};
     pub use swarmr_io::fetch::fetch;
     pub use swarmr_io::task_socket::{TaskConnection, task_socket_directory};
+
+    pub mod client {
+        pub use swarmr_client::*;
+
+        #[doc(hidden)]
+        pub mod shared_decoders {
+            #[deprecated(note = "does nothing")]
+            pub const fn instantiate() {}
+        }
+    }
 
     pub mod control {
         pub use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};

@@ -9,6 +9,7 @@ use std::process::Command;
 
 /// The crates without I/O, clock, randomness or async code.
 const PURE_CRATES: &[&str] = &[
+    "msgpack",
     "template",
     "spec",
     "state",

@@ -14,8 +14,6 @@ mod exchange;
 mod json;
 mod protection;
 mod releases;
-#[doc(hidden)]
-pub mod shared_decoders;
 mod ssh;
 mod stale;
 mod streamed;

@@ -53,6 +53,9 @@ pub fn filters(bytes: &[u8]) -> Option<()> {
 }
 
 /// Decodes a body as every request type, and runs it through each authorization check.
+///
+/// Inline, so that its round trips are compiled with the fuzzer and not with the program.
+#[inline]
 pub fn body(bytes: &[u8]) -> Option<()> {
     let value = lenient::parse(bytes).ok()?;
     let authorizers: [Authorize; 3] = [

@@ -8,7 +8,6 @@ use swarmr_protocol::image::NeededImages;
 use swarmr_spec::{Nanos, NodeId, Role};
 use swarmr_state::Reply;
 use swarmr_state::command::{NodeObservation, Op};
-use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::{NodeState, NodeStatus};
 use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
@@ -91,7 +90,7 @@ async fn propose_batch(store: &Store, requests: &[Bytes]) -> ControlResponse {
         return ControlResponse::Refused(format!("a batch has at most {PROPOSALS_MAX} proposals"));
     }
     let responses = requests.iter().map(|request| async move {
-        match codec::decode(request) {
+        match ControlRequest::decode(request) {
             Ok(request) => propose(store, request).await,
             Err(error) => ControlResponse::Refused(format!("cannot decode the request: {error}")),
         }

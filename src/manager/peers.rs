@@ -8,7 +8,6 @@ use swarmr_net::quic::{Endpoint, Pool, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL};
 use swarmr_spec::NodeId;
-use swarmr_state::encoding::codec;
 use tokio::time::timeout;
 
 /// A call that got no response.
@@ -59,12 +58,12 @@ pub async fn start_of(
     addr: &str,
     deadline: Duration,
 ) -> Option<u64> {
-    let control_request = Bytes::from(codec::encode(&ControlRequest::Start).ok()?);
+    let control_request = ControlRequest::Start.encode().ok()?;
     let id = node.to_string();
     let response = async {
         let connection = endpoint.connect(addr, &id, CONTROL, deadline).await.ok()?;
         let reply = call(&connection, control_request, deadline, ANSWER_BYTES_MAX).await;
-        codec::decode(&reply.ok()?).ok()
+        ControlResponse::decode(&reply.ok()?).ok()
     };
     match timeout(deadline, response).await {
         Ok(Some(ControlResponse::Start(start))) => Some(start),
@@ -89,12 +88,13 @@ pub(crate) fn encode_request(
     addr: &str,
     control_request: &ControlRequest,
 ) -> Result<Bytes, PeerCallError> {
-    let encoded = codec::encode(control_request).map(Bytes::from);
-    encoded.map_err(|error| PeerCallError::Unreachable {
-        node,
-        addr: addr.to_owned(),
-        why: error.to_string(),
-    })
+    control_request
+        .encode()
+        .map_err(|error| PeerCallError::Unreachable {
+            node,
+            addr: addr.to_owned(),
+            why: error.to_string(),
+        })
 }
 
 /// Like [`ask`], for a request that is already encoded.
@@ -128,5 +128,6 @@ pub(crate) async fn send_encoded(
                 silent(why)
             }
         })?;
-    codec::decode(&reply).map_err(|error| silent(format!("cannot decode the response: {error}")))
+    ControlResponse::decode(&reply)
+        .map_err(|error| silent(format!("cannot decode the response: {error}")))
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::encoding::codec::{self, DecodeError, EncodeError};
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
 use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
@@ -162,3 +163,30 @@ pub use self::ControlRequest as Ask;
 /// Deprecated name of [`ControlResponse`].
 #[doc(hidden)]
 pub use self::ControlResponse as Answer;
+
+// The manager and the agent do not depend on each other. These methods are not generic, so the code
+// for operations and their replies is compiled here, once for both.
+
+impl ControlRequest {
+    #[inline(never)]
+    pub fn encode(&self) -> Result<Bytes, EncodeError> {
+        codec::encode(self).map(Bytes::from)
+    }
+
+    #[inline(never)]
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(bytes)
+    }
+}
+
+impl ControlResponse {
+    #[inline(never)]
+    pub fn encode(&self) -> Result<Bytes, EncodeError> {
+        codec::encode(self).map(Bytes::from)
+    }
+
+    #[inline(never)]
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(bytes)
+    }
+}

@@ -28,8 +28,6 @@ pub mod logs;
 pub mod reconnect;
 pub mod replica;
 pub mod session;
-#[doc(hidden)]
-pub mod shared_codecs;
 pub mod status;
 pub mod upgrade;
 pub mod volume;

@@ -100,11 +100,7 @@ pub(super) enum PlaneResponse {
 }
 
 pub(super) fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut frame = vec![0; 4];
-    let mut serializer = rmp_serde::Serializer::new(&mut frame).with_struct_map();
-    message
-        .serialize(&mut serializer)
-        .map_err(io::Error::other)?;
+    let mut frame = swarmr_msgpack::to_vec(&[0; 4], message).map_err(io::Error::other)?;
     let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     check(length)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
@@ -112,7 +108,8 @@ pub(super) fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    rmp_serde::from_slice(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    swarmr_msgpack::from_slice(bytes)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 pub(super) async fn send(

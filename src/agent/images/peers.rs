@@ -85,7 +85,7 @@ impl Peers {
     /// Queries the managers in turn for the images that services refer to.
     pub(super) async fn needed_images(&self) -> Option<NeededImages> {
         let assignment = self.assignment.borrow().clone()?;
-        let request = Bytes::from(codec::encode(&ControlRequest::NeededImages).ok()?);
+        let request = ControlRequest::NeededImages.encode().ok()?;
         for manager in &assignment.managers {
             let node = manager.node.to_string();
             let call = self.pool.call(
@@ -96,7 +96,8 @@ impl Peers {
                 RESPONSE_BYTES_MAX,
             );
             if let Ok(response) = call.await
-                && let Ok(ControlResponse::NeededImages(needed)) = codec::decode(&response)
+                && let Ok(ControlResponse::NeededImages(needed)) =
+                    ControlResponse::decode(&response)
             {
                 return Some(needed);
             }

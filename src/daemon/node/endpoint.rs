@@ -21,7 +21,6 @@ use swarmr_protocol::{
     VOLUME,
 };
 use swarmr_spec::{NodeId, Role};
-use swarmr_state::encoding::codec;
 
 use super::Node;
 use super::admission::Admission;
@@ -193,7 +192,7 @@ impl Node {
                             }
                             _ => ControlResponse::Refused("this node is stopping".to_owned()),
                         };
-                            Bytes::from(codec::encode(&response).unwrap_or_default())
+                            response.encode().unwrap_or_default()
                         }
                     },
                 )
@@ -208,7 +207,7 @@ impl Node {
     /// are exempt.
     fn has_wrong_key(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
-        let decode_request = || codec::decode::<ControlRequest>(request).ok();
+        let decode_request = || ControlRequest::decode(request).ok();
         is_impostor(&state, peer)
             && !matches!(
                 decode_request(),
@@ -230,7 +229,7 @@ impl Node {
         let Ok(from) = peer.node_id.parse::<NodeId>() else {
             return ControlResponse::Refused(format!("invalid node ID {:?}", peer.node_id));
         };
-        let control_request = match codec::decode::<ControlRequest>(request) {
+        let control_request = match ControlRequest::decode(request) {
             Ok(control_request) => control_request,
             Err(error) => {
                 return ControlResponse::Refused(format!("cannot decode the request: {error}"));

@@ -1,20 +1,16 @@
 //! Binary encoding of commands, replies and snapshots: a version byte, then MessagePack with named
 //! fields, which is compatible in both directions between adjacent releases.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{BufReader, Read, Write};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::msgpack::{Deserializer, Source};
-
 /// The first byte of everything encoded here.
 const VERSION: u8 = 1;
-/// Maximum nesting depth when decoding. Specs hold JSON of up to 128 levels and are themselves
-/// nested a few levels deep. Each level uses stack space, even in fields that are ignored.
-const MAX_DEPTH: usize = 192;
-/// Initial size of the buffer for encoding. Growing from one byte would take half of the time.
-const INITIAL_BYTES: usize = 256;
+
+/// An error from encoding.
+pub type EncodeError = rmp_serde::encode::Error;
 
 /// An error from decoding.
 #[derive(Debug, thiserror::Error)]
@@ -29,23 +25,16 @@ pub enum DecodeError {
 
 /// Encodes a value. Fails only for types that MessagePack cannot represent, which this crate does
 /// not use.
-pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, rmp_serde::encode::Error> {
-    let mut bytes = Vec::with_capacity(INITIAL_BYTES);
-    bytes.push(VERSION);
-    rmp_serde::encode::write_named(&mut bytes, value)?;
-    Ok(bytes)
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
+    swarmr_msgpack::to_vec(&[VERSION], value)
 }
 
 /// Like [`encode`], for a value whose encoding is too large to hold in memory.
 pub(crate) fn encode_into<T: Serialize>(
     value: &T,
     output: &mut dyn Write,
-) -> Result<(), rmp_serde::encode::Error> {
-    let failed = |error: io::Error| rmp_serde::encode::Error::Syntax(error.to_string());
-    let mut output = BufWriter::new(output);
-    output.write_all(&[VERSION]).map_err(failed)?;
-    rmp_serde::encode::write_named(&mut output, value)?;
-    output.flush().map_err(failed)
+) -> Result<(), EncodeError> {
+    swarmr_msgpack::to_writer(&[VERSION], value, output)
 }
 
 /// Like [`decode`], from a stream.
@@ -66,20 +55,16 @@ pub(crate) const fn check_version(got: u8) -> Result<(), DecodeError> {
 
 /// Reads one MessagePack value, and nothing after it.
 pub(crate) fn read_value<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, DecodeError> {
-    deserialize(Source::Stream(input))
+    Ok(swarmr_msgpack::from_reader(input)?)
 }
 
 /// Decodes what [`encode`] wrote.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),
-        Some((&VERSION, body)) => deserialize(Source::Slice(body)),
+        Some((&VERSION, body)) => Ok(swarmr_msgpack::from_slice(body)?),
         Some((&got, _)) => Err(DecodeError::Version { got }),
     }
-}
-
-fn deserialize<T: DeserializeOwned>(source: Source<'_>) -> Result<T, DecodeError> {
-    Ok(T::deserialize(&mut Deserializer::new(source, MAX_DEPTH))?)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! The binary encoding of the state, and compact representations of common values.
 
 pub mod codec;
-mod msgpack;
 pub mod rare;
 #[doc(hidden)]
 pub mod round_trip;

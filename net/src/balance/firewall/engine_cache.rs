@@ -68,7 +68,7 @@ impl EngineRulesCache {
     /// copied from the kernel again.
     pub(super) fn load(&self, interfaces: ListInterfaces) -> Option<Saved> {
         let bytes = std::fs::read(&self.path).ok()?;
-        let content: Content = rmp_serde::from_slice(&bytes).ok()?;
+        let content: Content = swarmr_msgpack::from_slice(&bytes).ok()?;
         if content.boot_id != self.boot_id {
             return None;
         }
@@ -107,7 +107,7 @@ impl EngineRulesCache {
         if self.written.as_ref() == Some(&content) {
             return Ok(());
         }
-        let bytes = rmp_serde::to_vec_named(&content).map_err(io::Error::other)?;
+        let bytes = swarmr_msgpack::to_vec(&[], &content).map_err(io::Error::other)?;
         self.replace_file(&bytes).await?;
         self.written = Some(content);
         Ok(())

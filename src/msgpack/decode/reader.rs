@@ -22,7 +22,7 @@ pub(super) enum Token {
 }
 
 /// The input of a decoder.
-pub(in crate::encoding) enum Source<'a> {
+pub(super) enum Source<'a> {
     Slice(&'a [u8]),
     Stream(&'a mut dyn Read),
 }

@@ -1,31 +1,40 @@
-//! A MessagePack deserializer that generates little code for each decoded type.
-//!
-//! `rmp_serde`'s own deserializer is compiled again for every type and every kind of input, and
-//! accepts each struct as a map, an array or a byte string. With the state's several hundred types,
-//! that dominates the build time and the size of the program. This one reads what
-//! `rmp_serde::encode::write_named` writes, so structs must be maps and their keys strings.
+//! The deserializer. To generate little code for each type, it reads only what the serializer writes:
+//! structs must be maps, and their keys strings.
 
 mod reader;
-#[cfg(test)]
-mod tests;
+
+use std::io::Read;
 
 use rmp_serde::decode::Error;
-use serde::de::{self, DeserializeSeed, Error as _, Unexpected, Visitor};
+use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Unexpected, Visitor};
 
-pub(super) use self::reader::Source;
-use self::reader::{Reader, Token};
+use self::reader::{Reader, Source, Token};
 
-pub(super) struct Deserializer<'a> {
+/// Maximum nesting depth. Specs hold JSON of up to 128 levels and are themselves nested a few levels
+/// deep. Each level uses stack space, even in fields that are ignored.
+pub(crate) const MAX_DEPTH: usize = 192;
+
+/// Decodes the value at the start of `bytes`.
+pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    T::deserialize(&mut Deserializer::new(Source::Slice(bytes)))
+}
+
+/// Reads one value, and nothing after it.
+pub fn from_reader<T: DeserializeOwned>(input: &mut dyn Read) -> Result<T, Error> {
+    T::deserialize(&mut Deserializer::new(Source::Stream(input)))
+}
+
+struct Deserializer<'a> {
     reader: Reader<'a>,
     /// How many more arrays, maps and enums may be nested.
     depth_left: usize,
 }
 
 impl<'a> Deserializer<'a> {
-    pub(super) const fn new(source: Source<'a>, max_depth: usize) -> Self {
+    const fn new(source: Source<'a>) -> Self {
         Self {
             reader: Reader::new(source),
-            depth_left: max_depth,
+            depth_left: MAX_DEPTH,
         }
     }
 
@@ -149,6 +158,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'_> {
         visitor.visit_str(self.read_name()?)
     }
 
+    #[inline(never)]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.enter_array()?.visit_as_seq(visitor)
     }
@@ -170,6 +180,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'_> {
         self.deserialize_seq(visitor)
     }
 
+    #[inline(never)]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.enter_map()?.visit_as_map(visitor)
     }
@@ -202,6 +213,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'_> {
         }
     }
 
+    #[inline(never)]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,

@@ -1,19 +1,20 @@
-//! Compares the deserializer with `rmp_serde`'s, which earlier releases use.
+//! Compares this crate with `rmp_serde`, which earlier releases use.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
+use rmp_serde::decode::Error;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Deserializer, Error, Source};
-
-const MAX_DEPTH: usize = 32;
+use crate::decode::MAX_DEPTH;
+use crate::{from_reader, from_slice, to_vec, to_writer};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct UnitStruct;
@@ -52,7 +53,13 @@ enum Sample {
     Flattened(Flattened),
     Optional(Option<Box<Self>>),
     List(Vec<Self>),
+    Uncounted(#[serde(serialize_with = "without_length")] Vec<Self>),
     Fields { entries: BTreeMap<u16, Self> },
+}
+
+/// A filter hides the length from the serializer.
+fn without_length<S: Serializer>(items: &[Sample], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(items.iter().filter(|_| true))
 }
 
 fn samples() -> impl Strategy<Value = Sample> {
@@ -85,21 +92,27 @@ fn samples() -> impl Strategy<Value = Sample> {
         prop_oneof![
             proptest::option::of(inner.clone().prop_map(Box::new)).prop_map(Sample::Optional),
             vec(inner.clone(), 0..18).prop_map(Sample::List),
+            vec(inner.clone(), 0..18).prop_map(Sample::Uncounted),
             btree_map(any::<u16>(), inner, 0..4).prop_map(|entries| Sample::Fields { entries }),
         ]
     })
 }
 
+/// Encodes to memory and to a stream, which must both agree with `rmp_serde`.
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    rmp_serde::to_vec_named(value).unwrap()
+    let reference = rmp_serde::to_vec_named(value).unwrap();
+    let expected = [b"prefix", &reference[..]].concat();
+    assert!(to_vec(b"prefix", value).unwrap() == expected, "in memory");
+    let mut stream = Vec::new();
+    to_writer(b"prefix", value, &mut stream).unwrap();
+    assert!(stream == expected, "in a stream");
+    reference
 }
 
 /// Decodes from a slice and from a stream, which must agree.
 fn decode<T: DeserializeOwned + Debug>(bytes: &[u8]) -> Result<T, Error> {
-    let read = |source| T::deserialize(&mut Deserializer::new(source, MAX_DEPTH));
-    let mut stream = bytes;
-    let from_stream = read(Source::Stream(&mut stream));
-    let from_slice = read(Source::Slice(bytes));
+    let from_stream = from_reader::<T>(&mut &bytes[..]);
+    let from_slice = from_slice(bytes);
     assert_eq!(
         format!("{:?}", from_stream.ok()),
         format!("{:?}", from_slice.as_ref().ok())
@@ -109,7 +122,7 @@ fn decode<T: DeserializeOwned + Debug>(bytes: &[u8]) -> Result<T, Error> {
 
 proptest! {
     #[test]
-    fn decodes_what_rmp_serde_encodes(sample in samples()) {
+    fn encodes_like_rmp_serde_and_decodes_the_result(sample in samples()) {
         prop_assert_eq!(decode::<Sample>(&encode(&sample)).unwrap(), sample);
     }
 
@@ -151,7 +164,7 @@ proptest! {
 }
 
 #[test]
-fn lengths_of_32_bits_are_read() {
+fn lengths_of_32_bits_are_written_and_read() {
     let length = 70_000;
     let value = (
         "x".repeat(length),
@@ -182,8 +195,7 @@ fn extra_elements_of_a_tuple_are_refused() {
 fn a_stream_is_not_read_beyond_the_value() {
     let bytes = [encode(&Some("first")), b"rest".to_vec()].concat();
     let mut stream = bytes.as_slice();
-    let mut deserializer = Deserializer::new(Source::Stream(&mut stream), MAX_DEPTH);
-    let first = Option::<String>::deserialize(&mut deserializer).unwrap();
+    let first: Option<String> = from_reader(&mut stream).unwrap();
     assert_eq!(first.as_deref(), Some("first"));
     assert_eq!(stream, b"rest");
 }
@@ -195,4 +207,41 @@ fn nested_enums_count_towards_the_depth_limit() {
     assert!(decode::<Sample>(&nested(MAX_DEPTH)).is_ok());
     let error = decode::<Sample>(&nested(MAX_DEPTH + 1)).unwrap_err();
     assert!(matches!(error, Error::DepthLimitExceeded), "{error}");
+}
+
+#[test]
+fn collections_of_unknown_length_may_exceed_the_buffer() {
+    let texts = |count| vec![Sample::Text("x".repeat(100)); count];
+    let inner = vec![Sample::List(texts(200)), Sample::Uncounted(texts(70_000))];
+    let outer = [texts(100), vec![Sample::Uncounted(inner)], texts(100)];
+    let sample = Sample::List(outer.concat());
+    assert!(decode::<Sample>(&encode(&sample)).unwrap() == sample);
+}
+
+#[test]
+fn a_stream_is_written_in_small_pieces() {
+    #[derive(Default)]
+    struct LargestWrite(usize);
+    impl io::Write for LargestWrite {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 = self.0.max(bytes.len());
+            Ok(bytes.len())
+        }
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let element = Sample::Uncounted(vec![Sample::Text("x".repeat(100))]);
+    let mut output = LargestWrite::default();
+    to_writer(&[], &vec![element; 10_000], &mut output).unwrap();
+    assert!(output.0 < 10_000, "{} bytes at once", output.0);
+}
+
+#[test]
+fn a_failed_write_is_reported_with_its_cause() {
+    for elements in [10, 100_000] {
+        let mut full = &mut [0; 4][..];
+        let error = to_writer(&[], &vec![1; elements], &mut full).unwrap_err();
+        assert_eq!(error.to_string(), "failed to write whole buffer");
+    }
 }
