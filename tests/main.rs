@@ -6,6 +6,7 @@
 )]
 
 mod api;
+mod ci;
 mod cli;
 mod cluster;
 mod dependencies;
