@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use swarmr_access::nodes::{self, Rank, Request};
 use swarmr_docker_api::EngineProxy;
 use swarmr_io::rate_limit::NodeRateLimits;
