@@ -18,7 +18,7 @@ const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 const NO_PIE: &str = "-no-pie";
 /// lld writes this into the `.comment` section of its output.
 const LLD_SIGNATURE: &[u8] = b"Linker: LLD";
-/// The functions that a daemon calls. `[NAME]` starts those of a crate, or with `*` of any crate.
+/// The functions that a daemon calls. `[NAME]` starts those of a crate.
 /// Other lines have a prefix of mangled names. If that matches much code that does not run, it is
 /// followed by the first digits of the hashes of the instances that do.
 const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
@@ -95,7 +95,6 @@ fn linker_script() -> String {
     for group in HOT_FUNCTIONS.split('[').skip(1) {
         let (name, lines) = group.split_once(']').expect("a crate's name ends with ]");
         let files = match name {
-            "*" => "*".to_owned(),
             "swarmr" => "*swarmr-*".to_owned(),
             library => format!("*/lib{library}-*"),
         };

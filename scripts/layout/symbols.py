@@ -1,54 +1,43 @@
-"""The functions of an executable, and the crate whose object file holds each."""
+"""The functions of an executable, and the input section of each."""
 
+import re
 import subprocess
 from dataclasses import dataclass, field
 
-# The crate of a function that cannot be attributed to one.
-ANY = "*"
+# A line of lld's map. Rust's functions only, because a C library's code is compact already.
+INPUT_SECTION = re.compile(r"\s*([0-9a-f]+) .*/(?:lib)?(\w+)-[0-9a-f]{16}\.\S+:\(\.text\.((?:_ZN|_R)\S+)\)")
 
 
 @dataclass
 class Function:
     address: int
     size: int
-    # Identical functions are folded, so there can be many. Each has its crate if it is local.
-    symbols: list[tuple[str, str | None]] = field(default_factory=list)
-    crate: str = ANY
+    # Identical functions are folded, so there can be many.
+    names: list[str] = field(default_factory=list)
 
-    def names(self) -> set[str]:
-        """Returns the names that the function's own section can have."""
-        return {name for name, crate in self.symbols if self.crate == ANY or crate in (None, self.crate)}
+
+@dataclass
+class Section:
+    crate: str
+    name: str
 
 
 def functions(program: str) -> list[Function]:
     """Returns the functions in the order of their addresses."""
     table = subprocess.check_output(["readelf", "--syms", "--wide", program], text=True)
     found: dict[str, Function] = {}
-    crate = None
     for words in map(str.split, table.splitlines()):
         if len(words) != 8 or words[6] == "UND":
             continue
-        _, address, size, kind, binding, _, _, name = words
-        if kind == "FILE":
-            crate = name.split(".")[0] if "-cgu." in name else None
-        elif kind == "FUNC" and int(size, 0):
+        _, address, size, kind, _, _, _, name = words
+        if kind == "FUNC" and int(size, 0):
             function = found.setdefault(address, Function(int(address, 16), int(size, 0)))
-            function.symbols.append((name.split(".llvm.")[0], crate if binding == "LOCAL" else None))
+            function.names.append(name.split(".llvm.")[0])
     return [found[address] for address in sorted(found)]
 
 
-def attribute(ordered: list[Function]) -> None:
-    """Sets each function's crate. The symbol table has it only for local symbols, but an object
-    file's functions are adjacent, so those between two of one crate belong to it too."""
-    previous = None
-    between: list[Function] = []
-    for function in ordered:
-        (_, crate), *folded = function.symbols
-        if folded or crate is None:
-            between.append(function)
-            continue
-        function.crate = crate
-        if crate == previous:
-            for other in between:
-                other.crate = crate
-        previous, between = crate, []
+def sections(link_map: str) -> dict[int, Section]:
+    """Returns the section at each address. Of folded functions, that is the one that the linker kept."""
+    with open(link_map) as lines:
+        matches = filter(None, map(INPUT_SECTION.match, lines))
+        return {int(it[1], 16): Section(it[2], it[3].split(".llvm.")[0]) for it in matches}
