@@ -9,7 +9,7 @@ use swarmr_spec::{TaskId, Timestamp};
 
 use super::documents::Documents;
 use crate::audit::log::{self, AuditLog};
-use crate::encoding::codec::{self, DecodeError};
+use crate::encoding::codec::{self, DecodeError, EncodeError};
 use crate::objects::alert::Alert;
 use crate::objects::client::Client;
 use crate::objects::cluster::Cluster;
@@ -109,13 +109,13 @@ struct Stored {
 
 impl State {
     /// Encodes the state for [`State::from_snapshot`].
-    pub fn to_snapshot(&self) -> Result<Vec<u8>, rmp_serde::encode::Error> {
+    pub fn to_snapshot(&self) -> Result<Vec<u8>, EncodeError> {
         let mut bytes = Vec::new();
         self.write_snapshot(&mut bytes).map(|()| bytes)
     }
 
     /// Like [`State::to_snapshot`], to a stream.
-    pub fn write_snapshot(&self, output: &mut dyn Write) -> Result<(), rmp_serde::encode::Error> {
+    pub fn write_snapshot(&self, output: &mut dyn Write) -> Result<(), EncodeError> {
         let stored = Stored {
             index: self.index,
             clock: self.clock,
