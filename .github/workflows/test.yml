@@ -25,6 +25,8 @@ jobs:
     env:
       # Overrides rust-toolchain.toml, so that a new release of Clippy fails no unrelated change.
       RUSTUP_TOOLCHAIN: 1.95.0
+      # No build outlives the job, and the compiler's incremental state would take 7 GiB of its disk.
+      CARGO_INCREMENTAL: 0
       # The checkout belongs to the runner's user.
       GIT_CONFIG_COUNT: 1
       GIT_CONFIG_KEY_0: safe.directory
