@@ -48,6 +48,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const AVOID_FAILED_BACKEND: Duration = Duration::from_secs(3);
 /// The backends that one request is tried on.
 pub const MAX_BACKENDS_TRIED: usize = 3;
+/// How long an event stream may go on after its service has lost its last backend.
+pub const STREAM_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// For an unused connection to a backend.
 pub const BACKEND_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Unused HTTP/1 connections kept for each backend.

@@ -20,13 +20,13 @@ use parking_lot::Mutex;
 pub(crate) use socket::BackendSocket;
 pub(crate) use tls::Connector;
 pub use tls::check_roots;
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
     AVOID_FAILED_BACKEND, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_BACKEND_STREAMS,
-    MAX_IDLE_PER_BACKEND,
+    MAX_IDLE_PER_BACKEND, STREAM_DRAIN_TIMEOUT,
 };
 use crate::refusal::Refusal;
 
@@ -48,6 +48,7 @@ struct Key {
 impl Endpoints {
     pub(crate) fn get(
         &self,
+        service: &str,
         task: &str,
         address: SocketAddr,
         tls: Option<&Arc<Connector>>,
@@ -60,6 +61,7 @@ impl Endpoints {
         let mut all = self.all.lock();
         let new = || {
             Arc::new(Endpoint::new(
+                service,
                 address,
                 tls.cloned(),
                 Arc::clone(&self.drained),
@@ -71,8 +73,14 @@ impl Endpoints {
     }
 
     pub(crate) fn remove_all_but<'a>(&self, kept: impl Iterator<Item = &'a Arc<Endpoint>>) {
-        let kept: HashSet<_> = kept.map(Arc::as_ptr).collect();
+        let (kept, served): (HashSet<_>, HashSet<_>) = kept
+            .map(|it| (Arc::as_ptr(it), it.service.as_str()))
+            .unzip();
         self.all.lock().retain(|_, endpoint| {
+            let is_down = !served.contains(endpoint.service.as_str());
+            endpoint
+                .is_service_down
+                .send_if_modified(|it| std::mem::replace(it, is_down) != is_down);
             if kept.contains(&Arc::as_ptr(endpoint)) {
                 return true;
             }
@@ -124,6 +132,9 @@ impl Endpoints {
 
 /// One port of one task. All routes that lead to it with the same TLS settings share its connections.
 pub(crate) struct Endpoint {
+    service: String,
+    /// Whether no endpoint of the service is configured.
+    is_service_down: watch::Sender<bool>,
     pub(crate) address: SocketAddr,
     tls: Option<Arc<Connector>>,
     in_flight: AtomicUsize,
@@ -146,8 +157,15 @@ struct Pooled<T> {
 }
 
 impl Endpoint {
-    fn new(address: SocketAddr, tls: Option<Arc<Connector>>, drained: Arc<Notify>) -> Self {
+    fn new(
+        service: &str,
+        address: SocketAddr,
+        tls: Option<Arc<Connector>>,
+        drained: Arc<Notify>,
+    ) -> Self {
         Self {
+            service: service.to_owned(),
+            is_service_down: watch::Sender::new(false),
             address,
             tls,
             in_flight: AtomicUsize::new(0),
@@ -196,6 +214,19 @@ impl Endpoint {
 pub(crate) struct Lease(Arc<Endpoint>);
 
 impl Lease {
+    /// Completes once the service has had no backend for [`STREAM_DRAIN_TIMEOUT`].
+    pub(crate) fn service_down(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_down = self.0.is_service_down.subscribe();
+        async move {
+            while is_down.wait_for(|it| *it).await.is_ok() {
+                let recovery = timeout(STREAM_DRAIN_TIMEOUT, is_down.changed()).await;
+                if !matches!(recovery, Ok(Ok(()))) {
+                    return;
+                }
+            }
+        }
+    }
+
     /// An open connection that can take the request.
     pub(crate) fn pooled(&self, http2: bool) -> Option<BackendConnection> {
         if !http2 {

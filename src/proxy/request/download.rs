@@ -7,6 +7,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::Instant;
 
@@ -17,6 +20,28 @@ use crate::backend::{BackendConnection, Lease};
 
 pub(super) type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 
+/// The prefixes of the media types of responses that may never end.
+const STREAM_TYPES: [&str; 8] = [
+    "text/event-stream",
+    "multipart/x-mixed-replace",
+    "application/x-ndjson",
+    "application/jsonl",
+    "application/json-seq",
+    "application/stream+json",
+    "application/grpc",
+    "application/connect+",
+];
+
+fn is_stream(headers: &HeaderMap, body: &Incoming) -> bool {
+    body.size_hint().exact().is_none()
+        && headers.get(CONTENT_TYPE).is_some_and(|value| {
+            STREAM_TYPES.iter().any(|prefix| {
+                let start = value.as_bytes().get(..prefix.len());
+                start.is_some_and(|it| it.eq_ignore_ascii_case(prefix.as_bytes()))
+            })
+        })
+}
+
 /// A backend's response body. Dropping it returns the connection to the pool.
 pub(super) struct Download {
     body: Incoming,
@@ -26,10 +51,13 @@ pub(super) struct Download {
     upload: Option<Arc<Progress>>,
     idle_timeout: Option<Duration>,
     idle_since: Option<Instant>,
+    /// Ends a stream whose task must stop before its successor can serve anyone else.
+    cutoff: Option<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
 }
 
 impl Download {
     pub(super) fn new(
+        headers: &HeaderMap,
         body: Incoming,
         link: BackendConnection,
         lease: Lease,
@@ -37,6 +65,7 @@ impl Download {
         idle_timeout: Option<Duration>,
     ) -> Self {
         Self {
+            cutoff: is_stream(headers, &body).then(|| Box::pin(lease.service_down().fuse()) as _),
             body,
             link: Some(link),
             lease,
@@ -54,6 +83,12 @@ impl Download {
         let Some(link) = &mut self.link else {
             return Poll::Ready(None);
         };
+        if let Some(cutoff) = &mut self.cutoff
+            && cutoff.poll_unpin(cx).is_ready()
+        {
+            // A regular end would tell the client that it has received everything.
+            return Poll::Ready(Some(Err(io::ErrorKind::ConnectionAborted.into())));
+        }
         if let Poll::Ready(frame) = link.poll_frame(&mut self.body, cx) {
             self.idle_since = None;
             return Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)));

@@ -201,8 +201,9 @@ async fn reply(
     headers::prepare_response(&mut response, requirements.upgrade)?;
     let idle_timeout = route.idle_timeout;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        let download = |body| Download::new(body, link, lease, upload, idle_timeout);
-        return Ok(response.map(download).map(Reply::Backend));
+        let (head, body) = response.into_parts();
+        let download = Download::new(&head.headers, body, link, lease, upload, idle_timeout);
+        return Ok(Response::from_parts(head, Reply::Backend(download)));
     }
     // The lease ends here, because an upgraded connection must not hold up a drain.
     let socket = Box::pin(timeout(CONNECT_TIMEOUT, link.into_socket())).await;

@@ -228,7 +228,12 @@ fn target(
     let backend = |backend: config::Backend| Backend {
         token: token(&backend.task),
         weight: backend.weight,
-        endpoint: endpoints.get(&backend.task, backend.address, tls.as_ref()),
+        endpoint: endpoints.get(
+            &target.service,
+            &backend.task,
+            backend.address,
+            tls.as_ref(),
+        ),
         counters: (counters.get(&backend.task)).map_or_else(Arc::default, |&c| Arc::clone(c)),
         task: backend.task,
     };

@@ -110,6 +110,41 @@ async fn a_removed_backend_is_drained_when_its_response_ends() {
     assert_eq!(backend.read_until_closed().await, "");
 }
 
+#[tokio::test]
+async fn only_the_event_streams_of_a_service_without_backends_are_closed() {
+    let (listener, address) = listen().await;
+    let served = |name: &str, addresses: &[SocketAddr]| {
+        let mut route = route(&format!("{name}.test"), &[]);
+        route.targets = vec![target(name, addresses)];
+        for backend in &mut route.targets[0].backends {
+            backend.task = name.to_owned();
+        }
+        route
+    };
+    let fixture = TestProxy::new(vec![served("a", &[address]), served("b", &[address])]).await;
+    let open = async |host: &str, media_type: &str| {
+        let mut client = fixture.begin(&GET.replace("a.test", host)).await;
+        let (mut backend, _) = RawConnection::accept(&listener).await;
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: {media_type}\r\n\r\n");
+        backend.send(&head).await;
+        client.head().await;
+        (client, backend)
+    };
+    let download = open("a.test", "text/csv").await;
+    let replaced = open("b.test", "text/event-stream").await;
+    let (mut client, mut backend) = open("a.test", "Text/Event-Stream; charset=utf-8").await;
+
+    let successor = echo("b").await;
+    fixture.configure(config(vec![served("a", &[]), served("b", &[successor])]));
+    assert_eq!(client.read_until_closed().await, "");
+    assert_eq!(backend.read_until_closed().await, "");
+    for (mut client, mut backend) in [download, replaced] {
+        backend.send("more").await;
+        client.read_through("more").await;
+    }
+    with_timeout(fixture.proxy.drained()).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replacing_backends_under_load_loses_no_request() {
     // Each backend is a proxy too, because dropping one's future closes its connections at once.
