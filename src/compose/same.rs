@@ -1,7 +1,6 @@
 //! Compares a deployed service with the spec from a file.
 
 use serde_json::Value;
-use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use swarmr_spec::{Mode, ServiceSpec};
 
 /// Returns whether two specs are equivalent, as written by a client or as stored by the daemon.
@@ -32,9 +31,7 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
     }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.mode.get_or_insert_default();
-    for config in [&mut spec.update_config, &mut spec.rollback_config] {
-        config.as_mut().into_iter().for_each(fill_defaults);
-    }
+    spec.fill_update_configs(spec.has_routes());
     spec
 }
 
@@ -66,11 +63,6 @@ fn normalized(spec: &ServiceSpec) -> Value {
     }
     strip(&mut value);
     value
-}
-
-fn fill_defaults(config: &mut UpdateConfig) {
-    config.failure_action.get_or_insert(FailureAction::Pause);
-    config.order.get_or_insert(UpdateOrder::StopFirst);
 }
 
 /// Removes empty values. Numbers and booleans stay, because a delay of 0 differs from the default.

@@ -167,6 +167,32 @@ fn a_routed_service_keeps_its_old_task_until_the_new_one_listens() -> Result<()>
 }
 
 #[test]
+fn an_authentication_service_must_listen_and_is_rolled_back() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let protected = |login: &str| {
+        let mut web = quick("web:1");
+        web["x-swarmr"] = json!({"routes": ["shop.test=80,forward-auth=login:9091"]});
+        let mut login = quick(login);
+        login["x-swarmr"] = json!({"update": {"progress_deadline": "5s"}});
+        json!({"web": web, "login": login})
+    };
+    deploy(node, &protected("login:1"))?.ok()?;
+    let before = running(&node.api(), "shop_login")?.remove(0);
+
+    let failed = deploy(node, &protected("closed:2"))?;
+    assert_eq!(failed.code, Some(8), "{failed}");
+    assert!(failed.stderr.contains("port 9091"), "{failed}");
+    let again = node.swarmr(&["service", "rollback", "shop_login"])?;
+    assert!(
+        again.succeeded() && again.stderr.contains("already rolled back"),
+        "{again}"
+    );
+    assert_eq!(running(&node.api(), "shop_login")?[0]["ID"], before["ID"]);
+    Ok(())
+}
+
+#[test]
 fn a_published_port_that_stays_closed_is_a_warning() -> Result<()> {
     let local = cluster(1, 1)?;
     let create = "service create -q --update-monitor 100ms --name web -p 8080:80 closed:1";

@@ -82,6 +82,8 @@ pub(crate) struct TaskConfig {
     /// Set while the task is paused when it is idle.
     pub(crate) pause_policy: Option<Box<Autoscale>>,
     pub(crate) host_ports: Vec<PortConfig>,
+    /// The ports on which routes ask it to authenticate their requests.
+    pub(crate) auth_ports: Vec<u16>,
     pub(crate) networks: Vec<TaskNetwork>,
     /// Its node-local networks, in the order of the spec.
     pub(crate) local_networks: Vec<Arc<LocalNetwork>>,
@@ -191,6 +193,7 @@ pub(crate) fn task_configs(
         .iter()
         .map(|network| (network.id, network))
         .collect();
+    let auth_ports = assignment.auth_ports();
     assignment
         .tasks
         .iter()
@@ -229,6 +232,12 @@ pub(crate) fn task_configs(
                 spec: spec.spec.clone(),
                 pause_policy: spec.pause_policy.clone(),
                 host_ports: spec.host_ports.clone(),
+                auth_ports: auth_ports
+                    .get(&task.service)
+                    .into_iter()
+                    .flatten()
+                    .copied()
+                    .collect(),
                 networks,
                 local_networks: local_networks_of(assignment, &spec.spec),
                 level: assignment.level,

@@ -1,5 +1,5 @@
 //! Readiness check that waits for an application to listen on its published ports, and on the ports
-//! of its routes, before it receives traffic.
+//! of the routes that it serves or authenticates, before it receives traffic.
 
 use std::time::Duration;
 
@@ -113,7 +113,9 @@ impl ReadinessCheck {
         let published: Vec<u16> = config.published_ports().filter_map(is_tcp).collect();
         let routes = config.spec.routes().into_iter();
         let forwarding = routes.filter(|it| it.redirect_to.is_none());
-        let routed: Vec<u16> = forwarding.map(|it| it.port).collect();
+        let mut routed: Vec<u16> = forwarding.map(|it| it.port).collect();
+        let own_routes = routed.len();
+        routed.extend(&config.auth_ports);
         let all = config.published_ports().map(|(_, port)| port);
         let all: Vec<u16> = all.chain(routed.iter().copied()).collect();
         let listened = if published.is_empty() && routed.is_empty() {
@@ -145,6 +147,11 @@ impl ReadinessCheck {
                 .copied()
                 .find(|port| !listened.all.contains(port))
         };
+        // Other services name these ports, and one that names a wrong port must not keep this one down.
+        let mut auth_ports = config.auth_ports.iter();
+        if auth_ports.any(|port| listened.all.contains(port)) {
+            routed.truncate(own_routes);
+        }
         let awaited_route = closed(&routed).filter(|_| port_wait.waits_for_routes);
         let awaited_published =
             closed(&published).filter(|_| since.elapsed() < port_wait.published);

@@ -243,9 +243,6 @@ pub(crate) fn convert(
     let builds = builds.collect();
     let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));
     let mut services = task::merge(&scope, services);
-    services
-        .iter_mut()
-        .for_each(ServiceSpec::apply_safe_update_defaults);
     if let Some(cycle) = written_cycle.or_else(|| extension::cycle(services.iter())) {
         let message = format!("dependency cycle between services: {}", cycle.join(", "));
         findings.error(&place, "services", message);
@@ -265,6 +262,7 @@ pub(crate) fn convert(
         own.end();
     }
     top.end();
+    routes::insert_update_defaults(&mut services, &selector_services);
     let networks = used.iter().map(|name| networks::used(&scope, name));
     Stack {
         name: stack.to_owned(),

@@ -4,6 +4,7 @@ use swarmr_spec::routing::{
     AcmeChallenge, BackendProtocol, BackendTls, ForwardAuth, HeaderChanges, Hsts, HttpRoute,
     RateLimit, RouteRedirect, RouteTls,
 };
+use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceSpec, parse};
 
 use super::Scope;
@@ -193,4 +194,22 @@ pub(super) fn auth_service(scope: &Scope<'_>, name: &str) -> Option<String> {
 pub(super) fn resolve_secrets(scope: &Scope<'_>, spec: &mut ServiceSpec) {
     spec.rename_route_secrets(|name| scope.secrets.get(name).map(|it| it.name.clone()));
     spec.rename_auth_services(|name| auth_service(scope, name));
+}
+
+/// Writes out the update defaults of the services that have a route or authenticate one.
+pub(super) fn insert_update_defaults(
+    services: &mut [ServiceSpec],
+    selectors: &[SelectorServiceSpec],
+) {
+    let routes = services.iter().flat_map(|it| it.routes());
+    let mut auth_services: Vec<String> = routes
+        .chain(selectors.iter().flat_map(|it| it.routes.clone()))
+        .filter_map(|route| Some(route.forward_auth?.service))
+        .collect();
+    auth_services.sort_unstable();
+    for spec in services {
+        if spec.has_routes() || auth_services.binary_search(&spec.name).is_ok() {
+            spec.insert_routed_update_defaults();
+        }
+    }
 }

@@ -2,7 +2,6 @@
 
 use swarmr_spec::mount_options::OptionGroup;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use swarmr_spec::service::{EndpointMode, NetworkAttachmentConfig};
 use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::{AnyNetwork, FindError, State};
@@ -76,15 +75,5 @@ pub fn normalise(spec: &mut ServiceSpec) {
         .get_or_insert_default()
         .mode
         .get_or_insert(EndpointMode::Vip);
-    for config in [&mut spec.update_config, &mut spec.rollback_config]
-        .into_iter()
-        .flatten()
-    {
-        fill_update_defaults(config);
-    }
-}
-
-pub(crate) fn fill_update_defaults(config: &mut UpdateConfig) {
-    config.failure_action.get_or_insert(FailureAction::Pause);
-    config.order.get_or_insert(UpdateOrder::StopFirst);
+    spec.fill_update_configs(spec.has_routes());
 }

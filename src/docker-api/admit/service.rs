@@ -29,6 +29,12 @@ pub(crate) fn service(
     let mut problems = read_mode(&mut sent);
     let decoded: ServiceSpec = decode(sent.clone())?;
     let mut spec = decoded.clone();
+    if let Some(stored) = stored.filter(|_| spec.swarmr.is_none()) {
+        // Docker's clients omit the extension, which stays in force and decides the defaults.
+        spec.swarmr.clone_from(&stored.swarmr);
+        spec.fill_update_configs(spec.has_routes());
+        spec.swarmr = None;
+    }
     normalise(&mut spec);
     check_service_spec(&spec, stored)?;
     problems.extend(validate(&spec));

@@ -36,7 +36,7 @@ pub(super) fn object(state: &State, service: &Service, kind: Kind, key: (&str, &
         .match_labels()
         .insert(SHORT_NAME_LABEL, name);
     spec.template().set(pod_template(native, namespace));
-    let policy = native.update_policy();
+    let policy = state.update_policy(native);
     let at_once = policy
         .parallelism
         .map_or_else(|| json!("100%"), |it| json!(it.min(UNLIMITED)));

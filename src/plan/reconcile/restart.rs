@@ -249,11 +249,14 @@ fn restart_successor(reconciler: &ServiceReconciler<'_>, task: &Task) -> Success
     } else {
         DefaultBox::default()
     };
+    let stopping = reconciler
+        .still_stopping(task)
+        .filter(|_| !flight::may_overlap_predecessors(reconciler, task));
     Successor {
         spec_version,
         gate: Gate {
             not_before,
-            after: outgoing(reconciler, task).or_else(|| reconciler.still_stopping(task)),
+            after: outgoing(reconciler, task).or(stopping),
             dependencies: task.waits_for_dependencies(),
         },
         in_rollout: false,

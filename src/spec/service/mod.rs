@@ -5,6 +5,7 @@ mod endpoint;
 mod mode;
 mod scheduling;
 mod task;
+mod update_defaults;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +19,6 @@ use crate::extension::{
 };
 use crate::network::{DEFAULT_BRIDGE, is_nodes_own};
 use crate::nullable::{is_default, nullable};
-use crate::policy::{FailureAction, UpdateOrder};
 use crate::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
 use crate::schedule::Schedule;
 use crate::time::Nanos;
@@ -30,6 +30,7 @@ pub use task::{
     LogDriver, NetworkAttachmentConfig, Placement, PlacementPreference, Platform,
     ResourceRequirements, Resources, SpreadOver, TaskSpec,
 };
+pub use update_defaults::{StopFirstCause, UpdateDefaults};
 
 /// The label that names the stack of an object.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -155,7 +156,8 @@ impl ServiceSpec {
         self.labels.get(STACK_LABEL).map(String::as_str)
     }
 
-    /// Returns the update policy, with Docker's defaults filled in.
+    /// Returns the update policy, with Docker's defaults filled in. `State::update_policy` also
+    /// knows those of services that serve routes.
     pub fn update_policy(&self) -> UpdatePolicy {
         UpdatePolicy::new(self.update_config.as_ref(), self.update_extension())
     }
@@ -211,38 +213,6 @@ impl ServiceSpec {
     pub fn drain_timeout(&self) -> Nanos {
         let set = self.update_extension().and_then(|it| it.drain_timeout);
         set.unwrap_or(RollingExtension::DRAIN_TIMEOUT)
-    }
-
-    /// Makes a routed service update start-first and roll back on failure, unless it has an update
-    /// policy of its own, or two of its tasks in one slot could get in each other's way.
-    pub fn apply_safe_update_defaults(&mut self) {
-        let has_own_pace = self
-            .update_extension()
-            .is_some_and(|it| it.has_bounds() || it.recreate);
-        let mut mounts = self.containers().flat_map(|it| &it.spec.mounts);
-        let is_stateful = mounts.any(|it| !it.read_only && !it.source.is_empty())
-            || self.ordered().is_some()
-            || self.is_strict_single();
-        drop(mounts);
-        let has_host_ports = self
-            .ports()
-            .iter()
-            .any(|it| it.publish_mode == PublishMode::Host);
-        let is_eligible =
-            self.has_routes() && !self.mode.is_job() && !is_stateful && !has_host_ports;
-        if !is_eligible || has_own_pace || self.update_config.is_some() {
-            return;
-        }
-        let start_first = |failure_action| UpdateConfig {
-            parallelism: 1,
-            failure_action: Some(failure_action),
-            monitor: Some(UpdatePolicy::MONITOR),
-            order: Some(UpdateOrder::StartFirst),
-            ..UpdateConfig::default()
-        };
-        self.update_config = Some(start_first(FailureAction::Rollback));
-        self.rollback_config
-            .get_or_insert(start_first(FailureAction::Pause));
     }
 
     fn update_extension(&self) -> Option<&RollingExtension> {

@@ -20,7 +20,7 @@ impl State {
     }
 
     /// Returns whether a spec has routes, and tasks that can join an overlay.
-    pub(super) fn is_routed(&self, spec: &ServiceSpec) -> bool {
+    pub(crate) fn is_routed(&self, spec: &ServiceSpec) -> bool {
         self.supports_routes() && spec.has_routes() && exclusive_network(spec).is_none()
     }
 

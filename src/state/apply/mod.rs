@@ -37,7 +37,7 @@ mod scaling;
 mod selector_services;
 mod service_actions;
 mod service_checks;
-mod services;
+pub(crate) mod services;
 mod standalone;
 mod task_actions;
 mod tasks;

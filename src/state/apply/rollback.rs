@@ -1,5 +1,6 @@
 //! Rolls a service back to an earlier spec.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarmr_spec::{Nanos, ServiceId, ServiceSpec, Timestamp};
@@ -77,8 +78,8 @@ impl State {
         self.begin_rollback(index, at, id, rollback_request)
     }
 
-    /// Rolls back automatically after a failed update. This clears the previous spec, so that the
-    /// service cannot alternate between two failing specs.
+    /// Rolls back automatically after a failed update. The failed spec does not become the previous
+    /// one, so that a further rollback does not return to it.
     pub(crate) fn start_rollback(
         &mut self,
         index: u64,
@@ -90,8 +91,11 @@ impl State {
         let to = service
             .rollback_target()
             .ok_or_else(|| no_previous(service))?;
+        let previous = service.healthy_before(&to).filter(|it| {
+            self.level() >= ClusterVersion::FIFTH && self.check_files(&it.spec).is_ok()
+        });
         let rollback_request = Rollback {
-            previous: None,
+            previous,
             cause: RevisionCause::RolledBackByItself {
                 to: service.revision_of(to.spec_version),
             },
@@ -160,6 +164,11 @@ impl State {
                     .running_since
                     .is_some_and(|since| since + monitor <= now)
         };
+        // The old task of a routed service serves a little longer than the monitor time.
+        let passed = self.tasks_of(service.id).filter(|task| has_passed(task));
+        let passed: BTreeSet<_> = passed.map(|task| task.slot).collect();
+        let is_replaced =
+            |task: &Task| self.level() >= ClusterVersion::FIFTH && passed.contains(&task.slot);
         let mut desired = self
             .tasks_of(service.id)
             .filter(|task| task.is_wanted())
@@ -169,7 +178,7 @@ impl State {
             .as_ref()
             .is_some_and(|it| it.failures == 0 && it.state.is_active())
             && desired.peek().is_some()
-            && desired.all(has_passed)
+            && desired.all(|task| has_passed(task) || is_replaced(task))
     }
 
     fn begin_rollback(

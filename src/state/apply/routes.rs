@@ -16,7 +16,7 @@ use crate::objects::task::Task;
 impl State {
     /// Returns whether a service has tasks that the routes of `spec` cannot reach, and that might
     /// otherwise be kept under that spec.
-    pub(super) fn has_unreachable_tasks(&self, service: &Service, spec: &ServiceSpec) -> bool {
+    pub(crate) fn has_unreachable_tasks(&self, service: &Service, spec: &ServiceSpec) -> bool {
         let Some(network) = self.route_network(spec).filter(|_| service.job.is_none()) else {
             return false;
         };

@@ -375,7 +375,7 @@ impl State {
 
 /// Returns whether a spec change requires replacing the tasks. Changes to the replica count, the
 /// service's labels or its update and rollback policies do not.
-fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+pub(crate) fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     old.task_template != new.task_template
         || old.networks != new.networks
         || old.endpoint_spec != new.endpoint_spec

@@ -3,9 +3,11 @@
 //! Every node is on the networks that carry routes, and receives their services' endpoints. A
 //! service on such a network therefore needs no table of its own in the assignment.
 
-use swarmr_spec::NetworkId;
+use std::collections::{BTreeMap, BTreeSet};
+
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::service::Protocol;
+use swarmr_spec::{NetworkId, ServiceId};
 
 use super::{AssignedRoute, AssignedSelector, Assignment, NetworkService, RouteBackend};
 use crate::State;
@@ -51,6 +53,23 @@ impl Assignment {
                 wakes: false,
             })
         })
+    }
+
+    /// Returns the ports on which each authentication service is asked.
+    pub fn auth_ports(&self) -> BTreeMap<ServiceId, BTreeSet<u16>> {
+        let mut ports: BTreeMap<ServiceId, BTreeSet<u16>> = BTreeMap::new();
+        for auth in self
+            .routing
+            .routes
+            .iter()
+            .filter_map(|it| self.auth_route(it))
+        {
+            ports
+                .entry(auth.service)
+                .or_default()
+                .insert(auth.route.port);
+        }
+        ports
     }
 
     fn owner_namespace(&self, route: &AssignedRoute) -> Option<&str> {

@@ -105,6 +105,22 @@ impl Service {
         }
     }
 
+    /// Returns the newest spec that has worked, other than the current one and `target`, at the
+    /// scale of `target`.
+    pub(crate) fn healthy_before(&self, target: &Previous) -> Option<Previous> {
+        let revision = self.revisions.iter().rfind(|it| {
+            it.was_healthy
+                && it.spec_version != self.spec_version
+                && !differs_in_scale_only(&it.spec, &target.spec)
+        })?;
+        let mut spec = revision.spec.clone();
+        Arc::make_mut(&mut spec).mode = target.spec.mode.clone();
+        Some(Previous {
+            spec,
+            spec_version: revision.spec_version,
+        })
+    }
+
     /// Records whether the current spec's tasks work.
     pub(crate) fn record_health(&mut self, is_healthy: bool) {
         let current = self.spec_version;

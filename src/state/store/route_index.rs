@@ -28,6 +28,8 @@ pub(crate) struct RouteIndex {
     /// Each host with the services that have routes for it. A host is split into its parent domain
     /// and its first label, so that the hosts that a wildcard covers are adjacent.
     hosts: OrdSet<(String, String, ServiceId)>,
+    /// The name of each authentication service with the services whose routes use it.
+    auth_users: OrdSet<(String, ServiceId)>,
     /// The name of each secret with the services whose routes use it.
     secret_users: OrdSet<(String, ServiceId)>,
     /// The newest values of those secrets, unless they are missing.
@@ -108,6 +110,17 @@ fn host_key(route: &HttpRoute, service: ServiceId) -> (String, String, ServiceId
 impl State {
     pub fn has_routes(&self) -> bool {
         !self.route_index.routes.is_empty()
+    }
+
+    /// Returns whether a route of its own namespace names a service for forward authentication.
+    pub(crate) fn authenticates_routes(&self, name: &str) -> bool {
+        let users = &self.route_index.auth_users;
+        !users.is_empty()
+            && users
+                .range((name.to_owned(), FIRST_SERVICE)..)
+                .take_while(|it| it.0 == name)
+                .filter_map(|it| self.route_owner(it.1))
+                .any(|owner| self.namespace_of(owner.name) == self.namespace_of(name))
     }
 
     /// Returns the services that have routes, ordered by ID.
@@ -249,12 +262,18 @@ impl State {
         let old = index.routes.remove(&id).unwrap_or_default();
         for route in old.iter() {
             index.hosts.remove(&host_key(route, id));
+            if let Some(auth) = &route.forward_auth {
+                index.auth_users.remove(&(auth.service.clone(), id));
+            }
             for name in secret_keys(route) {
                 index.secret_users.remove(&(name.to_owned(), id));
             }
         }
         for route in &new {
             index.hosts.insert(host_key(route, id));
+            if let Some(auth) = &route.forward_auth {
+                index.auth_users.insert((auth.service.clone(), id));
+            }
             for name in secret_keys(route) {
                 index.secret_users.insert((name.to_owned(), id));
             }

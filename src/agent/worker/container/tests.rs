@@ -28,6 +28,7 @@ fn config(spec: ContainerSpec) -> TaskConfig {
         want: DesiredPhase::Running,
         spec: Arc::new(service),
         pause_policy: None,
+        auth_ports: Vec::new(),
         host_ports: Vec::new(),
         networks: Vec::new(),
         resources: Vec::new(),

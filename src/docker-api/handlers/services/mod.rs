@@ -25,6 +25,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::policy::UpdateConfig;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
 use swarmr_state::command::ServiceChange;
@@ -107,7 +108,16 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         status.runs = wire::job::runs(job);
     }
     if insert_defaults {
-        service.spec = wire::service::insert_defaults(&service.spec).into();
+        let mut spec = ServiceSpec::clone(&service.spec);
+        if state.serves_routes(&spec) && !spec.mode.is_job() {
+            spec.insert_routed_update_defaults();
+            spec.rollback_config.get_or_insert(UpdateConfig {
+                parallelism: 1,
+                order: Some(state.rollback_policy(&found.spec).order),
+                ..UpdateConfig::default()
+            });
+        }
+        service.spec = wire::service::insert_defaults(&spec).into();
     }
     let settled = || compute::in_place(|| api.control.settled(&state, found));
     if req.query.strict_flag("settled")? {

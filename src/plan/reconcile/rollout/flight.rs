@@ -10,7 +10,8 @@ use swarmr_state::Task;
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
 
-use super::handover;
+use super::strategy::Strategy;
+use super::{handover, update};
 use crate::reconcile::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::wait::Wait;
 
@@ -174,6 +175,42 @@ pub(crate) fn progress(reconciler: &ServiceReconciler<'_>, task: &Task, delay: N
     }
 }
 
+/// Returns whether the successor of `failed` may start while earlier tasks of the slot are still
+/// stopping. It may if `failed` ran beside them too, and they share nothing.
+pub(crate) fn may_overlap_predecessors(reconciler: &ServiceReconciler<'_>, failed: &Task) -> bool {
+    // A task that waits out a restart delay stands for the attempt before it.
+    let is_idle = failed.has_ended() || failed.desired == DesiredState::Ready;
+    if !is_idle || failed.gate.after.is_some() || !reconciler.semantics().applies_failure_policy {
+        return false;
+    }
+    let spec = &reconciler.service.spec;
+    let is_default_rollback = reconciler.is_rolling_back()
+        && spec.rollback_config.is_none()
+        && Strategy::of(reconciler) == Strategy::Parallel
+        && reconciler
+            .state
+            .update_policy(reconciler.spec_of(failed))
+            .order
+            == UpdateOrder::StartFirst;
+    let conflicts = |task: &Task| {
+        // A restart keeps the failed task's spec, and a rollout takes the service's.
+        let mut needed = spec
+            .overlap_conflicts()
+            .chain(reconciler.spec_of(failed).overlap_conflicts());
+        reconciler.is_exclusive(task)
+            || needed.any(|needed| {
+                reconciler
+                    .spec_of(task)
+                    .overlap_conflicts()
+                    .any(|it| it == needed)
+            })
+    };
+    (is_default_rollback || update::policy(reconciler).order == UpdateOrder::StartFirst)
+        && !reconciler
+            .in_slot(failed.slot)
+            .any(|task| task.occupies_node() && conflicts(task))
+}
+
 /// Replaces a slot's task with one of the current spec. With stop-first, the old task stops once
 /// the new one is prepared, and the new one starts after that. With start-first, the old one keeps running until the new one runs. If
 /// `in_flight` is set, the slot counts as in flight until the new task runs.
@@ -189,6 +226,8 @@ pub(crate) fn replace(
         (old.desired, None)
     } else if handover::applies_to(reconciler, old) {
         (old.desired, Some(old.id))
+    } else if may_overlap_predecessors(reconciler, old) {
+        (DesiredState::Shutdown, None)
     } else {
         // If the old task's node is down but returns before the new task is placed, the new task
         // waits for the old one to stop.

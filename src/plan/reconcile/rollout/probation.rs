@@ -1,7 +1,7 @@
 //! The first new tasks of an update must run for the monitor time before it replaces any others.
 //! Otherwise a release that crashes seconds after its start would already have replaced them all.
 
-use swarmr_spec::{FailureAction, Nanos, UpdatePolicy};
+use swarmr_spec::{FailureAction, Nanos, UpdateOrder, UpdatePolicy};
 use swarmr_state::Task;
 use swarmr_state::objects::service::{Rollout, RolloutState};
 use swarmr_state::objects::task::TaskState;
@@ -22,23 +22,47 @@ pub(crate) fn with_report_latency(monitor: Nanos) -> Nanos {
     )
 }
 
+pub(crate) fn length(policy: &UpdatePolicy) -> Nanos {
+    with_report_latency(policy.monitor.min(MAX_PROBATION))
+}
+
+/// Returns whether old tasks keep serving routes beside new ones that are on probation. A rollback
+/// removes them as early as it can.
+pub(crate) fn protects_routes(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> bool {
+    let rollout = reconciler.rollout.as_ref();
+    rollout.is_some_and(|it| it.is_unfinished() && !it.state.is_rollback())
+        && policy.order == UpdateOrder::StartFirst
+        && reconciler.semantics().applies_failure_policy
+        && reconciler.state.serves_routes(&reconciler.service.spec)
+}
+
 /// Returns how long a new task must run, if none of the update's tasks has run that long yet.
 pub(crate) fn required(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Option<Nanos> {
     let rollout = reconciler.rollout.as_ref()?;
-    let applies = rollout.state == RolloutState::Updating
-        && rollout.is_update()
-        && rollout.failures == 0
+    let protects_routes = protects_routes(reconciler, policy);
+    let is_on_trial = if protects_routes {
+        // The first failure of a batch pauses the update, and its other tasks may be about to fail.
+        rollout.failures == 0 || rollout.state.is_paused()
+    } else {
+        rollout.state == RolloutState::Updating && rollout.is_update() && rollout.failures == 0
+    };
+    let applies = is_on_trial
         && policy.failure_action != FailureAction::Continue
         && reconciler.semantics().applies_failure_policy;
     if !applies {
         return None;
     }
-    let length = with_report_latency(policy.monitor.min(MAX_PROBATION));
+    let length = length(policy);
     let has_passed = |task: &Task| {
-        task.status.state == TaskState::Complete
+        let ran_until = if protects_routes && task.has_ended() {
+            task.status.applied_at
+        } else {
+            reconciler.now
+        };
+        (task.status.state == TaskState::Complete && rollout.failures == 0)
             || task
                 .running_since
-                .is_some_and(|since| since + length <= reconciler.now)
+                .is_some_and(|since| since + length <= ran_until)
     };
     let mut new = reconciler
         .tasks()
@@ -54,8 +78,9 @@ pub(crate) fn wake_at_end(reconciler: &mut ServiceReconciler<'_>, length: Nanos)
     let new = reconciler
         .tasks()
         .filter(|task| is_new(reconciler, rollout, task));
-    if let Some(since) = new.filter_map(|task| task.running_since).min() {
-        reconciler.wake(since + length);
+    let ends = new.filter_map(|task| Some(task.running_since? + length));
+    if let Some(end) = ends.filter(|end| *end > reconciler.now).min() {
+        reconciler.wake(end);
     }
 }
 

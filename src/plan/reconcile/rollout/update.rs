@@ -24,9 +24,9 @@ use crate::reconcile::{depends, ordered};
 /// Returns the policy that currently governs replacing the service's tasks.
 pub(crate) fn policy(reconciler: &ServiceReconciler<'_>) -> UpdatePolicy {
     Strategy::of(reconciler).adjust(if reconciler.is_rolling_back() {
-        reconciler.service.spec.rollback_policy()
+        reconciler.state.rollback_policy(&reconciler.service.spec)
     } else {
-        reconciler.service.spec.update_policy()
+        reconciler.state.update_policy(&reconciler.service.spec)
     })
 }
 
@@ -59,7 +59,8 @@ pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     if let Some(length) = probation {
         probation::wake_at_end(reconciler, length);
     }
-    let keeps_old = strategy.allows_no_downtime() && probation.is_some();
+    let keeps_old = probation.is_some()
+        && (strategy.allows_no_downtime() || probation::protects_routes(reconciler, &policy));
     policy.delay = probation::delay(reconciler, &policy);
     let mut dirty = Vec::new();
     let mut blocked = Vec::new();
@@ -165,12 +166,19 @@ fn show_dependency(reconciler: &mut ServiceReconciler<'_>, unmet: Option<&Unmet>
 
 /// Returns how long the settled slots are monitored. Only an update waits for its error rate.
 fn monitor_time(reconciler: &ServiceReconciler<'_>, policy: &UpdatePolicy) -> Nanos {
-    match &reconciler.rollout {
+    let monitor = match &reconciler.rollout {
         _ if !reconciler.semantics().applies_failure_policy => Nanos::ZERO,
         Some(rollout) if rollout.is_update() => {
             probation::with_report_latency(reconciler.service.spec.update_monitor())
         }
         _ => policy.monitor,
+    };
+    if probation::protects_routes(reconciler, policy) {
+        // The old task serves until the probation ends, and should have left the proxies by the time
+        // that clients report success.
+        monitor.max(probation::with_report_latency(probation::length(policy)))
+    } else {
+        monitor
     }
 }
 
@@ -212,8 +220,11 @@ fn classify(
         .filter(|task| reconciler.is_clean(task))
         .max_by_key(|task| (!task.has_ended(), !reconciler.is_lost(task), runs(task)));
     let Some(best) = best else {
-        return classify_dirty(reconciler, slot, &desired_tasks);
+        return classify_dirty(reconciler, slot, &desired_tasks, policy.monitor);
     };
+    // A task from before the rollout, whose spec has been restored, has nothing to prove.
+    let rollout = reconciler.rollout.as_ref();
+    let keeps_old = keeps_old && rollout.is_some_and(|it| probation::is_new(reconciler, it, best));
     if !best.has_ended() && !reconciler.is_lost(best) {
         for other in desired_tasks.iter().filter(|other| other.id != best.id) {
             let has_taken_over =
@@ -236,11 +247,19 @@ fn classify_dirty(
     reconciler: &mut ServiceReconciler<'_>,
     slot: Slot,
     desired_tasks: &[Arc<Task>],
+    monitor: Nanos,
 ) -> SlotState {
+    // Docker's client reports success, and may send the next update, just before a probation ends.
+    let proven = desired_tasks.iter().rfind(|task| {
+        reconciler.is_available(task)
+            && task
+                .running_since
+                .is_some_and(|since| since + monitor <= reconciler.now)
+    });
     let serving = desired_tasks
         .iter()
         .find(|task| task.status.state == TaskState::Running && !reconciler.is_lost(task));
-    let Some(old) = serving.or(desired_tasks.last()) else {
+    let Some(old) = proven.or(serving).or(desired_tasks.last()) else {
         return match reconciler.in_slot(slot).next_back() {
             Some(ended) if !reconciler.is_clean(ended) => SlotState::Dirty(ended.clone()),
             _ => SlotState::Clean(Progress::Done),

@@ -113,3 +113,40 @@ fn routed_requests_count_as_callers() {
         assert_eq!(callers, [expected; 2]);
     }
 }
+
+#[test]
+fn update_downtime_names_what_makes_every_task_stop_first() {
+    for (settings, expected) in [
+        ("route=a.test=80", None),
+        (
+            "route=a.test=80 mount=media",
+            Some("it writes to volume media"),
+        ),
+        (
+            "route=a.test=80 order=stop-first",
+            Some("it has the setting \"order: stop-first\""),
+        ),
+        ("mount=media order=start-first", None),
+        ("replicas=2", None),
+        (
+            "replicas=2 parallelism=0",
+            Some("that is the default without a route"),
+        ),
+        (
+            "replicas=2 unavailable=100%",
+            Some("it has the setting \"max_unavailable\""),
+        ),
+    ] {
+        let (world, _) = running(&format!("replicas=1 route=none {settings}"));
+        let service = service(&world);
+        assert_eq!(world.state.update_downtime(service, &service.spec), None);
+        let mut new = service.spec.as_ref().clone();
+        new.task_template.force_update += 1;
+        let cause = world.state.update_downtime(service, &new);
+        assert_eq!(
+            cause.map(|it| it.to_string()).as_deref(),
+            expected,
+            "{settings}"
+        );
+    }
+}

@@ -1,5 +1,6 @@
 //! Services: the current spec, the older specs that tasks still run, the endpoint and the rollout.
 
+mod policy;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -258,6 +258,10 @@ pub(super) fn spec(
     arguments.clone_into(&mut spec.task_template.container_spec.args);
     args.common.apply(&mut spec)?;
     args.lists.apply(&mut spec, environment)?;
+    if !spec.has_routes() {
+        // Write out the defaults, as Docker's client does.
+        spec.fill_update_configs(false);
+    }
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.mode.get_or_insert(EndpointMode::Vip);
     Ok(spec)

@@ -35,13 +35,15 @@ pub(in crate::commands::service) struct PolicyFlags {
     /// How long a new task must keep running for its update to count as successful [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_monitor: Option<Nanos>,
-    /// What to do when more tasks fail than --update-max-failure-ratio allows [default: pause]
+    /// What to do when more tasks fail than --update-max-failure-ratio allows [default: pause;
+    /// rollback with a route]
     #[arg(long, value_parser = values::update_failure_action())]
     pub(in crate::commands::service) update_failure_action: Option<FailureAction>,
     /// Fraction of tasks that may fail during an update, from 0 to 1 [default: 0]
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     update_max_failure_ratio: Option<f32>,
-    /// Whether an update stops the old task first or starts the new one first [default: stop-first]
+    /// Whether an update stops the old task first or starts the new one first [default: stop-first;
+    /// start-first with a route and no writable mount, host port or device]
     #[arg(long, value_parser = values::update_order())]
     pub(in crate::commands::service) update_order: Option<UpdateOrder>,
     /// Number of tasks to roll back at a time; 0 for all at once [default: 1]
@@ -60,7 +62,7 @@ pub(in crate::commands::service) struct PolicyFlags {
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     rollback_max_failure_ratio: Option<f32>,
     /// Whether a rollback stops the old task first or starts the new one first [default:
-    /// stop-first]
+    /// stop-first; with a route, as for updates]
     #[arg(long, value_parser = values::update_order())]
     rollback_order: Option<UpdateOrder>,
 }
@@ -136,7 +138,8 @@ impl Rolling {
     }
 
     /// Applies the flags. A new config starts from Docker's defaults, because an omitted
-    /// parallelism would mean "all at once".
+    /// parallelism would mean "all at once". The default order and failure action depend on the
+    /// whole spec, so the daemon fills them in.
     fn apply(self, config: &mut Option<UpdateConfig>) {
         if !self.any() {
             return;
@@ -144,10 +147,10 @@ impl Rolling {
         let config = config.get_or_insert_with(|| UpdateConfig {
             parallelism: 1,
             delay: Nanos::ZERO,
-            failure_action: Some(FailureAction::Pause),
+            failure_action: None,
             monitor: Some(UpdatePolicy::MONITOR),
             max_failure_ratio: 0.0,
-            order: Some(UpdateOrder::StopFirst),
+            order: None,
         });
         set(&mut config.parallelism, self.parallelism);
         set(&mut config.delay, self.delay);

@@ -200,13 +200,43 @@ pub(super) async fn roll_back(context: &Context, args: RollbackArgs) -> Result<(
         }
         None => {
             let query = [("rollback", "previous")];
-            write(context, &args.service, &query, |_| Ok(())).await?
+            match write(context, &args.service, &query, |_| Ok(())).await {
+                Ok(before) => before,
+                Err(refusal) => return await_automatic_rollback(context, &args, refusal).await,
+            }
         }
     };
     context.print(&format!("{}\n", args.service))?;
     let id = before.id.to_string();
     let operation = Operation::rollback(before.update_status);
     progress::wait(context, &id, operation, &args.progress).await
+}
+
+/// Waits for the automatic rollback that has already undone a service's update, if that is why there
+/// is no previous spec. Otherwise fails with `refusal`.
+async fn await_automatic_rollback(
+    context: &Context,
+    args: &RollbackArgs,
+    refusal: Failure,
+) -> Result<(), Failure> {
+    if !refusal.message.contains("does not have a previous spec") {
+        return Err(refusal);
+    }
+    let name = &args.service;
+    let service: Service = context.get(&["services", name], &[]).await?;
+    if !service
+        .update_status
+        .is_some_and(|it| it.state.is_rollback())
+    {
+        return Err(refusal);
+    }
+    context.say(&format!(
+        "note: the update of {name} was already rolled back automatically; --to-revision selects \
+         another revision of \"swarmr service history {name}\""
+    ));
+    context.print(&format!("{name}\n"))?;
+    let id = service.id.to_string();
+    progress::wait(context, &id, Operation::rollback(None), &args.progress).await
 }
 
 /// Refuses options that change the service, because a rollback would ignore them.

@@ -1,0 +1,87 @@
+//! The effective update policies of a service, which depend on the routes of other services too.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::service::StopFirstCause;
+use swarmr_spec::{ServiceSpec, UpdateOrder, UpdatePolicy};
+
+use super::Service;
+use crate::State;
+use crate::apply::services::redeploys;
+
+impl State {
+    /// Returns whether a service has a route, or is the authentication service of one.
+    pub fn serves_routes(&self, spec: &ServiceSpec) -> bool {
+        self.is_routed(spec) || self.authenticates_routes(&spec.name)
+    }
+
+    /// Returns the policy by which a service is updated to `spec`.
+    pub fn update_policy(&self, spec: &ServiceSpec) -> UpdatePolicy {
+        let defaults = spec.update_defaults(self.serves_routes(spec));
+        let config = spec.update_config.as_ref();
+        let failure_action = config.and_then(|it| it.failure_action);
+        UpdatePolicy {
+            order: config.and_then(|it| it.order).unwrap_or(defaults.order),
+            failure_action: failure_action.unwrap_or(defaults.failure_action),
+            ..spec.update_policy()
+        }
+    }
+
+    /// Returns the policy by which a service is rolled back to `spec`.
+    pub fn rollback_policy(&self, spec: &ServiceSpec) -> UpdatePolicy {
+        let defaults = spec.update_defaults(self.serves_routes(spec));
+        let order = spec.rollback_config.as_ref().and_then(|it| it.order);
+        UpdatePolicy {
+            order: order.unwrap_or(defaults.rollback_order),
+            ..spec.rollback_policy()
+        }
+    }
+
+    /// Returns why updating `service` to `new` leaves it without a serving task for a while, if it
+    /// does. A lack of capacity or quota, which also makes an update stop first, is not foreseen.
+    pub fn update_downtime(&self, service: &Service, new: &ServiceSpec) -> Option<StopFirstCause> {
+        let is_renewed =
+            self.route_network(&service.spec).is_none() && self.has_unreachable_tasks(service, new);
+        let mut serving = BTreeSet::new();
+        for task in self.tasks_of(service.id).filter(|it| self.is_serving(it)) {
+            if !is_renewed && !redeploys(service.spec_at(task.spec_version)?, new) {
+                return None;
+            }
+            serving.insert(task.slot);
+        }
+        let slots = (serving.len() as u64).min(new.replicas().unwrap_or(u64::MAX));
+        if slots == 0 || new.mode.is_job() {
+            return None;
+        }
+        let policy = self.update_policy(new);
+        let extension = new.swarmr.as_ref().and_then(|it| it.update.as_ref());
+        if extension.is_some_and(|it| it.recreate) {
+            return Some(StopFirstCause::Setting("recreate"));
+        }
+        if let Some(bounds) = extension.filter(|it| it.has_bounds()) {
+            let unavailable = bounds.max_unavailable.filter(|it| !it.is_zero())?;
+            let stops_all = bounds.max_surge.is_none_or(|it| it.is_zero())
+                && unavailable.round_down(slots).max(1) >= slots;
+            return stops_all.then_some(StopFirstCause::Setting("max_unavailable"));
+        }
+        let at_once = new.ordered().map_or(policy.parallelism, |_| Some(1));
+        if at_once.is_some_and(|it| it < slots) {
+            return None;
+        }
+        let mut conflicts = new.overlap_conflicts();
+        if policy.order == UpdateOrder::StartFirst {
+            let nodes = self.nodes().filter(|it| it.takes_tasks());
+            let eligible = nodes.filter(|it| it.unmet_constraint(new).is_none());
+            let has_free_node = eligible.count() as u64 > slots;
+            return conflicts
+                .filter(|it| matches!(it, StopFirstCause::HostPort(_)) && !has_free_node)
+                .find(|port| service.spec.overlap_conflicts().any(|it| it == *port));
+        }
+        let is_explicit = new.update_config.iter().any(|it| it.order.is_some());
+        Some(conflicts.next().unwrap_or(if is_explicit {
+            StopFirstCause::Setting("order: stop-first")
+        } else {
+            StopFirstCause::DefaultOrder
+        }))
+    }
+}
