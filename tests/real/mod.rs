@@ -11,6 +11,7 @@ mod doctor;
 mod encryption;
 mod entry_point;
 mod failover;
+mod gunicorn;
 mod host_setup;
 mod housekeeping;
 mod idle_tasks;
