@@ -27,7 +27,9 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
-pub use convert::{BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
+pub use convert::{
+    AdditionalContext, BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name,
+};
 pub use convert::{IMAGE, NAMESPACE, Stack, StackFile, StackNetwork};
 pub use file_set::{Content, Files};
 pub use finding::Finding;

@@ -3,7 +3,7 @@
 //! From engine 28 on, the manager uses the containerd image store and the worker the classic one.
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Setup, eventually, image_archive};
 
 use super::registry::Registry;
@@ -24,6 +24,7 @@ struct Fixture {
     hosts: Hosts,
     /// `HOST:PORT` of a registry with the image `private:1`.
     registry: String,
+    engine_major: u32,
     _server: Registry,
 }
 
@@ -35,7 +36,8 @@ impl Fixture {
         let registry = format!("{}:{}", hosts[0].address(), server.port);
         let version = hosts[0].run(&["dockerd", "--version"])?.ok()?;
         let major = version.split([' ', '.']).nth(2).context("a version")?;
-        let has_containerd_store = major.parse::<u32>()? >= 28;
+        let engine_major: u32 = major.parse()?;
+        let has_containerd_store = engine_major >= 28;
         hosts.each(|host| {
             // The BuildKit of engine 20.10 uses plain HTTP only with the scheme.
             let mut config = json!({"insecure-registries": [format!("http://{registry}")]});
@@ -50,6 +52,7 @@ impl Fixture {
         let fixture = Self {
             hosts,
             registry,
+            engine_major,
             _server: server,
         };
         fixture.write("app/Dockerfile", DOCKERFILE)?;
@@ -187,6 +190,121 @@ fn a_client_that_disconnects_cancels_its_build(fixture: &Fixture, builder: &Host
     wait_for_steps(0)
 }
 
+/// Builds a stack of services without tasks, each given as its name and its `build`.
+fn build_stack(fixture: &Fixture, services: &[(&str, Value)], flags: &str) -> Result<Output> {
+    let mut file = json!({});
+    for (name, build) in services {
+        let image = format!("localhost/{name}");
+        file["services"][name] = json!({"image": image, "build": build, "deploy": {"replicas": 0}});
+    }
+    fixture.write("stack/compose.yaml", &file.to_string())?;
+    fixture.sh(&format!(
+        "cd stack; swarmr stack deploy --build --detach {flags} shop"
+    ))
+}
+
+fn a_stack_builds_its_bases_first(fixture: &Fixture, builder: &Host) -> Result<()> {
+    let application = json!({
+        "dockerfile_inline": "ARG BASE\nFROM $$BASE\nCOPY --from=library /version /copied",
+        "args": ["BASE=localhost/base"],
+        "additional_contexts": ["library=service:base"],
+    });
+    let private = format!("{}/private:1", fixture.registry);
+    let base = json!({"dockerfile_inline": format!("FROM {private}\nCOPY version /")});
+    let mixed = format!("FROM {private}\nCOPY --from=localhost/application /copied /");
+    let mixed = json!({"dockerfile_inline": mixed});
+    let mut services = [
+        ("application", application),
+        ("base", base),
+        ("mixed", mixed),
+    ];
+    for (version, flags) in [("1", ""), ("2", "--pull")] {
+        fixture.write("stack/version", version)?;
+        build_stack(fixture, &services, flags)?.ok()?;
+        ensure!(read_in_image(builder, "localhost/application", "/version")? == version);
+        ensure!(read_in_image(builder, "localhost/mixed", "/copied")? == version);
+    }
+    services[1].1 = json!({"dockerfile_inline": "FROM localhost/application"});
+    let output = build_stack(fixture, &services, "")?;
+    ensure!(
+        output.stderr.contains("application -> base -> application"),
+        "{output}"
+    );
+    Ok(())
+}
+
+fn additional_directories_need_engine_23(fixture: &Fixture, builder: &Host) -> Result<()> {
+    fixture.write("assets/logo", "logo")?;
+    fixture.write("assets/draft", "")?;
+    fixture.write("assets/.dockerignore", "draft")?;
+    let build = json!({
+        "dockerfile_inline": "FROM tools\nCOPY --from=assets . /a\nRUN test ! -e /a/draft",
+        "additional_contexts": ["assets=../assets"],
+    });
+    let output = build_stack(fixture, &[("pages", build)], "")?;
+    if fixture.engine_major < 23 {
+        ensure!(output.stderr.contains("needs Docker 23"), "{output}");
+    } else {
+        output.ok()?;
+        ensure!(read_in_image(builder, "localhost/pages", "/a/logo")? == "logo");
+    }
+    Ok(())
+}
+
+fn a_build_reaches_the_clients_ssh_key(fixture: &Fixture, builder: &Host) -> Result<()> {
+    let setup = "ssh-keygen -q -t ed25519 -N '' -f key; mkdir -p ssh/root; cp key.pub ssh/root; \
+                 cp -L /usr/bin/ssh-add $(ldd /usr/bin/ssh-add | grep -o '/[^ ]*') ssh/root";
+    fixture.sh(setup)?.ok()?;
+    let dockerfile = "FROM tools\nCOPY root /ssh\n\
+        RUN --mount=type=ssh,id=git add='/ssh/ld-* --library-path /ssh /ssh/ssh-add'; \
+        ! $add -D && $add -T /ssh/key.pub && $add -L >/keys";
+    fixture.write("ssh/Dockerfile", dockerfile)?;
+    let build = json!({"context": "../ssh", "ssh": ["git=../key"]});
+    build_stack(fixture, &[("signer", build)], "")?.ok()?;
+    let keys = read_in_image(builder, "localhost/signer", "/keys")?;
+    ensure!(keys == fixture.sh("cat key.pub")?.ok()?, "{keys}");
+    Ok(())
+}
+
+fn a_context_replaces_the_last_one(fixture: &Fixture, builder: &Host) -> Result<()> {
+    fixture.write("large/Dockerfile", "FROM tools\nCOPY version /")?;
+    let target = "long".repeat(40);
+    let setup = format!("head -c 4M /dev/zero >large/assets; ln -s {target} large/.first");
+    fixture.sh(&setup)?.ok()?;
+    let root = builder
+        .docker(&["info", "--format", "{{.DockerRootDir}}"])?
+        .ok()?;
+    let build = |version: &str| -> Result<u64> {
+        // Neither the size nor the time shows the change.
+        fixture.write("large/version", version)?;
+        fixture
+            .sh("touch -d 2020-01-01 large/version; swarmr build -t large large")?
+            .ok()?;
+        ensure!(read_in_image(builder, "large", "/version")? == version);
+        Ok(builder
+            .sh(&format!("du -smx {root} | cut -f1"))?
+            .ok()?
+            .parse()?)
+    };
+    let before = build("1")?;
+    build("2")?;
+    let after = build("3")?;
+    ensure!(after < before + 4, "from {before} to {after} MiB");
+    Ok(())
+}
+
+fn steps_yield_memory_to_tasks(fixture: &Fixture) -> Result<()> {
+    let dockerfile = "FROM tools\nRUN for s in 1 4 9 30 0; do \
+                      grep -x 1000 /proc/self/oom_score_adj && exit; sleep $s; done; false";
+    fixture.write("score/Dockerfile", dockerfile)?;
+    let output = fixture.sh("swarmr build score")?;
+    ensure!(
+        output.succeeded() && !output.stderr.contains("without a memory limit"),
+        "{output}"
+    );
+    Ok(())
+}
+
 fn a_namespace_builds_on_its_builder(fixture: &Fixture, builder: &Host) -> Result<()> {
     let setup = "swarmr update --api-port 2376; for name in team lab; do \
                  swarmr namespace create $name; swarmr client create $name --grant $name=operator; \
@@ -245,6 +363,11 @@ fn extended_builds_run_on_managers_and_workers() {
         builds_a_git_repository(&fixture, worker)?;
         a_client_that_disconnects_cancels_its_build(&fixture, worker)?;
         pulls_base_images_with_the_clusters_login(&fixture, worker)?;
+        a_stack_builds_its_bases_first(&fixture, worker)?;
+        additional_directories_need_engine_23(&fixture, worker)?;
+        a_build_reaches_the_clients_ssh_key(&fixture, worker)?;
+        a_context_replaces_the_last_one(&fixture, worker)?;
+        steps_yield_memory_to_tasks(&fixture)?;
         a_namespace_builds_on_its_builder(&fixture, worker)
     };
     fixture.hosts.explain(steps()).unwrap();

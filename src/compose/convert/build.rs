@@ -20,7 +20,6 @@ const UNSUPPORTED: &str = "it is not supported";
 
 /// Keys of the Compose Specification that builds do not follow, each with the reason or a hint.
 const IGNORED_KEYS: &[(&str, &str)] = &[
-    ("additional_contexts", "a build has one context"),
     ("cache_from", NO_REMOTE_CACHE),
     ("cache_to", NO_REMOTE_CACHE),
     ("entitlements", NO_ENTITLEMENTS),
@@ -32,7 +31,6 @@ const IGNORED_KEYS: &[(&str, &str)] = &[
     ("provenance", NO_ATTESTATIONS),
     ("sbom", NO_ATTESTATIONS),
     ("shm_size", UNSUPPORTED),
-    ("ssh", "pass a key in \"secrets\" instead"),
     ("tags", "name the image with \"image\""),
     ("ulimits", UNSUPPORTED),
 ];
@@ -71,6 +69,20 @@ pub struct BuildOptions {
     pub secrets: BTreeMap<String, Payload>,
     pub no_cache: bool,
     pub pull: bool,
+    /// By their names in the Dockerfile.
+    pub additional_contexts: BTreeMap<String, AdditionalContext>,
+    /// The path of a key or of an agent's socket, by its ID in the Dockerfile. `None` is the user's
+    /// agent.
+    pub ssh: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AdditionalContext {
+    Directory(String),
+    /// The image that another service of the stack builds.
+    Service(String),
+    Image(String),
+    Url(String),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -121,6 +133,8 @@ pub(super) fn build(scope: &Scope<'_>, name: &str, service: &mut Fields<'_>) -> 
         secrets: secrets(scope, &mut fields, &mut secret_names),
         no_cache: fields.boolean("no_cache").unwrap_or(false),
         pull: fields.boolean("pull").unwrap_or(false),
+        additional_contexts: additional_contexts(&mut fields),
+        ssh: ssh(&mut fields),
         context,
     };
     if image.as_ref().is_some_and(|it| it.contains('@')) {
@@ -170,6 +184,44 @@ fn dockerfile(fields: &mut Fields<'_>, context: &str) -> Dockerfile {
             .error("dockerfile_inline needs a local context: add the Dockerfile to the repository");
     }
     Dockerfile::Inline(text)
+}
+
+fn additional_contexts(fields: &mut Fields<'_>) -> BTreeMap<String, AdditionalContext> {
+    let mut contexts = BTreeMap::new();
+    for (name, source) in fields.pairs("additional_contexts") {
+        if let Err(error) = image::check_reference(&name) {
+            fields.error(format!(
+                "additional_contexts: {name:?} must be a valid name for an image: {error}"
+            ));
+        }
+        let context = if let Some(service) = source.strip_prefix("service:") {
+            AdditionalContext::Service(service.to_owned())
+        } else if let Some(image) = source.strip_prefix("docker-image://") {
+            AdditionalContext::Image(image.to_owned())
+        } else if matches!(
+            source.split_once("://"),
+            Some(("https" | "http" | "git", _))
+        ) {
+            AdditionalContext::Url(source)
+        } else if source.is_empty() || is_remote_context(&source) {
+            fields.error(format!(
+                "additional_contexts: {name} must be a directory, service:NAME, \
+                 docker-image://IMAGE, or a URL with https, http or git"
+            ));
+            continue;
+        } else {
+            AdditionalContext::Directory(source)
+        };
+        contexts.insert(name, context);
+    }
+    contexts
+}
+
+fn ssh(fields: &mut Fields<'_>) -> BTreeMap<String, Option<String>> {
+    let entries = fields.pairs_or_names("ssh").into_iter();
+    entries
+        .map(|(id, path)| (id, path.filter(|it| !it.is_empty())))
+        .collect()
 }
 
 /// Returns the service's platform, or else the only entry of `platforms`.

@@ -34,7 +34,7 @@ use crate::finding::Findings;
 use crate::load::{MAX_BYTES, Project};
 use crate::node::Node;
 use crate::variables::Variables;
-pub use build::{BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
+pub use build::{AdditionalContext, BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name};
 use mounts::VolumeDefinition;
 
 /// The label that ties objects to a stack.

@@ -12,14 +12,25 @@ pub fn is_remote_context(context: &str) -> bool {
 /// Leaves invalid values as they are, because they are an error only if the image is built.
 pub(super) fn normalize(build: &mut Node, at: &str, context: &Context<'_>) {
     text_to_map(build, "context");
-    let directory = build.get_mut("context").filter(|it| {
-        let is_known = context.is_interpolated || !it.has_dollar();
-        is_known && !it.as_text().is_some_and(is_remote_context)
-    });
-    context.folder.resolve(directory);
-    for key in ["args", "labels"] {
+    let is_path = |node: &Node| {
+        let is_known = context.is_interpolated || !node.has_dollar();
+        is_known && !node.as_text().is_some_and(is_remote_context)
+    };
+    context
+        .folder
+        .resolve(build.get_mut("context").filter(|it| is_path(it)));
+    for key in ["additional_contexts", "args", "labels", "ssh"] {
         if let Some(pairs) = build.get_mut(key).filter(|it| has_pairs(it)) {
             pairs_to_map(pairs, at, context.findings);
+        }
+    }
+    for key in ["additional_contexts", "ssh"] {
+        let entries = build.get_mut(key).and_then(Node::as_map_mut);
+        for entry in entries.into_iter().flatten() {
+            let text = entry.node.as_text().unwrap_or_default();
+            if is_path(&entry.node) && !text.is_empty() && !text.starts_with("service:") {
+                context.folder.resolve(Some(&mut entry.node));
+            }
         }
     }
     if let Some(secrets) = build.get_mut("secrets") {

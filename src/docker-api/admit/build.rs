@@ -1,12 +1,16 @@
 //! Decodes and validates the parameters of a build. No error quotes a value that may be secret.
 
 use serde_json::{Map, Value};
-use swarmr_api_types::build::{BuildRequest, CACHE_NAMESPACE_ARG, MAX_SECRET_BYTES};
+use swarmr_api_types::build::dockerfile::context_name;
+use swarmr_api_types::build::{BuildRequest, CACHE_NAMESPACE_ARG, MAX_SECRET_BYTES, NamedContext};
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::{build, image};
 
 /// Other values of the engine's parameter have special meanings, or name files on the node.
 const GIT_PREFIXES: [&str; 5] = ["https://", "http://", "git://", "ssh://", "git@"];
+/// Without SSH, which may use the node's keys.
+const CONTEXT_URL_PREFIXES: [&str; 3] = ["https://", "http://", "git://"];
+const MAX_CONTEXTS: usize = 100;
 /// Maximum size of the parameters that the engine takes in a URL. Encoding triples it at most, and
 /// a URL has up to 64 KiB.
 const MAX_QUERY_BYTES: usize = 20 << 10;
@@ -27,6 +31,7 @@ pub(crate) fn build(line: &[u8]) -> Result<BuildRequest, ApiError> {
     check_name(&request.name)?;
     check_options(&request)?;
     check_secrets(&request)?;
+    check_contexts(&request)?;
     Ok(request)
 }
 
@@ -85,6 +90,45 @@ fn check_options(request: &BuildRequest) -> Result<(), ApiError> {
             "the build's arguments and labels exceed {} KiB: put large values into files or secrets",
             MAX_QUERY_BYTES >> 10
         )));
+    }
+    Ok(())
+}
+
+fn check_contexts(request: &BuildRequest) -> Result<(), ApiError> {
+    if request.contexts.len() + request.bases.len() > MAX_CONTEXTS {
+        return Err(ApiError::bad_request(format!(
+            "the build reads more than {MAX_CONTEXTS} additional contexts and built images"
+        )));
+    }
+    let invalid = |name: &str, expected: &str| {
+        Err(ApiError::bad_request(format!(
+            "invalid additional context {name:?}: expected {expected}"
+        )))
+    };
+    for name in request.contexts.keys().chain(request.bases.keys()) {
+        if image::check_reference(name).is_err() || *name != context_name(name) {
+            return invalid(name, "a name like that of an image, in its shortest form");
+        }
+    }
+    for (name, reference) in request.built_images() {
+        if image::check_reference(reference).is_err() || image::digest(reference).is_none() {
+            return invalid(name, "the reference of a build, NAME:TAG@ID");
+        }
+    }
+    for (name, source) in &request.contexts {
+        match source {
+            _ if request.bases.contains_key(name) => return invalid(name, "no base of that name"),
+            NamedContext::Image(reference) if image::check_reference(reference).is_err() => {
+                return invalid(name, "the name of an image");
+            }
+            NamedContext::Url(url)
+                if !CONTEXT_URL_PREFIXES.iter().any(|it| url.starts_with(it)) =>
+            {
+                let prefixes = CONTEXT_URL_PREFIXES.join(", ");
+                return invalid(name, &format!("a URL that starts with {prefixes}"));
+            }
+            _ => {}
+        }
     }
     Ok(())
 }

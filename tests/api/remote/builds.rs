@@ -435,3 +435,20 @@ async fn invalid_parameters_are_refused_without_quoting_secrets() {
         assert!(!message.contains("hunter2"), "{message}");
     }
 }
+
+#[tokio::test]
+async fn a_build_follows_its_base_but_only_to_a_builder() {
+    let cluster = Cluster::start().await;
+    let base = built(&cluster.admin, &request("", "base")).await;
+    let mut request = request("", "");
+    request.node_id.clone_from(&base.node_id);
+    request.bases = [("base".to_owned(), base.reference)].into();
+    for number in 0..8 {
+        request.name = format!("app{number}");
+        assert_eq!(built(&cluster.admin, &request).await.node, base.node);
+    }
+    cluster.label(if base.node == "one" { TWO } else { ONE }, "true");
+    assert_refused(&cluster.admin, &request, 409, "is not a builder").await;
+    request.bases = [("base".to_owned(), "base:latest".to_owned())].into();
+    assert_refused(&cluster.admin, &request, 400, "NAME:TAG@ID").await;
+}

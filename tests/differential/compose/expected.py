@@ -65,9 +65,21 @@ def build(name: str, service: Json, defined: Json) -> Json:
         "Dockerfile": dockerfile,
         "BuildArgs": {name: value for name, value in keys.pop("args", {}).items() if value is not None},
         "BuildSecrets": secrets,
+        "Contexts": {name: named_context(source) for name, source in keys.pop("additional_contexts", {}).items()},
+        "SSH": keys.pop("ssh", []),
         "Platform": service.get("platform"),
         **take(keys, Target="target", Labels="labels", NoCache="no_cache", Pull="pull"),
     }
+
+
+def named_context(source: str) -> Json:
+    if source.startswith("/"):
+        return {"Directory": Path(source, "marker").read_text()}
+    if source.startswith("service:"):
+        return {"Built": f"{STACK}-{source.removeprefix('service:')}:latest"}
+    if source.startswith("docker-image://"):
+        return {"Image": source.removeprefix("docker-image://")}
+    return {"URL": source}
 
 
 def take_task_owner(keys: Json) -> str | None:

@@ -104,7 +104,12 @@ def recorder(socket: Path) -> Iterator[Json]:
             body = b""
             while size := int(self.rfile.readline(), 16):
                 body += self.rfile.read(size + 2)[:size]
-            self.rfile.readline()
+                # The body of a build with SSH agents stays open after its archive.
+                if body.endswith(b"\0\n"):
+                    self.close_connection = True
+                    break
+            else:
+                self.rfile.readline()
             build = describe_build(body)
             created.setdefault("builds", {})[build["Name"]] = build
             system, _, architecture = build.get("Platform", "").partition("/")
@@ -141,6 +146,9 @@ def describe_build(body: bytes) -> Json:
         return {"Context": build.pop("GitURL"), "Dockerfile": "Dockerfile"} | build
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         files = {entry.name: file.read() for entry in tar if (file := tar.extractfile(entry))}
+    for source in build.get("Contexts", {}).values():
+        if "Directory" in source:
+            source["Directory"] = files[f"{source['Directory']}/marker"].decode()
     return build | {"Context": files["marker"].decode(), "Dockerfile": files[build["Dockerfile"]].decode()}
 
 

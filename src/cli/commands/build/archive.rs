@@ -36,12 +36,14 @@ fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ContextError {
 }
 
 /// What a build sends of a local directory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Archive {
     root: PathBuf,
+    /// The path of `root` in the archive.
+    prefix: PathBuf,
     /// Paths relative to `root`. A directory precedes its entries, which are sorted by name.
     entries: Vec<PathBuf>,
-    /// The Dockerfile's path in the archive.
+    /// The Dockerfile's path in the archive. Empty for an additional context.
     pub(super) dockerfile_name: String,
     pub(super) dockerfile: Vec<u8>,
     /// The number of regular files.
@@ -50,19 +52,29 @@ pub(super) struct Archive {
 }
 
 impl Archive {
-    pub(super) fn scan(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, ContextError> {
+    fn empty(directory: &Path) -> Result<Self, ContextError> {
         if !directory.is_dir() {
             return Err(ContextError::NoDirectory(directory.to_owned()));
         }
-        let root = directory.canonicalize().map_err(unreadable(directory))?;
-        let mut archive = Self {
-            root,
-            entries: Vec::new(),
-            dockerfile_name: ADDED_DOCKERFILE.to_owned(),
-            dockerfile: Vec::new(),
-            files: 0,
-            bytes: 0,
-        };
+        Ok(Self {
+            root: directory.canonicalize().map_err(unreadable(directory))?,
+            ..Self::default()
+        })
+    }
+
+    /// Scans an additional context, which becomes the directory `prefix` of the archive.
+    pub(super) fn scan_additional(directory: &Path, prefix: &str) -> Result<Self, ContextError> {
+        let mut archive = Self::empty(directory)?;
+        archive.prefix = prefix.into();
+        archive.entries.push(PathBuf::new());
+        let rules = ignore_rules(&archive.root, None)?;
+        archive.add_directory(Path::new(""), &rules, &Verdict::default())?;
+        Ok(archive)
+    }
+
+    pub(super) fn scan(directory: &Path, dockerfile: &Dockerfile) -> Result<Self, ContextError> {
+        let mut archive = Self::empty(directory)?;
+        ADDED_DOCKERFILE.clone_into(&mut archive.dockerfile_name);
         let path = match dockerfile {
             Dockerfile::Default => Some(default_dockerfile(&archive.root)),
             Dockerfile::Path(path) => Some(archive.root.join(path)),
@@ -131,18 +143,25 @@ impl Archive {
         Ok(())
     }
 
-    /// Writes the archive. The same files give the same bytes, for any user.
-    pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+    /// Writes one archive of all parts. The same files give the same bytes, for any user.
+    pub(super) fn write(parts: &[Self], to: &mut dyn Write) -> io::Result<()> {
         let mut tar = Builder::new(to);
+        for part in parts {
+            part.append_to(&mut tar)?;
+        }
+        tar.finish()
+    }
+
+    fn append_to(&self, tar: &mut Builder<&mut dyn Write>) -> io::Result<()> {
         for name in &self.entries {
             let path = self.root.join(name);
-            append(&mut tar, &path, name).map_err(|error| {
+            append(tar, &path, &self.prefix.join(name)).map_err(|error| {
                 io::Error::new(error.kind(), format!("{}: {error}", path.display()))
             })?;
         }
         // The engine needs the Dockerfile even if it is ignored.
         let name = Path::new(&self.dockerfile_name);
-        if !self.entries.iter().any(|it| it == name) {
+        if !self.dockerfile_name.is_empty() && !self.entries.iter().any(|it| it == name) {
             let mut header = Header::new_gnu();
             header.set_mode(0o644);
             header.set_uid(0);
@@ -150,7 +169,7 @@ impl Archive {
             header.set_size(self.dockerfile.len() as u64);
             tar.append_data(&mut header, name, self.dockerfile.as_slice())?;
         }
-        tar.finish()
+        Ok(())
     }
 }
 
@@ -234,7 +253,7 @@ mod tests {
     fn packed(directory: &Path, dockerfile: &Dockerfile) -> Vec<u8> {
         let mut bytes = Vec::new();
         let archive = Archive::scan(directory, dockerfile).unwrap();
-        archive.write(&mut bytes).unwrap();
+        Archive::write(&[archive], &mut bytes).unwrap();
         bytes
     }
 

@@ -1,22 +1,29 @@
 //! One build: checks its inputs, uploads its context, and follows its output.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use futures::StreamExt as _;
 use hyper::StatusCode;
+use swarmr_api_types::build::dockerfile::{Inputs, context_name};
 use swarmr_api_types::build::{
-    BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_SECRET_BYTES,
+    BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_SECRET_BYTES, NamedContext,
 };
 use swarmr_client::{BuildEvents, ClientError};
-use swarmr_compose::{BuildOptions, Dockerfile, PinnedImage, is_remote_context};
+use swarmr_compose::{AdditionalContext, BuildOptions, Dockerfile, is_remote_context};
 
 use super::archive::{Archive, ContextError};
 use super::log::BuildLog;
+use super::ssh::{SshAgents, SshSource};
 use crate::commands::pipe;
 use crate::connect::context::Context;
 use crate::connect::login;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{familiar_image, short_id, size_or_unknown};
+
+/// What a builder may be, which is not known before the build.
+const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 /// A build whose local inputs have been found.
 #[derive(Debug)]
@@ -24,6 +31,9 @@ pub(crate) struct BuildJob {
     request: BuildRequest,
     /// `None` if the node fetches the context.
     archive: Option<Archive>,
+    /// The additional contexts that are local.
+    directories: Vec<Archive>,
+    ssh: BTreeMap<String, SshSource>,
 }
 
 impl BuildJob {
@@ -65,7 +75,71 @@ impl BuildJob {
             request.dockerfile.clone_from(&scanned.dockerfile_name);
             archive = Some(scanned);
         }
-        Ok(Self { request, archive })
+        let mut job = Self {
+            request,
+            archive,
+            directories: Vec::new(),
+            ssh: BTreeMap::new(),
+        };
+        for (name, source) in &options.additional_contexts {
+            job.add_context(name, source)?;
+        }
+        for (id, path) in &options.ssh {
+            job.ssh
+                .insert(id.clone(), SshSource::find(id, path.as_deref())?);
+            job.request.ssh.insert(id.clone());
+        }
+        Ok(job)
+    }
+
+    fn add_context(&mut self, name: &str, source: &AdditionalContext) -> Result<(), Failure> {
+        let source = match source {
+            AdditionalContext::Directory(path) => {
+                let prefix = format!(".swarmr.context.{}", self.directories.len());
+                let archive = Archive::scan_additional(Path::new(path), &prefix)?;
+                self.directories.push(archive);
+                NamedContext::Directory(prefix)
+            }
+            // `add_built_context` sets the reference, once there is one.
+            AdditionalContext::Service(_) => NamedContext::Built(String::new()),
+            AdditionalContext::Image(image) => NamedContext::Image(image.clone()),
+            AdditionalContext::Url(url) => NamedContext::Url(url.clone()),
+        };
+        if self
+            .request
+            .contexts
+            .insert(context_name(name), source)
+            .is_some()
+        {
+            let message = format!("two additional contexts stand for {name}: remove one");
+            return Err(Failure::usage(message));
+        }
+        Ok(())
+    }
+
+    /// Returns the images that a local Dockerfile reads, apart from additional contexts.
+    pub(super) fn base_names(&self) -> BTreeSet<String> {
+        let dockerfile = self.archive.as_ref().map_or(&[][..], |it| &it.dockerfile);
+        ARCHITECTURES
+            .iter()
+            .flat_map(|it| Inputs::of(dockerfile, &self.request, it).references)
+            .map(|reference| reference.name)
+            .filter(|name| !self.request.contexts.contains_key(name))
+            .collect()
+    }
+
+    pub(super) fn add_base(&mut self, name: String, base: &BuiltImage) {
+        self.request.bases.insert(name, base.reference.clone());
+    }
+
+    pub(super) fn add_built_context(&mut self, name: String, base: &BuiltImage) {
+        let source = NamedContext::Built(base.reference.clone());
+        self.request.contexts.insert(name, source);
+    }
+
+    /// An empty ID leaves the choice to the cluster.
+    pub(super) fn set_node(&mut self, id: &str) {
+        id.clone_into(&mut self.request.node_id);
     }
 
     /// Adds the client's credentials for the registries from which the build may pull.
@@ -75,6 +149,9 @@ impl BuildJob {
         for registry in login::registries()? {
             let may_be_used = registry == "docker.io"
                 || dockerfile.as_ref().is_none_or(|it| it.contains(&registry))
+                || self.request.contexts.values().any(
+                    |source| matches!(source, NamedContext::Image(it) if it.contains(&registry)),
+                )
                 || self.request.args.values().any(|it| it.contains(&registry));
             if may_be_used && let Some(json) = login::find_for_registry(&registry).await? {
                 let login = BuildSecret::new(json);
@@ -97,23 +174,24 @@ impl BuildJob {
         mut self,
         context: &Context,
         is_quiet: bool,
-    ) -> Result<PinnedImage, Failure> {
+    ) -> Result<BuiltImage, Failure> {
         if let Some(namespace) = context.scope.name() {
             namespace.clone_into(&mut self.request.namespace);
         }
         let mut log = BuildLog::new(context, is_quiet);
-        let contents = self.archive.as_ref().map_or_else(String::new, |archive| {
-            let noun = if archive.files == 1 { "file" } else { "files" };
-            let size = size_or_unknown(Some(archive.bytes));
-            format!(" from {} {noun} ({size})", archive.files)
-        });
+        let archives: Vec<Archive> = self.archive.into_iter().chain(self.directories).collect();
+        let contents = describe(&archives);
+        let has_archive = self.request.has_archive();
+        let (agents, replies) = SshAgents::start(self.ssh).await?;
         let (writer, chunks) = pipe::writer();
-        let archive = self.archive;
         // Not a blocking task, which the runtime would wait for even if the daemon has stopped reading.
         let (report, mut packed) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || {
             writer.run(|to| {
-                let written = archive.map_or(Ok(()), |it| it.write(to));
+                if !has_archive {
+                    return Ok(());
+                }
+                let written = Archive::write(&archives, to);
                 // Reported first, because the error then also breaks the connection.
                 written.map_err(|error| {
                     let kind = error.kind();
@@ -122,8 +200,9 @@ impl BuildJob {
                 })
             })
         });
-        let built = match context.client.build(&self.request, chunks).await {
-            Ok(events) => follow(context, events, &contents, &mut log).await,
+        let body = chunks.chain(replies);
+        let built = match context.client.build(&self.request, body).await {
+            Ok(events) => follow(context, events, &agents, &contents, &mut log).await,
             Err(error) => Err(refusal(error)),
         };
         let built = built.map_err(|failure| match packed.try_recv() {
@@ -146,11 +225,18 @@ impl BuildJob {
                 built.excluded_nodes.join(", ")
             ));
         }
-        Ok(PinnedImage {
-            reference: built.reference,
-            platform: built.platform,
-        })
+        Ok(built)
     }
+}
+
+fn describe(archives: &[Archive]) -> String {
+    if archives.is_empty() {
+        return String::new();
+    }
+    let files: usize = archives.iter().map(|it| it.files).sum();
+    let bytes: u64 = archives.iter().map(|it| it.bytes).sum();
+    let noun = if files == 1 { "file" } else { "files" };
+    format!(" from {files} {noun} ({})", size_or_unknown(Some(bytes)))
 }
 
 const IGNORE_HINT: &str = "List what the build does not need in .dockerignore.";
@@ -158,6 +244,7 @@ const IGNORE_HINT: &str = "List what the build does not need in .dockerignore.";
 async fn follow(
     context: &Context,
     mut events: BuildEvents,
+    agents: &SshAgents,
     contents: &str,
     log: &mut BuildLog<'_>,
 ) -> Result<BuiltImage, Failure> {
@@ -168,7 +255,11 @@ async fn follow(
             }
             BuildEvent::Output { line } => log.line(&line),
             BuildEvent::Warning { message } => context.say(&format!("warning: {message}")),
-            BuildEvent::Heartbeat {} => {}
+            BuildEvent::Heartbeat {} => agents.send_empty_line(),
+            BuildEvent::SshRequest(request) => agents.answer(&request).await.map_err(|error| {
+                Failure::error(format!("the SSH agent {} failed: {error}", request.agent))
+                    .next("Check it with \"ssh-add -l\".")
+            })?,
             BuildEvent::Built(image) => return Ok(image),
             BuildEvent::Failed { status, message } => {
                 return Err(Failure::from(ClientError::Refused {

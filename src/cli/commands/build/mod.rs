@@ -1,18 +1,22 @@
 //! `swarmr build`, and the parts of it that `run --build` and `stack deploy --build` share.
 //!
-//! `job` runs one build. `archive` packs its context by the rules in `ignore`, and `log` prints its
-//! output.
+//! `job` runs one build. `archive` packs its context by the rules in `ignore`, `ssh` serves its
+//! keys, and `log` prints its output. `graph` runs the builds of a stack in their `order`.
 
 mod archive;
+pub(crate) mod graph;
 pub(crate) mod ignore;
 mod job;
 mod log;
+mod order;
+mod ssh;
 pub(crate) mod values;
 
 use std::path::Path;
 
 use clap::Args;
-use swarmr_compose::{BuildOptions, Dockerfile, image_name, is_remote_context};
+use swarmr_api_types::build::BuiltImage;
+use swarmr_compose::{BuildOptions, Dockerfile, PinnedImage, image_name, is_remote_context};
 use swarmr_spec::{image, parse};
 
 pub(crate) use self::job::BuildJob;
@@ -104,6 +108,7 @@ pub(crate) async fn run(context: &Context, args: BuildArgs) -> Result<(), Failur
         secrets: values::read_secrets(&args.secret)?,
         no_cache: args.no_cache,
         pull: args.pull,
+        ..BuildOptions::default()
     };
     let mut job = BuildJob::new(&name, &options)?;
     if args.with_registry_auth {
@@ -112,6 +117,13 @@ pub(crate) async fn run(context: &Context, args: BuildArgs) -> Result<(), Failur
     let built = job.run(context, args.quiet).await;
     let built = built.map_err(|failure| failure.about(&format!("cannot build {name}")))?;
     context.print(&format!("{}\n", built.reference))
+}
+
+pub(crate) fn pinned(image: &BuiltImage) -> PinnedImage {
+    PinnedImage {
+        reference: image.reference.clone(),
+        platform: image.platform.clone(),
+    }
 }
 
 /// Returns the image for a service or directory of this name.

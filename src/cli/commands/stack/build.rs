@@ -9,6 +9,7 @@ use swarmr_spec::image::familiar;
 use swarmr_spec::policy::RestartCondition;
 
 use crate::commands::build::BuildJob;
+use crate::commands::build::graph::{BuildGraph, SharedBuild, about};
 use crate::commands::build::values::{self, BuildArg};
 use crate::connect::context::Context;
 use crate::output::SafeText;
@@ -57,16 +58,29 @@ impl BuildFlags {
         check_names(&stack.builds)?;
         remove_build_secrets(stack);
         // All inputs are checked first, so that a mistake in the last does not show only after minutes.
-        let mut jobs = Vec::new();
-        let owners = stack.builds.iter().map(|build| owner(stack, build));
-        let owners: Vec<StackBuild> = owners.cloned().collect();
-        let mut seen = BTreeSet::new();
-        for build in owners.iter().filter(|it| seen.insert(&it.image)) {
-            let job = self.job(build, &settings).await;
-            jobs.push((build, job.map_err(|failure| about(failure, build))?));
+        let mut builds: Vec<SharedBuild<'_>> = Vec::new();
+        for build in &stack.builds {
+            let owner = owner(stack, build);
+            let image = familiar(&owner.image);
+            if let Some(shared) = builds
+                .iter_mut()
+                .find(|it| familiar(&it.owner.image) == image)
+            {
+                shared.services.push(build);
+                continue;
+            }
+            let job = self.job(owner, &settings).await;
+            let mut job = job.map_err(|failure| about(failure, owner))?;
+            job.set_owner(&format!("{}_{}", stack.name, owner.service));
+            builds.push(SharedBuild {
+                job,
+                owner,
+                services: vec![build],
+            });
         }
+        let graph = BuildGraph::new(builds)?;
         if settings.mode == DeployMode::DryRun {
-            if !jobs.is_empty() {
+            if !stack.builds.is_empty() {
                 context.say("a dry run does not build, so it cannot show whether images change");
             }
             // The real deployment would not resolve the names of these images either.
@@ -75,20 +89,14 @@ impl BuildFlags {
             }
             return Ok(());
         }
-        let mut images = BTreeMap::new();
-        for (build, mut job) in jobs {
-            job.set_owner(&format!("{}_{}", stack.name, build.service));
-            let built = job.run(context, settings.is_quiet).await;
-            let built = built.map_err(|failure| {
-                let mut failure = about(failure, build);
-                let unchanged = SafeText::exact("The stack was not changed.");
-                failure.next.get_or_insert(unchanged);
-                failure
-            })?;
-            images.insert(&build.image, built);
-        }
-        for (build, owner) in stack.builds.iter_mut().zip(&owners) {
-            build.built = images.get(&owner.image).cloned();
+        let images = graph.run(context, settings.is_quiet).await;
+        let mut images = images.map_err(|mut failure| {
+            let unchanged = SafeText::exact("The stack was not changed.");
+            failure.next.get_or_insert(unchanged);
+            failure
+        })?;
+        for build in &mut stack.builds {
+            build.built = images.remove(&build.service);
         }
         Ok(())
     }
@@ -104,10 +112,6 @@ impl BuildFlags {
         }
         Ok(job)
     }
-}
-
-fn about(failure: Failure, build: &StackBuild) -> Failure {
-    failure.about(&format!("cannot build service {}", build.service))
 }
 
 /// Explains what happens to the builds without `--build`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarmr_compose::{Content, Dockerfile, IMAGE, Stack, convert};
+use swarmr_compose::{AdditionalContext, Content, Dockerfile, IMAGE, Stack, convert};
 
 use super::{render_findings, request, run_with_files};
 
@@ -107,6 +107,12 @@ fn mistakes_count_only_if_the_service_has_no_image_to_fall_back_on() {
             "{context: 'https://git.test/a.git', dockerfile_inline: b}",
             "needs a local context",
         ),
+        ("{additional_contexts: [a]}", "a must be a directory"),
+        (
+            "{additional_contexts: [a=oci-layout://b]}",
+            "a must be a directory",
+        ),
+        ("{additional_contexts: [A=b]}", "must be a valid name"),
         ("{secrets: [nothing]}", "\"nothing\" is not defined"),
         ("{secrets: [outside]}", "cannot read the cluster's secrets"),
     ] {
@@ -122,7 +128,6 @@ fn mistakes_count_only_if_the_service_has_no_image_to_fall_back_on() {
 fn what_a_build_does_not_follow_gets_a_warning() {
     for (keys, expected) in [
         ("build: {cache_from: [a]}", "build.cache_from: ignored: "),
-        ("build: {ssh: [default]}", "build.ssh: ignored: "),
         ("build: {platforms: [a/b, a/c]}", "platforms: ignored: "),
         (
             "build: {secrets: [{source: token, mode: 0400}]}",
@@ -133,4 +138,27 @@ fn what_a_build_does_not_follow_gets_a_warning() {
         let (_, warnings) = load_service(keys).unwrap();
         assert!(warnings.contains(expected), "{keys}: {warnings}");
     }
+}
+
+#[test]
+fn additional_contexts_and_ssh_are_read() {
+    let (stack, warnings) = load_service(
+        "build: {context: src, ssh: [default, git=key], additional_contexts: \
+         {a: assets, b: 'service:base', c: 'docker-image://c:1', d: 'https://git.test/d.git'}}",
+    )
+    .unwrap();
+    assert_eq!(warnings, "");
+    let options = stack.builds[0].options.clone();
+    assert_eq!(options.ssh["default"], None);
+    assert_eq!(options.ssh["git"].as_deref(), Some("/app/key"));
+    let expected = [
+        AdditionalContext::Directory("/app/assets".to_owned()),
+        AdditionalContext::Service("base".to_owned()),
+        AdditionalContext::Image("c:1".to_owned()),
+        AdditionalContext::Url("https://git.test/d.git".to_owned()),
+    ];
+    assert_eq!(
+        Vec::from_iter(options.additional_contexts.into_values()),
+        expected
+    );
 }

@@ -1,5 +1,5 @@
-//! The body of a build's request: a line of parameters, and then the context's archive, which is
-//! passed on as it arrives and never stored.
+//! The body of a build's request: a line of parameters, and then the context's archive, which
+//! managers pass on as it arrives.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -20,6 +20,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a receiver may leave the response unread before it counts as gone.
 const STALL_DEADLINE: Duration = Duration::from_secs(300);
 
+#[derive(Clone)]
 pub(crate) struct EventSender(mpsc::Sender<BuildEvent>);
 
 impl EventSender {
@@ -40,6 +41,12 @@ impl EventSender {
     /// Waits until the receiver has room. [`Self::while_connected`] notices if it has gone.
     pub(crate) async fn send(&self, event: BuildEvent) {
         let _ = self.0.send(event).await;
+    }
+
+    pub(super) async fn send_all(&self, events: Vec<BuildEvent>) {
+        for event in events {
+            self.send(event).await;
+        }
     }
 
     pub(crate) async fn output(&self, line: impl Into<String>) {

@@ -5,7 +5,8 @@
 //! the line `RUN false`, and never ends if it has the line `RUN sleep infinity`.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io;
+use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 use swarmr_api_types::build::BuildRequest;
@@ -13,24 +14,28 @@ use swarmr_http_server::error::ApiError;
 use swarmr_spec::Digest;
 use swarmr_spec::service::Platform;
 
-use super::{BuildContext, EventSender, Image, failed};
+use super::files::Kind;
+use super::sources::{self, Sources};
+use super::{BuildContext, BuildJob, EventSender, Image, failed};
 
-/// The archive is held in memory.
-const MAX_ARCHIVE_BYTES: usize = 64 << 20;
+/// The files are held in memory.
+const MAX_CONTENT_BYTES: u64 = 64 << 20;
 
 pub(super) async fn build(
-    request: &BuildRequest,
-    mut context: BuildContext,
+    job: Arc<BuildJob>,
+    context: BuildContext,
     events: &EventSender,
 ) -> Result<Image, ApiError> {
-    let mut archive = Vec::new();
-    while let Some(chunk) = context.next_chunk().await? {
-        archive.extend_from_slice(&chunk);
-        if archive.len() > MAX_ARCHIVE_BYTES {
-            return Err(failed("the context is too large for the fake engine"));
-        }
-    }
-    let files = unpack(&archive);
+    let build = |sources| build_sources(&job.request, sources, events);
+    sources::receive(job.clone(), context, std::env::temp_dir(), build).await
+}
+
+async fn build_sources(
+    request: &BuildRequest,
+    sources: Sources,
+    events: &EventSender,
+) -> Result<Image, ApiError> {
+    let files = read_all(sources).await;
     let files = files.map_err(|error| failed(format!("cannot read the context: {error}")))?;
     for path in files.keys() {
         events.output(format!("context: {path}")).await;
@@ -57,6 +62,7 @@ pub(super) async fn build(
         &request.platform,
     ];
     digest.update(format!("{texts:?} {:?} {:?}", request.args, request.labels));
+    digest.update(format!("{:?} {:?}", request.bases, request.contexts));
     let platform = request.parsed_platform().unwrap_or_else(|| Platform {
         architecture: "amd64".to_owned(),
         os: "linux".to_owned(),
@@ -71,10 +77,7 @@ async fn run_dockerfile(
     request: &BuildRequest,
     files: &BTreeMap<String, Vec<u8>>,
 ) -> Result<(), ApiError> {
-    let path = match request.dockerfile.as_str() {
-        "" => "Dockerfile",
-        path => path,
-    };
+    let path = request.dockerfile_path();
     let missing = || failed(format!("failed to read dockerfile: no such file {path}"));
     let dockerfile = String::from_utf8_lossy(files.get(path).ok_or_else(missing)?);
     for line in dockerfile.lines() {
@@ -87,19 +90,26 @@ async fn run_dockerfile(
     Ok(())
 }
 
-/// Returns the content of each entry by its path.
-fn unpack(archive: &[u8]) -> io::Result<BTreeMap<String, Vec<u8>>> {
+/// Returns the content of each entry by its path, which starts with `NAME:` in an additional context.
+async fn read_all(sources: Sources) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let mut trees = vec![(String::new(), sources.context)];
+    for (name, tree) in sources.directories {
+        trees.push((format!("{name}:"), tree));
+    }
     let mut files = BTreeMap::new();
-    let mut archive = tar::Archive::new(archive);
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        // A sparse file is larger than its archive, so only regular files are read.
-        let mut content = Vec::new();
-        if entry.header().entry_type().is_file() {
-            entry.read_to_end(&mut content)?;
+    let mut total = 0;
+    for (prefix, tree) in trees {
+        for (path, entry) in tree.0 {
+            let mut bytes = Vec::new();
+            if let Kind::File(content) = entry.kind {
+                total += content.size();
+                if total > MAX_CONTENT_BYTES {
+                    return Err(io::Error::other("it is too large for the fake engine"));
+                }
+                bytes = content.read(0, MAX_CONTENT_BYTES).await?;
+            }
+            files.insert(format!("{prefix}{}", path.display()), bytes);
         }
-        files.insert(path.trim_start_matches("./").to_owned(), content);
     }
     Ok(files)
 }

@@ -1,15 +1,26 @@
 //! Runs a build on a node's engine, for a manager that has authorized it.
 //!
-//! `context` is the upload and `events` the response. `daemon` calls the engine, which asks
-//! `session` for secrets and reports to `progress`. `fake` stands in for all three.
+//! `context` is the upload and `events` the response. `buildkit` stores the upload (`sources`,
+//! `files`), turns the parameters into options (`frontend`), and calls the engine (`grpc`). The engine
+//! calls back through `session` (`file_sync`, `ssh`) and reports to `progress`, while `memory` limits
+//! its steps. `classic` and `fake` serve the engines without BuildKit.
 
+mod buildkit;
+mod classic;
 mod context;
-mod daemon;
 mod events;
 mod fake;
+mod file_sync;
+mod files;
+mod frontend;
+mod grpc;
+mod images;
 mod lines;
+mod memory;
 mod progress;
 mod session;
+mod sources;
+mod ssh;
 #[cfg(test)]
 mod tests;
 
@@ -30,8 +41,10 @@ use swarmr_spec::service::Platform;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use self::buildkit::BuildKit;
 pub(crate) use self::context::BuildContext;
 pub(crate) use self::events::EventSender;
+use self::grpc::Control;
 use self::lines::Lines;
 pub(crate) use self::progress::Progress;
 use super::transport::Transport;
@@ -93,7 +106,9 @@ pub(crate) async fn run(
         let line = line.ok_or_else(|| engine.broken("it ended before the build did"))?;
         let event: BuildEvent = engine.parse(&line)?;
         match event {
-            BuildEvent::Output { .. } | BuildEvent::Warning { .. } => events.send(event).await,
+            BuildEvent::Output { .. } | BuildEvent::Warning { .. } | BuildEvent::SshRequest(_) => {
+                events.send(event).await
+            }
             BuildEvent::Started { .. } | BuildEvent::Heartbeat {} => {}
             BuildEvent::Built(image) => {
                 return Ok(Image {
@@ -154,9 +169,9 @@ async fn run_locally(
         }
         let _running = RUNNING.acquire().await.map_err(|_| busy())?;
         if engine.is_fake() {
-            Box::pin(fake::build(&job.request, context, events)).await
+            Box::pin(fake::build(Arc::new(job), context, events)).await
         } else {
-            Box::pin(daemon::build(engine, Arc::new(job), context, events)).await
+            Box::pin(run_on_engine(engine, Arc::new(job), context, events)).await
         }
     };
     timeout(BUILD_DEADLINE, build).await.unwrap_or_else(|_| {
@@ -168,6 +183,27 @@ async fn run_locally(
             ),
         ))
     })
+}
+
+async fn run_on_engine(
+    engine: &Engine,
+    job: Arc<BuildJob>,
+    context: BuildContext,
+    events: &EventSender,
+) -> Result<Image, ApiError> {
+    let id = match Control::connect(engine).await? {
+        Some(control) => {
+            let buildkit = BuildKit {
+                engine,
+                control,
+                job: &job,
+                events,
+            };
+            buildkit.build(context).await?
+        }
+        None => classic::build(engine, &job, context, events).await?,
+    };
+    images::name_image(engine, id, &job.request.name).await
 }
 
 /// Returns the lines of a response, or its error.
@@ -188,4 +224,9 @@ fn parse_id(engine: &Engine, id: &str) -> Result<Digest, ApiError> {
 /// Returns the error of a build that ran and failed.
 fn failed(message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, message)
+}
+
+/// Returns the error of a build that needs more than the engine can do.
+fn unsupported(message: String) -> ApiError {
+    ApiError::new(StatusCode::NOT_IMPLEMENTED, message)
 }

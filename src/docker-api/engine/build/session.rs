@@ -1,37 +1,38 @@
-//! A BuildKit session: a connection to the engine on which the roles are reversed, so that the
-//! engine can ask for a build's secrets and registry credentials with gRPC.
+//! A BuildKit session: a connection inside a call to the engine, on which the roles are reversed, so
+//! that the engine can ask for a build's files, secrets, SSH agents and registry credentials.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures::stream;
-use http_body_util::{BodyExt as _, Limited, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, UPGRADE};
+use futures::StreamExt as _;
+use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioExecutor;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde::Deserialize;
-use swarmr_api_types::build::BuildSecret;
-use swarmr_api_types::uri::encode;
+use swarmr_api_types::build::{BuildSecret, DEFAULT_SSH_AGENT};
 use swarmr_http_server::error::ApiError;
-use swarmr_http_server::query::ApiVersion;
 use swarmr_io::credential;
-use swarmr_io::protobuf::{Message, bytes_field, grpc_body, integer_field};
+use swarmr_io::protobuf::{Message, bytes_field, integer_field};
+use tokio::io::{AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::time::timeout;
+use tokio_util::io::ReaderStream;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::BuildJob;
+use super::files::Files;
+use super::grpc::{self, CallError, Control, MAX_HEADER_BYTES, Messages, OPEN_DEADLINE, Outgoing};
+use super::ssh::SshRelay;
+use super::{BuildJob, file_sync};
 use crate::Body;
-use crate::engine::{Engine, empty};
+use crate::engine::Engine;
 
-const OPEN_DEADLINE: Duration = Duration::from_secs(30);
-/// Maximum size of a request, which has one name.
-const MAX_REQUEST_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 32 << 10;
 
+const DIFF_COPY: &str = "/moby.filesync.v1.FileSync/DiffCopy";
+pub(super) const CHECK_AGENT: &str = "/moby.sshforward.v1.SSH/CheckAgent";
+const FORWARD_AGENT: &str = "/moby.sshforward.v1.SSH/ForwardAgent";
 pub(super) const GET_SECRET: &str = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
 pub(super) const CREDENTIALS: &str = "/moby.filesync.v1.Auth/Credentials";
 /// The engine ends a session that fails this check.
@@ -46,29 +47,11 @@ pub(super) struct Session {
     _server: AbortOnDropHandle<()>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum CallError {
-    #[error("malformed request")]
-    Malformed,
-    /// BuildKit also asks for optional secrets, and continues after this error.
-    #[error("secret {0} was not given to the build")]
-    NoSecret(String),
-    /// After this error for the calls about tokens, the engine fetches tokens itself.
-    #[error("not implemented")]
-    Unimplemented,
-    #[error("{}", .0.body.message)]
-    Credentials(ApiError),
-}
-
-impl CallError {
-    const fn grpc_status(&self) -> u16 {
-        match self {
-            Self::Malformed => 3,
-            Self::NoSecret(_) => 5,
-            Self::Unimplemented => 12,
-            Self::Credentials(_) => 13,
-        }
-    }
+/// What a session offers to the engine.
+pub(super) struct Services {
+    pub(super) job: Arc<BuildJob>,
+    pub(super) directories: BTreeMap<String, Arc<Files>>,
+    pub(super) ssh: Arc<SshRelay>,
 }
 
 /// The parts of Docker's `AuthConfig` that BuildKit takes.
@@ -84,46 +67,53 @@ struct Login {
 }
 
 impl Session {
-    /// Returns `None` if the engine has no BuildKit.
     pub(super) async fn open(
         engine: &Engine,
-        job: Arc<BuildJob>,
-    ) -> Result<Option<Self>, ApiError> {
+        control: &Control,
+        services: Services,
+    ) -> Result<Self, ApiError> {
         let id = format!("{:032x}", rand::random::<u128>());
-        let mut headers = HeaderMap::new();
-        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(UPGRADE, HeaderValue::from_static("h2c"));
-        let id_header = HeaderValue::from_str(&id).map_err(|error| engine.broken(error))?;
-        headers.insert("x-docker-expose-session-uuid", id_header);
-        for method in [GET_SECRET, CREDENTIALS, HEALTH_CHECK] {
-            let method = HeaderValue::from_static(method);
-            headers.append("x-docker-expose-session-grpc-method", method);
+        // The engine receives a context into the directory of the last one with this key.
+        let key = format!("swarmr-{}", services.job.request.namespace);
+        let mut metadata = vec![
+            ("x-docker-expose-session-uuid", id.as_str()),
+            ("x-docker-expose-session-sharedkey", key.as_str()),
+        ];
+        for method in [
+            DIFF_COPY,
+            CHECK_AGENT,
+            FORWARD_AGENT,
+            GET_SECRET,
+            CREDENTIALS,
+            HEALTH_CHECK,
+        ] {
+            metadata.push(("x-docker-expose-session-grpc-method", method));
         }
-        let uri = engine.versioned(ApiVersion::OURS, "/session", None).await?;
-        let request = engine.request(Method::POST, &uri, headers, empty())?;
-        let response = timeout(OPEN_DEADLINE, engine.send(request)).await;
-        let response = response.map_err(|_| engine.timeout_error(OPEN_DEADLINE))??;
-        match response.status() {
-            StatusCode::SWITCHING_PROTOCOLS => {}
-            StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => return Ok(None),
-            status => {
-                let reason = format!("it refused a BuildKit session with status {status}");
-                return Err(engine.broken(reason).into());
-            }
-        }
-        let connection = hyper::upgrade::on(response).await;
-        let connection = connection.map_err(|error| engine.broken(error))?;
+        let (connection, tunnel) = tokio::io::duplex(BUFFER_BYTES);
+        let (from_server, to_server) = tokio::io::split(tunnel);
+        let call = control.call("Session", &metadata, wrap_bytes(from_server));
+        let incoming = timeout(OPEN_DEADLINE, call).await;
+        let incoming = incoming.map_err(|_| engine.timeout_error(OPEN_DEADLINE))?;
+        let incoming = incoming.map_err(|error| engine.broken(error))?;
+
+        let services = Arc::new(services);
+        let service = service_fn(move |request| services.clone().respond(request));
+        let served = http2::Builder::new(TokioExecutor::new())
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .serve_connection(TokioIo::new(connection), service);
         let server = tokio::spawn(async move {
-            let service = service_fn(move |request| respond(job.clone(), request));
-            let server = http2::Builder::new(TokioExecutor::new());
-            if let Err(error) = server.serve_connection(connection, service).await {
+            let result = tokio::select! {
+                result = served => result.map_err(CallError::from),
+                result = unwrap_bytes(incoming, to_server) => result,
+            };
+            if let Err(error) = result {
                 tracing::debug!(%error, "a BuildKit session closed");
             }
         });
-        Ok(Some(Self {
+        Ok(Self {
             id,
             _server: AbortOnDropHandle::new(server),
-        }))
+        })
     }
 
     pub(super) fn id(&self) -> &str {
@@ -131,56 +121,80 @@ impl Session {
     }
 }
 
-async fn respond(
-    job: Arc<BuildJob>,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
-    let mut frames: Vec<Result<Frame<Bytes>, Infallible>> = Vec::new();
-    let mut trailers = HeaderMap::new();
-    match answer(&job, request).await {
-        Ok(body) => {
-            frames.push(Ok(Frame::data(body.into())));
-            trailers.insert("grpc-status", HeaderValue::from_static("0"));
-        }
-        Err(error) => {
-            trailers.insert("grpc-status", error.grpc_status().into());
-            if let Ok(message) = HeaderValue::try_from(encode(&error.to_string())) {
-                trailers.insert("grpc-message", message);
-            }
-        }
+/// Puts the bytes of a connection into messages.
+pub(super) fn wrap_bytes(from: ReadHalf<DuplexStream>) -> Outgoing {
+    let chunks = ReaderStream::with_capacity(from, BUFFER_BYTES);
+    chunks.map(|chunk| Ok(bytes_field(1, &chunk?))).boxed()
+}
+
+pub(super) async fn unwrap_bytes(
+    mut from: Messages,
+    mut to: WriteHalf<DuplexStream>,
+) -> Result<(), CallError> {
+    while let Some(message) = from.next().await? {
+        let message = Message::decode(&message).ok_or(CallError::Malformed)?;
+        to.write_all(message.bytes(1).unwrap_or_default()).await?;
     }
-    frames.push(Ok(Frame::trailers(trailers)));
-    let body = StreamBody::new(stream::iter(frames));
-    let mut response: Response<Body> =
-        Response::new(body.map_err(|never| match never {}).boxed_unsync());
-    let grpc = HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(CONTENT_TYPE, grpc);
-    Ok(response)
+    Ok(())
 }
 
-async fn answer(job: &BuildJob, request: Request<Incoming>) -> Result<Vec<u8>, CallError> {
-    let (head, body) = request.into_parts();
-    let message = match head.uri.path() {
-        HEALTH_CHECK => integer_field(1, SERVING),
-        GET_SECRET => {
-            let id = requested_name(body).await?;
-            let secret = job.request.secrets.get(&id).and_then(BuildSecret::expose);
-            bytes_field(1, &secret.ok_or(CallError::NoSecret(id))?)
-        }
-        CREDENTIALS => {
-            let host = requested_name(body).await?;
-            credentials(job, &host).await?
-        }
-        _ => return Err(CallError::Unimplemented),
-    };
-    grpc_body(&message).map_err(|_| CallError::Malformed)
+impl Services {
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Infallible> {
+        Ok(grpc::response(self.answer(request).await))
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Result<Outgoing, CallError> {
+        let (head, body) = request.into_parts();
+        let messages = Messages::new(body);
+        Ok(match head.uri.path() {
+            HEALTH_CHECK => grpc::single(integer_field(1, SERVING)),
+            GET_SECRET => {
+                let id = requested_name(messages).await?;
+                let secret = self
+                    .job
+                    .request
+                    .secrets
+                    .get(&id)
+                    .and_then(BuildSecret::expose);
+                let secret = secret.ok_or_else(|| CallError::NotGiven(format!("secret {id}")))?;
+                grpc::single(bytes_field(1, &secret))
+            }
+            CREDENTIALS => {
+                let host = requested_name(messages).await?;
+                grpc::single(credentials(&self.job, &host).await?)
+            }
+            DIFF_COPY => {
+                let name = grpc::metadata(&head.headers, "dir-name");
+                let missing = || CallError::NotGiven(format!("directory {name}"));
+                let files = self.directories.get(name).ok_or_else(missing)?;
+                file_sync::serve(files, &head.headers, messages)
+            }
+            CHECK_AGENT => {
+                self.agent(&requested_name(messages).await?)?;
+                grpc::single(Vec::new())
+            }
+            FORWARD_AGENT => {
+                let agent = self.agent(grpc::metadata(&head.headers, "buildkit.ssh.id"))?;
+                self.ssh.clone().serve(agent, messages)
+            }
+            _ => return Err(CallError::Unimplemented),
+        })
+    }
+
+    fn agent(&self, id: &str) -> Result<String, CallError> {
+        let id = if id.is_empty() { DEFAULT_SSH_AGENT } else { id };
+        let given = self.job.request.ssh.get(id).cloned();
+        given.ok_or_else(|| CallError::NotGiven(format!("SSH agent {id}")))
+    }
 }
 
-/// Reads the first field of a request: a secret's ID or a registry's host.
-async fn requested_name(body: Incoming) -> Result<String, CallError> {
-    let body = Limited::new(body, MAX_REQUEST_BYTES).collect().await;
-    let body = body.map_err(|_| CallError::Malformed)?.to_bytes();
-    let message = Message::from_grpc(&body).ok_or(CallError::Malformed)?;
+/// Reads the first field of a request: the ID of a secret or an agent, or a registry's host.
+async fn requested_name(request: Messages) -> Result<String, CallError> {
+    let request = request.only().await?;
+    let message = Message::decode(&request).ok_or(CallError::Malformed)?;
     Ok(message.text(1))
 }
 
@@ -192,7 +206,7 @@ async fn credentials(job: &BuildJob, host: &str) -> Result<Vec<u8>, CallError> {
         host
     };
     let auth = auth_config(job, registry).await;
-    let auth = auth.map_err(CallError::Credentials)?;
+    let auth = auth.map_err(|error| CallError::Failed(error.body.message))?;
     let login: Login = auth
         .and_then(|auth| serde_json::from_slice(&auth).ok())
         .unwrap_or_default();

@@ -8,20 +8,24 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
-use swarmr_api_types::build::BuildSecret;
+use swarmr_api_types::build::{BuildSecret, NamedContext};
 use swarmr_io::engine_address::EngineAddress;
 use swarmr_io::protobuf::{Message, bytes_field, grpc_body, integer_field};
+use tokio::io::DuplexStream;
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::files::Files;
+use super::frontend::Frontend;
+use super::grpc::Messages;
 use super::progress::field;
-use super::session::{CREDENTIALS, GET_SECRET, HEALTH_CHECK, Session};
+use super::session::{CHECK_AGENT, CREDENTIALS, GET_SECRET, HEALTH_CHECK, Services, Session};
+use super::ssh::SshRelay;
 use super::*;
 
 const ID: Digest = Digest::from_bytes([0xab; 32]);
@@ -29,11 +33,15 @@ const ID: Digest = Digest::from_bytes([0xab; 32]);
 #[derive(Default)]
 struct ScriptedEngine {
     has_buildkit: bool,
+    /// It has API 1.53 instead of 1.41.
+    is_new: bool,
+    /// Its socket does not pass gRPC.
+    is_behind_proxy: bool,
     /// The response to `POST /build`.
     output: String,
     requests: Mutex<Vec<String>>,
     registry_config: Mutex<Vec<u8>>,
-    session: Mutex<Option<OnUpgrade>>,
+    session: Mutex<Option<DuplexStream>>,
 }
 
 impl ScriptedEngine {
@@ -47,8 +55,12 @@ impl ScriptedEngine {
             while let Ok((stream, _)) = listener.accept().await {
                 let script = script.clone();
                 let service = service_fn(move |request| script.clone().respond(request));
-                let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                tokio::spawn(served.with_upgrades());
+                tokio::spawn(async move {
+                    let server = auto::Builder::new(TokioExecutor::new());
+                    server
+                        .serve_connection_with_upgrades(TokioIo::new(stream), service)
+                        .await
+                });
             }
         });
         let address = EngineAddress::Unix(socket);
@@ -59,26 +71,58 @@ impl ScriptedEngine {
     async fn respond(
         self: Arc<Self>,
         mut request: Request<Incoming>,
-    ) -> Result<Response<Full<Bytes>>, Infallible> {
+    ) -> Result<Response<Body>, Infallible> {
+        if request.version() == hyper::Version::HTTP_2 && !self.is_behind_proxy {
+            return self.respond_to_grpc(request).await;
+        }
         let uri = request.uri().clone();
         self.requests.lock().push(uri.to_string());
         if let Some(config) = request.headers().get("x-registry-config") {
             *self.registry_config.lock() = URL_SAFE.decode(config.as_bytes()).unwrap();
         }
+        let image = format!(
+            r#"{{"Id":"{ID}","Os":"linux","Architecture":"arm64","Descriptor":{{"digest":"{ID}"}}}}"#
+        );
         let (status, body) = match uri.path().rsplit('/').next().unwrap() {
+            "version" if self.is_new => (200, r#"{"ApiVersion":"1.53"}"#),
             "version" => (200, r#"{"ApiVersion":"1.41"}"#),
-            "session" if self.has_buildkit => {
-                *self.session.lock() = Some(hyper::upgrade::on(&mut request));
+            "grpc" if self.has_buildkit => {
+                let upgrade = hyper::upgrade::on(&mut request);
+                let script = self.clone();
+                let service = service_fn(move |request| script.clone().respond_to_grpc(request));
+                tokio::spawn(async move {
+                    let server = auto::Builder::new(TokioExecutor::new());
+                    server
+                        .serve_connection(upgrade.await.unwrap(), service)
+                        .await
+                });
                 (101, "")
             }
             "build" => (200, self.output.as_str()),
-            "json" => (200, r#"{"Os":"linux","Architecture":"arm64"}"#),
+            "json" => (200, image.as_str()),
             "tag" => (201, ""),
             _ => (404, ""),
         };
         request.into_body().collect().await.unwrap();
         let response = Response::builder().status(status);
-        Ok(response.body(Full::from(body.to_owned())).unwrap())
+        Ok(response.body(reply::whole(body.to_owned())).unwrap())
+    }
+
+    async fn respond_to_grpc(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Infallible> {
+        if !request.uri().path().ends_with("/Session") {
+            return Ok(grpc::response(Ok(grpc::single(Vec::new()))));
+        }
+        let (connection, tunnel) = tokio::io::duplex(4096);
+        *self.session.lock() = Some(connection);
+        let (from, to) = tokio::io::split(tunnel);
+        tokio::spawn(session::unwrap_bytes(
+            Messages::new(request.into_body()),
+            to,
+        ));
+        Ok(grpc::response(Ok(session::wrap_bytes(from))))
     }
 
     fn tags(&self) -> Vec<String> {
@@ -168,10 +212,16 @@ async fn a_session_serves_secrets_and_credentials() {
     let (engine, _directory) = script.start();
     let mut job = job();
     job.request.secrets = [("token".to_owned(), BuildSecret::new("hunter2"))].into();
-    let session = Session::open(&engine, Arc::new(job)).await.unwrap();
-    assert!(session.is_some());
-    let upgrade = script.session.lock().take().unwrap();
-    let handshake = http2::handshake(TokioExecutor::new(), upgrade.await.unwrap());
+    job.request.ssh = ["default".to_owned()].into();
+    let services = Services {
+        job: Arc::new(job),
+        directories: BTreeMap::new(),
+        ssh: SshRelay::new(EventSender::open().0, tokio::sync::mpsc::channel(1).1),
+    };
+    let control = Control::connect(&engine).await.unwrap().unwrap();
+    let _session = Session::open(&engine, &control, services).await.unwrap();
+    let tunnel = script.session.lock().take().unwrap();
+    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(tunnel));
     let (mut sender, connection) = handshake.await.unwrap();
     tokio::spawn(connection);
 
@@ -179,6 +229,8 @@ async fn a_session_serves_secrets_and_credentials() {
         (HEALTH_CHECK, "", "0", ["", ""]),
         (GET_SECRET, "token", "0", ["hunter2", ""]),
         (GET_SECRET, "other", "5", ["", ""]),
+        (CHECK_AGENT, "", "0", ["", ""]),
+        (CHECK_AGENT, "other", "5", ["", ""]),
         (CREDENTIALS, "registry-1.docker.io", "0", ["ann", "one"]),
         (CREDENTIALS, "hub:5000", "0", ["", "two"]),
         (CREDENTIALS, "hub", "0", ["", ""]),
@@ -193,6 +245,93 @@ async fn a_session_serves_secrets_and_credentials() {
         let body = body.to_bytes();
         let message = Message::from_grpc(&body).unwrap_or_default();
         assert_eq!([message.text(1), message.text(2)], fields, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn the_deprecated_endpoint_is_used_only_without_native_grpc() {
+    for (is_new, is_behind_proxy, upgrades) in [
+        (false, false, true),
+        (true, false, false),
+        (true, true, true),
+    ] {
+        let script = Arc::new(ScriptedEngine {
+            has_buildkit: true,
+            is_new,
+            is_behind_proxy,
+            ..ScriptedEngine::default()
+        });
+        let (engine, _directory) = script.start();
+        assert!(Control::connect(&engine).await.unwrap().is_some());
+        let requests = script.requests.lock().join("\n");
+        assert_eq!(requests.contains("/grpc"), upgrades, "{requests}");
+    }
+}
+
+/// Returns the Dockerfile that engine 20.10 gets.
+async fn prepared(job: &BuildJob, dockerfile: &str) -> Result<String, ApiError> {
+    let (engine, _directory) = classic(String::new()).start();
+    let mut files = Files::default();
+    files.add("Dockerfile", dockerfile.into());
+    let frontend = Frontend::prepare(&engine, job, files, BTreeMap::new()).await?;
+    assert_eq!(frontend.options["image-resolve-mode"], "default");
+    let content = frontend.directories["dockerfile"].content("Dockerfile".as_ref());
+    Ok(String::from_utf8(content.unwrap().read(0, 1000).await.unwrap()).unwrap())
+}
+
+#[tokio::test]
+async fn built_bases_are_pinned_and_never_pulled() {
+    let mut job = job();
+    job.request.pull = true;
+    job.request.bases = [("base".to_owned(), format!("base:latest@{ID}"))].into();
+    let dockerfile = "FROM base\nCOPY --from=tool / /";
+    assert_eq!(
+        prepared(&job, dockerfile).await.unwrap(),
+        format!("FROM base:swarmr-build-abababababab\nCOPY --from=tool@{ID} / /")
+    );
+    let other = Digest::from_bytes([1; 32]);
+    job.request.bases = [("base".to_owned(), format!("base:latest@{other}"))].into();
+    let error = prepared(&job, dockerfile).await.unwrap_err();
+    assert!(error.body.message.contains("removed or replaced"));
+}
+
+#[tokio::test]
+async fn an_old_engine_refuses_the_contexts_that_it_would_ignore() {
+    for (source, dockerfile) in [
+        (NamedContext::Directory("a".to_owned()), "FROM extra"),
+        (NamedContext::Image("a".to_owned()), "FROM b AS extra"),
+    ] {
+        let mut job = job();
+        job.request.contexts = [("extra".to_owned(), source)].into();
+        let error = prepared(&job, dockerfile).await.unwrap_err();
+        assert!(error.body.message.contains("extra needs Docker 23"));
+    }
+}
+
+/// Unpacks an archive of files with these names.
+fn unpack(names: &[&str]) -> std::io::Result<Files> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for name in names {
+        let mut header = tar::Header::new_gnu();
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        header.set_size(1);
+        header.set_cksum();
+        archive.append(&header, &b"x"[..])?;
+    }
+    Files::unpack(&mut archive.into_inner()?.as_slice(), tempfile::tempfile()?)
+}
+
+#[test]
+fn an_archive_becomes_a_sorted_tree() {
+    let mut files = unpack(&["a-b", "./a/b/c", "extra/d"]).unwrap();
+    let extra = files.split_off("extra".as_ref()).unwrap();
+    assert_eq!(
+        format!("{:?}", files.0.keys()),
+        r#"["a", "a/b", "a/b/c", "a-b"]"#
+    );
+    assert_eq!(format!("{:?}", extra.0.keys()), r#"["d"]"#);
+    for names in [["a", "../b"], ["a", "a/b"], ["a/b", "a"]] {
+        assert!(unpack(&names).is_err(), "{names:?}");
     }
 }
 

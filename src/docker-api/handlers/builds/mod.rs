@@ -27,7 +27,7 @@ use crate::{HandlerResult, admit};
 pub(crate) async fn create(api: &Api, request: Request<Upload>) -> HandlerResult {
     let (line, mut context) = BuildContext::read(request.into_body(), MAX_REQUEST_BYTES).await?;
     let mut request = admit::build::build(&line)?;
-    if !request.git_url.is_empty() && context.next_chunk().await?.is_some() {
+    if !request.has_archive() && context.next_chunk().await?.is_some() {
         return Err(ApiError::bad_request(
             "the build has two contexts: send either a Git URL or an archive",
         ));
@@ -159,6 +159,7 @@ impl Build {
             id,
             platform,
             node: name(&self.builder).to_owned(),
+            node_id: node::id_for_dependents(&self.builder),
             excluded_nodes,
         }
     }

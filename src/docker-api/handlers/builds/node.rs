@@ -40,9 +40,19 @@ pub(super) async fn choose(
     request: &BuildRequest,
 ) -> Result<Arc<Node>, ApiError> {
     let is_admin = api.caller.role() == ClientRole::Admin;
-    let permitted = permitted(state, &request.namespace, is_admin);
+    let mut permitted = permitted(state, &request.namespace, is_admin);
+    if !request.node_id.is_empty() {
+        permitted.retain(|node| node.id.to_string() == request.node_id);
+        if permitted.is_empty() {
+            return Err(ApiError::new(
+                StatusCode::CONFLICT,
+                "the node that has the base images is not a builder for the namespace: run the \
+                 command again, to build them on one",
+            ));
+        }
+    }
     let mut candidates = permitted.clone();
-    candidates.retain(|node| obstacle(node).is_none());
+    candidates.retain(|node| obstacle(node, request).is_none());
     let platform = request.parsed_platform();
     let platform = platform.unwrap_or_else(|| most_common_platform(state));
     let best = candidates.iter().map(|it| suitability(it, &platform)).max();
@@ -57,7 +67,9 @@ pub(super) async fn choose(
     let chosen = candidates
         .into_iter()
         .max_by_key(|node| (built_at(&holders, node.id), weight(&repository, node.id)));
-    chosen.cloned().ok_or_else(|| none_ready(&permitted))
+    chosen
+        .cloned()
+        .ok_or_else(|| none_ready(&permitted, request))
 }
 
 /// Returns the builders of a namespace. If it has none, an admin builds on the other nodes, but
@@ -83,24 +95,41 @@ fn is_builder(node: &Node) -> bool {
 }
 
 /// Returns why a node cannot build now.
-fn obstacle(node: &Node) -> Option<&'static str> {
+fn obstacle(node: &Node, request: &BuildRequest) -> Option<&'static str> {
     if node.status.state != NodeState::Ready {
         Some("is not ready")
     } else if node.goes_down() {
         Some("is shutting down")
     } else if node.is_engine_down() {
         Some("has no working engine")
-    } else if node.description.level() < ClusterVersion::FOURTH {
+    } else if node.description.level() < required_level(request) {
         Some("needs a newer swarmr")
     } else {
         None
     }
 }
 
-fn none_ready(permitted: &[&Arc<Node>]) -> ApiError {
+fn required_level(request: &BuildRequest) -> ClusterVersion {
+    let stands_alone = request.node_id.is_empty() && request.bases.is_empty();
+    if stands_alone && request.contexts.is_empty() && request.ssh.is_empty() {
+        ClusterVersion::FOURTH
+    } else {
+        ClusterVersion::FIFTH
+    }
+}
+
+/// Returns the ID by which later builds can ask for this builder, which is empty if it is too old.
+pub(super) fn id_for_dependents(node: &Node) -> String {
+    if node.description.level() < ClusterVersion::FIFTH {
+        return String::new();
+    }
+    node.id.to_string()
+}
+
+fn none_ready(permitted: &[&Arc<Node>], request: &BuildRequest) -> ApiError {
     let listed = permitted.iter().take(MAX_LISTED);
     let reasons: Vec<String> = listed
-        .filter_map(|node| Some(format!("{} {}", name(node), obstacle(node)?)))
+        .filter_map(|node| Some(format!("{} {}", name(node), obstacle(node, request)?)))
         .collect();
     ApiError::new(
         StatusCode::SERVICE_UNAVAILABLE,

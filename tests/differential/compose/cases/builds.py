@@ -27,14 +27,17 @@ FORMS = lines("""
     build: {secrets: [key, {source: key, target: other}]} ;; secrets: [key]
     build: {platforms: [linux/arm64]}
     build: . ;; platform: linux/arm64
-    build: {cache_from: [a], cache_to: [b], tags: [c], ssh: [default], network: host, extra_hosts: ["a:10.0.0.1"]}
-    build: {additional_contexts: {assets: src}, entitlements: [network.host], privileged: true, isolation: default}
+    build: {cache_from: [a], cache_to: [b], tags: [c], network: host, extra_hosts: ["a:10.0.0.1"]}
+    build: {context: part, additional_contexts: {assets: src, tool: "docker-image://tool:1"}}
+    build: {additional_contexts: [assets=./part/src, "docs=https://git.example.com/docs.git"]}
+    build: {entitlements: [network.host], privileged: true, isolation: default}
     build: {shm_size: 1m, ulimits: {nofile: 10}, provenance: true, sbom: true}
 """)
 
 # What a second file adds to `build: {context: src, args: {A: 1, B: 2}}`.
 OVERRIDES = lines("""
     {target: app, args: [B=3, C=4]}
+    {additional_contexts: [assets=part]}
     part
     {args: !override {C: 4}}
     !reset null
@@ -49,6 +52,7 @@ def cases() -> list[Case]:
     base = "services: {app: {image: a, build: {context: src, args: {A: 1, B: 2}}}}"
     part = "services: {app: {build: src}, other: {build: {dockerfile: prod.Dockerfile}}}"
     extends = "services: {web: {extends: {file: part/compose.yml, service: app}}}"
+    derived = "services: {app: {build: {additional_contexts: [base=service:base]}}, base: {build: src}}"
     return [
         *(replace(case, files={**case.files, **SOURCES}) for case in map(with_keys, FORMS)),
         *(
@@ -56,6 +60,12 @@ def cases() -> list[Case]:
             for build in OVERRIDES
         ),
         with_sources("no image", {MAIN: "services: {app: {build: .}}"}),
+        with_sources("service as a context", {MAIN: derived}),
+        # The recording server's socket stands in for the agent. Compose cannot print an entry with a path as JSON.
+        replace(
+            with_sources("ssh", {MAIN: "services: {app: {build: {ssh: [default]}}}"}),
+            shell={**SHELL, "SSH_AUTH_SOCK": "socket"},
+        ),
         with_sources("include", {MAIN: "include: [part/compose.yml]", "part/compose.yml": part}),
         with_sources("extends", {MAIN: extends, "part/compose.yml": part}),
         *(

@@ -93,7 +93,7 @@ impl SourceBuild {
         self.job.set_owner(&spec.name);
         let built = self.job.run(context, is_quiet).await;
         let built = built.map_err(|failure| failure.about("cannot build the image"))?;
-        pin_built(spec, &self.image, &built);
+        pin_built(spec, &self.image, &build::pinned(&built));
         Ok(())
     }
 
