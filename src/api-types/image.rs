@@ -81,6 +81,16 @@ pub struct ImagesPruned {
     pub errors: Vec<NodeError>,
 }
 
+/// `POST /swarmr/v1/nodes/{id}/hand-over-images`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImageHandover {
+    /// Whether copies are still in progress. Repeat the request to wait for them.
+    pub is_copying: bool,
+    /// One for each image that would be lost with the node.
+    pub warnings: Vec<String>,
+}
+
 /// `DELETE /swarmr/v1/images/{name}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

@@ -12,6 +12,7 @@ use swarmr_api_types::service::Settled;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
+use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
@@ -213,6 +214,23 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         _node: &Node,
         _dry_run: bool,
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
+        Ok(Vec::new())
+    }
+
+    /// Has a node make room for a build of the image `name`. The build is worth trying even if that fails.
+    async fn prepare_build(&self, _node: &Node, _name: &str) {}
+
+    /// Returns once a second node has a namespace's new build, unless the cluster has only one.
+    async fn copy_build(&self, _reference: &str, _namespace: &str) -> Result<(), NodeRequestError> {
+        Ok(())
+    }
+
+    /// Copies the images that services need and that only `node` has to other nodes. Returns, within
+    /// seconds, those that would still be lost with it.
+    async fn hand_over_images(
+        &self,
+        _node: NodeId,
+    ) -> Result<Vec<StrandedImage>, NodeRequestError> {
         Ok(Vec::new())
     }
 

@@ -63,6 +63,9 @@ pub(crate) async fn answer(
         },
         ControlRequest::Ping
         | ControlRequest::PruneImages { .. }
+        | ControlRequest::PrepareBuild { .. }
+        | ControlRequest::CopyImage { .. }
+        | ControlRequest::HandOverImages
         | ControlRequest::Upgrade(_)
         | ControlRequest::StoreArtifact(_)
         | ControlRequest::RetainedLogs(_)

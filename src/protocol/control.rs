@@ -9,6 +9,7 @@ use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
 use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
 use crate::examination::DriftReport;
+use crate::image::copies::StrandedImage;
 use crate::image::{HeldImage, NeededImages};
 use crate::logs::{LogFilter, RetainedLog};
 use crate::upgrade::{ArtifactChunk, UpgradeReport, UpgradeStep};
@@ -96,6 +97,18 @@ pub enum ControlRequest {
     Upgrade(UpgradeStep),
     /// From a manager to a node of level 4 or higher: store a part of an artifact for that.
     StoreArtifact(ArtifactChunk),
+    /// From a manager to a node of level 5 or higher: make room for a build of the image `name`.
+    PrepareBuild { name: String },
+    /// From a manager to a node of level 5 or higher: fetch an image from these nodes, and keep it.
+    /// Other images are removed only for one that is required.
+    CopyImage {
+        reference: String,
+        from: Vec<NodeId>,
+        is_required: bool,
+    },
+    /// From a node that is about to leave to a manager: copy the images that only the sender has to
+    /// other nodes, and list those that would still be lost.
+    HandOverImages,
 }
 
 /// Maximum number of requests in a [`ControlRequest::ProposeBatch`].
@@ -143,6 +156,7 @@ pub enum ControlResponse {
     RetainedLogs(Vec<RetainedLog>),
     RetainedLogPart(Bytes),
     Upgrade(Box<UpgradeReport>),
+    StrandedImages(Vec<StrandedImage>),
 }
 
 /// The result of probing a node at its recorded address.

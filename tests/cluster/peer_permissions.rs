@@ -159,6 +159,15 @@ impl Attacker {
             }
             Request::NeededImages => ControlRequest::NeededImages,
             Request::PruneImages => ControlRequest::PruneImages { dry_run: false },
+            Request::PrepareBuild => ControlRequest::PrepareBuild {
+                name: "app:1".to_owned(),
+            },
+            Request::CopyImage => ControlRequest::CopyImage {
+                reference: "app:1".to_owned(),
+                from: Vec::new(),
+                is_required: true,
+            },
+            Request::HandOverImages => ControlRequest::HandOverImages,
             Request::RetainedLogs => {
                 ControlRequest::RetainedLogs(swarmr_protocol::logs::LogFilter::All)
             }

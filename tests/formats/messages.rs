@@ -22,7 +22,9 @@ use swarmr::message::volume::{
     ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
     TransferRequest, VolumeUser,
 };
-use swarmr::spec::{Availability, ClusterId, Digest, Nanos, Role, ServiceId, TaskId, Timestamp};
+use swarmr::spec::{
+    Availability, ClusterId, Digest, Nanos, NodeId, Role, ServiceId, TaskId, Timestamp,
+};
 use swarmr::state::assignment::{ManagerAddr, Stamp};
 use swarmr::state::command::TaskReport;
 use swarmr::state::condition::{Condition, Scarce, Shortage};
@@ -151,6 +153,15 @@ fn call_format_is_compatible_with_releases() {
             bytes: b"ab".to_vec().into(),
             is_last: true,
         }),
+        ControlRequest::PrepareBuild {
+            name: text("web:2"),
+        },
+        ControlRequest::CopyImage {
+            reference: text("web:2"),
+            from: vec![NodeId::from_bits(1)],
+            is_required: true,
+        },
+        ControlRequest::HandOverImages,
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -254,6 +265,12 @@ fn call_format_is_compatible_with_releases() {
             level: Some(4),
             is_current: true,
         }))),
+        ControlResponse::StrandedImages(vec![image::copies::StrandedImage {
+            reference: text("web:2"),
+            service: text("web"),
+            is_required: true,
+            cause: image::copies::StrandedCause::CopyFailed(text("its disk is too full")),
+        }]),
     ];
     check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
     check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);

@@ -78,6 +78,7 @@ table! {
         ReserveAttachment Member   Own
         ChangeAttachments Member   Own
         NeededImages     Member    Any
+        HandOverImages   Member    Own
         Propose          Manager   Any
         ProposeFor       Manager   Any
         HandOver         Manager   Any
@@ -91,6 +92,8 @@ table! {
         RemoveVolume     Manager   Any
         VolumeDeletion   Manager   Any
         PruneImages      Manager   Any
+        PrepareBuild     Manager   Any
+        CopyImage        Manager   Any
         RetainedLogs     Manager   Any
         RetainedLogPart  Manager   Any
         Upgrade          Manager   Any
@@ -212,6 +215,9 @@ impl From<&ControlRequest> for Request {
             ControlRequest::VolumeDeletion(_) => Self::VolumeDeletion,
             ControlRequest::NeededImages => Self::NeededImages,
             ControlRequest::PruneImages { .. } => Self::PruneImages,
+            ControlRequest::PrepareBuild { .. } => Self::PrepareBuild,
+            ControlRequest::CopyImage { .. } => Self::CopyImage,
+            ControlRequest::HandOverImages => Self::HandOverImages,
             ControlRequest::RetainedLogs(_) => Self::RetainedLogs,
             ControlRequest::RetainedLogPart { .. } => Self::RetainedLogPart,
             ControlRequest::Upgrade(_) => Self::Upgrade,
@@ -292,6 +298,7 @@ mod tests {
                 ReserveAttachment,
                 ChangeAttachments,
                 NeededImages,
+                HandOverImages,
                 Hello,
                 Heartbeat,
                 Reports,
@@ -329,6 +336,8 @@ mod tests {
                 RemoveVolume,
                 VolumeDeletion,
                 PruneImages,
+                PrepareBuild,
+                CopyImage,
                 RetainedLogs,
                 RetainedLogPart,
                 Upgrade,

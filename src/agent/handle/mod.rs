@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::images::{CollectError, ImageCollector, Images};
+use crate::images::{CollectError, CopyError, ImageCollector, ImageCopier, Images};
 use crate::logs::RetainedLogs;
 use crate::monitor;
 use crate::network::desired::{Paths, restrict_to_host};
@@ -82,6 +82,7 @@ pub struct Agent {
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
     collector: Option<Arc<ImageCollector>>,
+    copier: Option<Arc<ImageCopier>>,
     logs: Arc<RetainedLogs>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,
@@ -327,6 +328,41 @@ impl Agent {
         match &self.images {
             Some(images) => images.holders(reference).await,
             None => Vec::new(),
+        }
+    }
+
+    /// Like [`Self::image_holders`], but asks only this node and `others`.
+    pub async fn image_holders_among(
+        &self,
+        reference: &str,
+        others: Vec<NodeId>,
+    ) -> Vec<ImageHolder> {
+        match &self.images {
+            Some(images) => images.holders_among(reference, others).await,
+            None => Vec::new(),
+        }
+    }
+
+    /// Returns whether this node's engine exchanges images with others, which the fake one does not.
+    pub const fn shares_images(&self) -> bool {
+        self.images.is_some()
+    }
+
+    /// Fetches an image from the nodes `from`. Makes room only for one that is required.
+    pub async fn copy_image(
+        &self,
+        reference: &str,
+        from: Vec<NodeId>,
+        is_required: bool,
+    ) -> Result<(), CopyError> {
+        let copier = self.copier.as_ref().ok_or(CopyError::NoSource)?;
+        copier.copy(reference, from, is_required).await
+    }
+
+    /// Makes room for a build of the image `name`.
+    pub async fn prepare_build(&self, name: &str) {
+        if let Some(collector) = &self.collector {
+            collector.prepare_build(name).await;
         }
     }
 

@@ -19,7 +19,7 @@ use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::{mpsc, watch};
 
 use super::{Agent, Group, Outputs};
-use crate::images::{ImageCollector, ImageSharing, Images};
+use crate::images::{ImageCollector, ImageCopier, ImageSharing, Images};
 use crate::logs::RetainedLogs;
 use crate::monitor;
 use crate::monitor::engine::EngineMonitor;
@@ -203,6 +203,10 @@ impl Agent {
         ));
         let images = parts.supervisor.shared.images.clone();
         let collector = parts.supervisor.shared.collector.clone();
+        let copier = images.clone().zip(collector.clone());
+        let copier = copier.map(|(images, collector)| {
+            Arc::new(ImageCopier::new(images, collector, work.stop.clone()))
+        });
         let standalone = parts.standalone.clone();
         let meter = Arc::new(Meter::new(
             config.clock.clone(),
@@ -253,6 +257,7 @@ impl Agent {
             standalone,
             images,
             collector,
+            copier,
             logs,
             volumes,
             meter,

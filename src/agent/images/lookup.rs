@@ -70,8 +70,7 @@ impl Images {
         let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
             return Ok(None);
         };
-        // Every later build of a name and every transfer begins with this lookup, so a builder notices
-        // that it has something to collect without polling its engine.
+        // Managers of older releases do not announce their builds, but look them up.
         self.records.record_if_built_here(&view).await;
         Ok(Some(Found {
             image: view.id,
@@ -96,7 +95,7 @@ impl Images {
     /// Returns the holders of the image among this node and `others`. Every node sorts them the
     /// same way, so all download from the same holder first and only one engine has to export the
     /// image.
-    pub(super) async fn holders_among(
+    pub(crate) async fn holders_among(
         &self,
         reference: &str,
         others: Vec<NodeId>,

@@ -6,7 +6,8 @@
 //! that `choose` (pure) picks, and loads them into the engine. `serve` answers other nodes:
 //! `export` reads layers with `store`, or splits the engine's archive with `archive`, `manifest` and
 //! `tar` (pure), and `layer_cache` caches the layers, so that a node that has received one can pass it
-//! on. `collect` removes the images and the build cache that are no longer needed.
+//! on. `copy` receives the images that a manager wants on a second node, and `collect` removes the
+//! images and the build cache that are no longer needed.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
 //! assignments.
@@ -15,6 +16,7 @@ mod archive;
 mod arrival;
 mod choose;
 mod collect;
+mod copy;
 mod export;
 mod fetch;
 mod fetcher;
@@ -58,6 +60,8 @@ use self::records::Records;
 
 pub use collect::CollectError;
 pub(crate) use collect::ImageCollector;
+pub use copy::CopyError;
+pub(crate) use copy::ImageCopier;
 pub(crate) use fetcher::ImageFetcher;
 pub(crate) use obtain::{DesiredImage, ObtainedImage};
 

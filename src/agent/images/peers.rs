@@ -136,7 +136,10 @@ impl Peers {
             )
             .await;
         match result {
-            Ok(response) => codec::decode(&response).map_err(Into::into),
+            Ok(response) => {
+                self.unresponsive.lock().remove(&node);
+                codec::decode(&response).map_err(Into::into)
+            }
             Err(error) => {
                 let mut unresponsive = self.unresponsive.lock();
                 unresponsive.insert(node, Instant::now());

@@ -146,12 +146,19 @@ impl Records {
     pub(super) async fn record_if_built_here(&self, view: &ImageView) -> bool {
         let is_built_here =
             view.is_built_by_swarmr() && self.provenance(view).copied_from.is_none();
-        if is_built_here && !self.has_built() {
+        if is_built_here {
+            self.record_build().await;
+        }
+        is_built_here
+    }
+
+    /// Records that swarmr builds on this node.
+    pub(super) async fn record_build(&self) {
+        if !self.has_built() {
             let _writing = self.writing.lock().await;
             self.content.lock().has_built = true;
             self.save().await;
         }
-        is_built_here
     }
 
     /// Records that a task uses an image, if the cluster has brought it here. `is_new` means that it

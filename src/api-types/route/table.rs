@@ -18,7 +18,7 @@ use crate::destination::{
 };
 use crate::doctor::NodeReport;
 use crate::http_route::{CertificateRenewal, RouteCa, RouteInfo};
-use crate::image::{ImageList, ImageRemoved, ImagesPruned};
+use crate::image::{ImageHandover, ImageList, ImageRemoved, ImagesPruned};
 use crate::load::LoadReport;
 use crate::namespace::Namespace;
 use crate::network::Pruned;
@@ -214,6 +214,9 @@ fn nodes() -> Vec<Endpoint> {
             || summary("Removes a node.").flag("force", "Remove the node even if it is not down.")),
         post("/swarmr/v1/nodes/{}/lead", Admin).to(|it| Route::NodeLead(it.name()),
             || summary("Transfers the leadership to a manager.")),
+        post("/swarmr/v1/nodes/{}/hand-over-images", Operator).to(|it| Route::NodeHandOverImages(it.name()),
+            || summary("Copies the images that services need and that only this node has to other nodes. A worker accepts only the name \"self\".")
+                .returns::<ImageHandover>()),
         post("/swarmr/v1/nodes/{}/upgrade", Admin).to(|it| Route::NodeUpgrade(it.name()),
             || summary("Performs one step of replacing a node's swarmr program.")
                 .accepts::<UpgradeStep>()

@@ -26,6 +26,7 @@ use swarmr_io::pipe::Pipe;
 use swarmr_manager::Manager;
 use swarmr_net::identity::{Ca, Token};
 use swarmr_protocol::examination::DriftReport;
+use swarmr_protocol::image::copies::StrandedImage;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
 use swarmr_protocol::logs::{LogFilter, RetainedLog};
@@ -334,6 +335,24 @@ impl Control for Daemon {
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
         let local_node = self.local_node().map_err(NodeRequestError::new)?;
         nodes::prune_images(&local_node, node, dry_run).await
+    }
+
+    async fn prepare_build(&self, node: &swarmr_state::Node, name: &str) {
+        if let Ok(local_node) = self.local_node() {
+            nodes::prepare_build(&local_node, node, name).await;
+        }
+    }
+
+    async fn copy_build(&self, reference: &str, namespace: &str) -> Result<(), NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        let copied = local_node.copy_build(reference, namespace).await;
+        copied.map_err(NodeRequestError::new)
+    }
+
+    async fn hand_over_images(&self, node: NodeId) -> Result<Vec<StrandedImage>, NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        let stranded = local_node.hand_over_images(node).await;
+        stranded.map_err(NodeRequestError::new)
     }
 
     async fn retained_logs(

@@ -161,6 +161,19 @@ pub(super) async fn prune_images(
     }
 }
 
+pub(super) async fn prepare_build(local_node: &Node, node: &ClusterNode, name: &str) {
+    if node.id == local_node.id {
+        return local_node.agent.prepare_build(name).await;
+    }
+    let control_request = ControlRequest::PrepareBuild {
+        name: name.to_owned(),
+    };
+    // A node of an older release refuses this.
+    if let Err(error) = request(local_node, node, &control_request, PRUNE_IMAGES_TIMEOUT).await {
+        tracing::info!(node = %node.id, %error, "cannot make room for a build");
+    }
+}
+
 pub(super) async fn retained_logs(
     local_node: &Node,
     node: &ClusterNode,

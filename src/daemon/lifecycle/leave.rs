@@ -7,6 +7,7 @@ use anyhow::bail;
 use swarmr_control::daemon::LifecycleError;
 use swarmr_manager::peers::ask;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::image::copies::StrandedCause;
 use swarmr_spec::Role;
 use tokio::time::Instant;
 
@@ -40,6 +41,9 @@ impl Daemon {
                 voters,
                 has_autopilot,
             )));
+        }
+        if !force {
+            hand_over_images(&node).await?;
         }
         if let Err(why) = notify_managers(&node).await {
             if !force {
@@ -75,6 +79,19 @@ impl Daemon {
         drop(node);
         self.engine.remove_everything(cluster).await;
         self.states.send_replace(Arc::default());
+    }
+}
+
+/// Fails if a service would lose an image that it requires.
+async fn hand_over_images(node: &Node) -> Result<(), LifecycleError> {
+    // Older managers refuse the request, and unreachable ones make the next step fail.
+    let stranded = Box::pin(node.hand_over_images(node.id)).await;
+    let mut stranded = stranded.into_iter().flatten();
+    match stranded.find(|it| it.is_required && it.cause != StrandedCause::NoHolder) {
+        Some(image) => Err(LifecycleError::Unsafe(format!(
+            "{image}. Try again later, or use --force to leave anyway"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -265,6 +265,22 @@ impl Node {
                 self.agent.prune_images(dry_run).await,
                 ControlResponse::Images,
             ),
+            (_, ControlRequest::PrepareBuild { name }) => {
+                self.agent.prepare_build(&name).await;
+                ControlResponse::Done
+            }
+            (
+                _,
+                ControlRequest::CopyImage {
+                    reference,
+                    from,
+                    is_required,
+                },
+            ) => to_response(self.agent.copy_image(&reference, from, is_required).await),
+            (Some(_), ControlRequest::HandOverImages) => respond(
+                Box::pin(self.hand_over_images(from)).await,
+                ControlResponse::StrandedImages,
+            ),
             (_, ControlRequest::RetainedLogs(filter)) => respond(
                 self.agent.retained_logs(filter).await,
                 ControlResponse::RetainedLogs,

@@ -8,6 +8,7 @@ mod disk_pressure;
 mod endpoint;
 pub(crate) mod group;
 mod identity_check;
+mod image_copies;
 mod manager;
 pub(crate) mod readdress;
 mod restart;
@@ -243,6 +244,9 @@ impl Node {
         let restarting = restart::follow(Arc::downgrade(&node), node.manager.subscribe());
         node.tracker
             .spawn_critical(node.stopping.clone().run_until_cancelled_owned(restarting));
+        let copying = image_copies::follow(Arc::downgrade(&node));
+        node.tracker
+            .spawn_critical(node.stopping.clone().run_until_cancelled_owned(copying));
         node.tracker.spawn_critical(role::follow(
             Arc::downgrade(&node),
             node.managers.subscribe(),

@@ -145,6 +145,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::NodeUpdate(name) => nodes::update(api, req, &name).await,
         Route::NodeRemove(name) => nodes::remove(api, req, &name).await,
         Route::NodeLead(name) => nodes::transfer_leadership(api, &name).await,
+        Route::NodeHandOverImages(name) => images::hand_over(api, &name).await,
         Route::NodeUpgrade(name) => upgrades::step(api, req, &name).await,
         Route::UpgradeHealth => reply::ok(&api.control.health()),
         Route::Backup => backup::create(api, req).await,

@@ -3,6 +3,7 @@
 //! Layers are sent in chunks, so that a node can forward what it has while it is still receiving
 //! the rest.
 
+pub mod copies;
 mod holder;
 mod platform;
 

@@ -20,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::policy::{Candidate, Goal, Need};
 use super::Images;
-use super::records::TrackedImage;
 use crate::logs::RetainedLogs;
 use crate::node::disk::Disk;
 use crate::task::status_table::TaskStatusTable;
@@ -95,11 +94,7 @@ impl ImageCollector {
     where
         F: Future<Output = Result<T, RuntimeError>>,
     {
-        let before = self
-            .images
-            .find_local(reference)
-            .await?
-            .map(|it| it.view.id);
+        let before = self.local_id(reference).await?;
         if before.is_none() {
             let brought = self.images.records.brought();
             self.free_space(policy::expected_bytes(brought.values(), reference))
@@ -111,9 +106,35 @@ impl ImageCollector {
         {
             result = obtain().await;
         }
-        if result.is_ok()
-            && let Some(local) = self.images.find_local(reference).await?
-        {
+        if result.is_ok() {
+            self.record_use(reference, before).await?;
+        }
+        result
+    }
+
+    /// Runs `copying`, and records the image that it brings.
+    pub(super) async fn track(
+        &self,
+        reference: &str,
+        copying: impl Future<Output = Result<(), RuntimeError>>,
+    ) -> Result<(), RuntimeError> {
+        let before = self.local_id(reference).await?;
+        copying.await?;
+        self.record_use(reference, before).await
+    }
+
+    async fn local_id(&self, reference: &str) -> Result<Option<Digest>, RuntimeError> {
+        let local = self.images.find_local(reference).await?;
+        Ok(local.map(|it| it.view.id))
+    }
+
+    /// `before` is the image that `reference` meant until it was obtained.
+    async fn record_use(
+        &self,
+        reference: &str,
+        before: Option<Digest>,
+    ) -> Result<(), RuntimeError> {
+        if let Some(local) = self.images.find_local(reference).await? {
             let is_new =
                 before != Some(local.view.id) && policy::has_no_other_name(&local.view, reference);
             let records = &self.images.records;
@@ -121,7 +142,24 @@ impl ImageCollector {
                 .record_use(&local.view, reference, is_new, self.clock.now())
                 .await;
         }
-        result
+        Ok(())
+    }
+
+    /// Returns whether the disk can take a copy of `bytes` bytes that no task is waiting for.
+    pub(super) async fn make_room_for_copy(&self, bytes: u64, is_required: bool) -> bool {
+        if is_required {
+            self.free_space(bytes).await;
+        }
+        let disk = self.disk().await;
+        disk.is_none_or(|it| policy::has_room_for_copy(it, bytes, is_required))
+    }
+
+    /// Makes room for a build of the image `name`. From now on, the build cache is collected too.
+    pub(crate) async fn prepare_build(&self, name: &str) {
+        self.images.records.record_build().await;
+        let images = self.images.list().await.unwrap_or_default();
+        self.free_space(policy::expected_build_bytes(&images, name))
+            .await;
     }
 
     /// Removes all images that no service refers to and the build cache, or with `dry_run` only lists
@@ -166,6 +204,9 @@ impl ImageCollector {
         let _collecting = self.collecting.lock().await;
         let started_at = self.clock.now();
         let mut candidates = self.candidates().await?;
+        if goal != Goal::Unreferenced {
+            candidates.retain(|it| !it.awaits_deployment(started_at));
+        }
         let mut collected = Collected::default();
         // The build cache holds on to the layers of removed builds, so it is pruned before the images
         // of older revisions are considered.
@@ -253,7 +294,14 @@ impl ImageCollector {
             peers,
             ..
         } = &*self.images;
-        let mut tracked = self.own_builds().await?;
+        let builds = self.builds().await?;
+        let mut tracked = BTreeMap::new();
+        for view in &builds {
+            if records.record_if_built_here(view).await {
+                let record = policy::track_build(view, &builds, self.clock.now());
+                tracked.extend(record.map(|record| (view.id, record)));
+            }
+        }
         tracked.extend(records.brought());
         if tracked.is_empty() {
             return Ok(Vec::new());
@@ -264,7 +312,8 @@ impl ImageCollector {
             match engine.find(&id.to_string()).await? {
                 Some(view) => {
                     let provenance = records.provenance(&view);
-                    candidates.extend(Candidate::new(view, record, provenance, &needed));
+                    let candidate = Candidate::new(view, record, provenance, &needed);
+                    candidates.extend(candidate.map(|it| it.among(&builds)));
                 }
                 None => records.forget(id).await,
             }
@@ -273,20 +322,14 @@ impl ImageCollector {
         Ok(candidates)
     }
 
-    /// Returns the images that swarmr has built on this node, except those that may be about to be
-    /// deployed. The engine's tags are the only record of them.
-    async fn own_builds(&self) -> Result<BTreeMap<Digest, TrackedImage>, RuntimeError> {
-        let Images {
-            engine, records, ..
-        } = &*self.images;
-        let mut builds = BTreeMap::new();
+    /// Returns the images that swarmr has built, here or elsewhere. The engine's tags are the only record
+    /// of them.
+    async fn builds(&self) -> Result<Vec<ImageView>, RuntimeError> {
+        let engine = &self.images.engine;
+        let mut builds = Vec::new();
         for listed in engine.images().await? {
-            if listed.names.iter().any(|it| build::is_permanent_name(it))
-                && let Some(view) = engine.find(&listed.id).await?
-                && records.record_if_built_here(&view).await
-            {
-                let record = policy::track_build(&view, self.clock.now());
-                builds.extend(record.map(|record| (view.id, record)));
+            if listed.names.iter().any(|it| build::is_permanent_name(it)) {
+                builds.extend(engine.find(&listed.id).await?);
             }
         }
         Ok(builds)

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use swarmr_protocol::image::{ImageHolder, NeededImages, Provenance};
+use swarmr_protocol::image::{HeldImage, ImageHolder, NeededImages, Provenance};
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
 use swarmr_spec::{NodeId, Timestamp, build, image};
+use swarmr_state::objects::release::KEPT_RELEASES;
 
 use crate::images::records::TrackedImage;
 use crate::node::disk::{Amount, Disk};
@@ -74,15 +75,80 @@ impl Goal {
 }
 
 /// Returns the record of an image that swarmr has built on this node, or `None` if it is too new to be
-/// collected. The record has only the permanent names, so the latest build of a name stays.
-pub(super) fn track_build(view: &ImageView, now: Timestamp) -> Option<TrackedImage> {
-    let built_at = view.tagged_at.unwrap_or(view.created_at);
-    let age = u64::try_from(now.0.saturating_sub(built_at.0)).unwrap_or_default();
-    (Duration::from_nanos(age) >= BUILD_GRACE).then(|| TrackedImage {
-        references: view.build_names().cloned().collect(),
-        used_at: built_at,
+/// collected. The record lacks a name that is not outdated, so the latest build of that name stays.
+pub(super) fn track_build(
+    view: &ImageView,
+    builds: &[ImageView],
+    now: Timestamp,
+) -> Option<TrackedImage> {
+    // A quick series of builds would otherwise fill the disk within the grace period.
+    if is_within_grace(built_at(view), now) && !is_superseded(view, builds.iter()) {
+        return None;
+    }
+    let references = if has_outdated_name(view, builds) {
+        view.tags.clone()
+    } else {
+        view.build_names().cloned().collect()
+    };
+    Some(TrackedImage {
+        references,
+        used_at: built_at(view),
         bytes: view.bytes,
     })
+}
+
+/// Returns whether a build's repository has as many later builds as a stack has releases.
+fn is_superseded<'a>(
+    view: &ImageView,
+    builds: impl Iterator<Item = &'a ImageView> + Clone,
+) -> bool {
+    view.tags.iter().all(|name| {
+        let repository = image::repository(name);
+        let successors = builds.clone().filter(|other| {
+            let mut names = other.build_names();
+            built_at(other) > built_at(view) && names.any(|it| image::repository(it) == repository)
+        });
+        successors.count() >= KEPT_RELEASES
+    })
+}
+
+/// With a tag for each commit, no build ever loses its name. A second name is the user's own.
+fn has_outdated_name(view: &ImageView, builds: &[ImageView]) -> bool {
+    let name_count = |it: &ImageView| it.tags.len() - it.build_names().count();
+    name_count(view) == 1 && is_superseded(view, builds.iter().filter(|it| name_count(it) > 0))
+}
+
+fn built_at(view: &ImageView) -> Timestamp {
+    view.tagged_at.unwrap_or(view.created_at)
+}
+
+fn is_within_grace(since: Timestamp, now: Timestamp) -> bool {
+    let age = u64::try_from(now.0.saturating_sub(since.0)).unwrap_or_default();
+    Duration::from_nanos(age) < BUILD_GRACE
+}
+
+/// A copy must not make the disk low, and one that is not required must not be collected at once.
+pub(super) fn has_room_for_copy(disk: Disk, incoming: u64, is_required: bool) -> bool {
+    if is_required {
+        disk.bytes.free.saturating_sub(incoming) >= disk.bytes.threshold
+    } else {
+        !Goal::Space { incoming }.requires(Need::History, Some(disk))
+    }
+}
+
+/// Estimates the space that a build needs from the repository's newest image: its context and its layers.
+pub(super) fn expected_build_bytes(images: &[HeldImage], name: &str) -> u64 {
+    let repository = image::repository(name);
+    let is_earlier = |it: &&HeldImage| {
+        it.names
+            .iter()
+            .any(|it| image::repository(it) == repository)
+    };
+    let newest = images
+        .iter()
+        .filter(is_earlier)
+        .max_by_key(|it| it.created_at);
+    newest.map_or(0, |it| it.bytes.saturating_mul(2))
 }
 
 pub(super) fn is_above_mark(disk: Disk, incoming: u64) -> bool {
@@ -157,6 +223,7 @@ pub(super) struct Candidate {
     pub(super) record: TrackedImage,
     pub(super) need: Need,
     provenance: Provenance,
+    has_outdated_name: bool,
 }
 
 impl Candidate {
@@ -190,16 +257,31 @@ impl Candidate {
             record,
             need,
             provenance,
+            has_outdated_name: false,
         })
     }
 
-    /// Returns whether this is a build that has lost its name and that nothing refers to. Even its last
+    /// Takes the node's other builds into account.
+    pub(super) fn among(mut self, builds: &[ImageView]) -> Self {
+        self.has_outdated_name = has_outdated_name(&self.view, builds);
+        self
+    }
+
+    /// Returns whether this is a build without a current name that nothing refers to. Even its last
     /// copy may go, or a builder would keep every build for ever.
     pub(super) fn is_obsolete_build(&self) -> bool {
         let mut tags = self.view.tags.iter();
         self.need == Need::Nothing
             && self.view.is_built_by_swarmr()
-            && tags.all(|tag| build::is_permanent_name(tag))
+            && (self.has_outdated_name || tags.all(|tag| build::is_permanent_name(tag)))
+    }
+
+    /// Returns whether this is the copy of a new build, which no service can refer to yet.
+    pub(super) fn awaits_deployment(&self, now: Timestamp) -> bool {
+        self.need == Need::Nothing
+            && self.view.is_built_by_swarmr()
+            && !self.is_obsolete_build()
+            && is_within_grace(self.record.used_at, now)
     }
 
     pub(super) fn name(&self) -> &str {
@@ -295,9 +377,13 @@ mod tests {
         let minutes = |count: i64| Timestamp(count * 60_000_000_000);
         let mut view = candidate(&[PERMANENT, "app:1"], &[], &[]).unwrap().view;
         view.tagged_at = Some(minutes(100));
-        assert_eq!(track_build(&view, minutes(90)), None, "the clock went back");
-        assert_eq!(track_build(&view, minutes(109)), None);
-        let record = track_build(&view, minutes(110)).unwrap();
+        assert_eq!(
+            track_build(&view, &[], minutes(90)),
+            None,
+            "the clock went back"
+        );
+        assert_eq!(track_build(&view, &[], minutes(109)), None);
+        let record = track_build(&view, &[], minutes(110)).unwrap();
         let latest = Candidate::new(
             view,
             record,
@@ -308,6 +394,59 @@ mod tests {
             latest.is_none(),
             "the builder keeps the image with the name"
         );
+    }
+
+    #[test]
+    fn a_quick_series_of_builds_ends_the_grace_of_its_oldest() {
+        let build = |repository: &str, at: i64| {
+            let name = format!("{repository}:swarmr-build-{at}");
+            let mut view = candidate(&[&name], &[], &[]).unwrap().view;
+            view.tagged_at = Some(Timestamp(at));
+            view
+        };
+        let builds: Vec<_> = (1..)
+            .take(KEPT_RELEASES)
+            .map(|at| build("app", at))
+            .collect();
+        let may_go = |view| track_build(&view, &builds, Timestamp(99)).is_some();
+        assert!(may_go(build("app", 0)));
+        assert!(!may_go(build("app", 1)));
+        assert!(!may_go(build("other", 0)));
+
+        let named = |mut view: ImageView| {
+            view.tags.push(format!("app:{}", built_at(&view).0));
+            view
+        };
+        let mut oldest = named(build("app", 0));
+        assert!(!has_outdated_name(&oldest, &builds), "rebuilds of one name");
+        let commits: Vec<_> = builds.iter().cloned().map(named).collect();
+        assert!(has_outdated_name(&oldest, &commits));
+        oldest.tags.push("app:keep".to_owned());
+        assert!(!has_outdated_name(&oldest, &commits));
+    }
+
+    #[test]
+    fn the_copy_of_a_new_build_waits_for_its_deployment() {
+        let awaits = |tags, minutes: i64| {
+            let copy = candidate(tags, &[], &[]).unwrap();
+            copy.awaits_deployment(Timestamp(minutes * 60_000_000_000))
+        };
+        assert!(awaits(&["app:1", "app:swarmr-build-01"], 9));
+        assert!(!awaits(&["app:1", "app:swarmr-build-01"], 10));
+        assert!(!awaits(&["app:swarmr-build-01"], 0));
+        assert!(!awaits(&["app:1"], 0));
+    }
+
+    #[test]
+    fn a_copy_is_refused_if_it_would_fill_the_disk_or_be_collected() {
+        let disk = Disk {
+            bytes: Amount::of_bytes(100 << 30, 10 << 30),
+            inodes: Amount::of_inodes(0, 0),
+        };
+        let fits = |gib: u64| [true, false].map(|it| has_room_for_copy(disk, gib << 30, it));
+        assert_eq!(fits(1), [true, true]);
+        assert_eq!(fits(4), [true, false]);
+        assert_eq!(fits(6), [false, false]);
     }
 
     #[test]

@@ -149,7 +149,7 @@ impl Images {
     }
 
     /// Records where a transferred image came from, and tags it.
-    async fn register_copy(
+    pub(super) async fn register_copy(
         &self,
         view: &ImageView,
         reference: &str,

@@ -219,3 +219,27 @@ async fn pinning_another_name_to_an_image_does_not_give_it_that_name() {
         assert_eq!(nodes[1].engine.find(name).await, Ok(None));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_copy_of_an_older_build_does_not_take_the_name() {
+    for stores in 0..4 {
+        let nodes = nodes(2);
+        nodes[0].use_containerd(stores & 1 == 1);
+        nodes[1].use_containerd(stores & 2 == 2);
+        let older = build_with_swarmr(&nodes[0], 2, NAME).await;
+        let newer = build_with_swarmr(&nodes[0], 3, NAME).await;
+        let Node { images, engine, .. } = &nodes[1];
+        for (id, permanent) in [newer, older] {
+            let pinned = format!("{NAME}@{id}");
+            let holders = images.holders(&pinned).await;
+            images
+                .copy_from(&holders[0], &pinned, &holders)
+                .await
+                .unwrap();
+            assert!(images.find_local(&pinned).await.unwrap().is_some());
+            assert!(engine.find(&permanent).await.unwrap().is_some());
+        }
+        let named = engine.find(NAME).await.unwrap().unwrap();
+        assert_eq!(named.layers, build(3).digests(), "{stores:02b}");
+    }
+}

@@ -74,11 +74,13 @@ pub(crate) async fn run(
 
 pub(crate) async fn leave(context: &Context, args: LeaveArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+    let handover = super::node::Handover::run(context, "self", !args.force).await;
     context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
         .post_empty(&target(&["swarm", "leave"], query))
         .await?;
+    handover.warn(context);
     context.print("Node left the swarm.\n")
 }
 

@@ -8,7 +8,7 @@ use swarmr_api_types::node::{Drain, DrainingTask};
 use swarmr_spec::{Availability, Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::change;
+use super::{Handover, change};
 use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -67,6 +67,7 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
         }
     }
     for node in drained {
+        Handover::run(context, node, args.wait).await.warn(context);
         let done = if args.wait {
             wait(context, node, args.quiet).await
         } else {

@@ -2,6 +2,7 @@
 
 mod change;
 mod drain;
+mod handover;
 mod list;
 mod pretty;
 
@@ -10,6 +11,7 @@ use swarmr_api_types::Node;
 use swarmr_client::target;
 use swarmr_spec::Availability;
 
+pub(super) use self::handover::Handover;
 use super::cluster::hosts::{self, AddArgs};
 use super::load::{self, NodeStatsArgs};
 use super::task_table::{self, TaskListArgs};
@@ -169,12 +171,14 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
         let volumes = super::volume::bound_to(context, node)
             .await
             .unwrap_or_default();
+        let handover = Handover::run(context, node, false).await;
         match context
             .client
             .delete(&target(&["nodes", node], query))
             .await
         {
             Ok(()) => {
+                handover.warn(context);
                 for (volume, _) in volumes {
                     let recovery = super::volume::recovery_command(context, &volume).await;
                     context.say(&format!(

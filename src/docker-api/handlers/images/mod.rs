@@ -1,6 +1,7 @@
 //! `/swarmr/v1/images`, which lists and removes the images of all nodes, and tag resolution.
 
 mod force;
+mod handover;
 mod registry;
 mod resolve;
 
@@ -15,6 +16,7 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 
 pub(crate) use self::force::resolve_forced_update;
+pub(crate) use self::handover::hand_over;
 pub(crate) use self::resolve::distribution;
 
 use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, NodeError};

@@ -1,0 +1,145 @@
+//! Receives the images that a manager wants this node to keep, although no task here needs them yet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use swarmr_protocol::image::ImageHolder;
+use swarmr_protocol::image::copies::select_source;
+use swarmr_runtime::RuntimeError;
+use swarmr_spec::{NodeId, build, image};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{ImageCollector, Images};
+
+const COPIES_MAX: usize = 32;
+const COPY_DEADLINE: Duration = Duration::from_secs(30 * 60);
+
+/// `None` until a copy has ended.
+type Outcome = Option<Result<(), CopyError>>;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CopyError {
+    #[error("it cannot reach a node that has the image")]
+    NoSource,
+    #[error("its disk is too full")]
+    NoSpace,
+    #[error("it is already receiving {COPIES_MAX} images")]
+    Busy,
+    #[error("the transfer did not finish")]
+    Unfinished,
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+}
+
+#[derive(Debug)]
+pub(crate) struct ImageCopier {
+    images: Arc<Images>,
+    collector: Arc<ImageCollector>,
+    stop: CancellationToken,
+    running: Mutex<BTreeMap<String, watch::Receiver<Outcome>>>,
+}
+
+impl ImageCopier {
+    pub(crate) fn new(
+        images: Arc<Images>,
+        collector: Arc<ImageCollector>,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            images,
+            collector,
+            stop,
+            running: Mutex::default(),
+        }
+    }
+
+    /// Copies an image from the nodes `from`. The copy continues if the caller stops waiting, and a
+    /// repeated request joins it.
+    pub(crate) async fn copy(
+        self: &Arc<Self>,
+        reference: &str,
+        from: Vec<NodeId>,
+        is_required: bool,
+    ) -> Result<(), CopyError> {
+        let mut outcome = self.start(reference.to_owned(), from, is_required)?;
+        let ended = outcome.wait_for(Option::is_some).await;
+        let result = ended.ok().and_then(|it| it.clone());
+        result.unwrap_or(Err(CopyError::Unfinished))
+    }
+
+    fn start(
+        self: &Arc<Self>,
+        reference: String,
+        from: Vec<NodeId>,
+        is_required: bool,
+    ) -> Result<watch::Receiver<Outcome>, CopyError> {
+        let mut running = self.running.lock();
+        running.retain(|_, outcome| outcome.has_changed().is_ok() && outcome.borrow().is_none());
+        if let Some(outcome) = running.get(&reference) {
+            return Ok(outcome.clone());
+        }
+        if running.len() >= COPIES_MAX {
+            return Err(CopyError::Busy);
+        }
+        let (sender, outcome) = watch::channel(None);
+        running.insert(reference.clone(), outcome.clone());
+        let copier = self.clone();
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            let copying = Box::pin(copier.receive(&reference, from, is_required));
+            sender.send_replace(timeout(COPY_DEADLINE, copying).await.ok());
+        }));
+        Ok(outcome)
+    }
+
+    async fn receive(
+        &self,
+        reference: &str,
+        from: Vec<NodeId>,
+        is_required: bool,
+    ) -> Result<(), CopyError> {
+        self.images.peers.await_membership().await;
+        let holders = self.images.holders_among(reference, from).await;
+        let source = select_source(reference, &holders).ok_or(CopyError::NoSource)?;
+        let bytes = source.details.as_ref().map_or(0, |it| it.bytes);
+        if !self.collector.make_room_for_copy(bytes, is_required).await {
+            return Err(CopyError::NoSpace);
+        }
+        let copying = self.images.copy_from(source, reference, &holders);
+        Ok(self.collector.track(reference, copying).await?)
+    }
+}
+
+impl Images {
+    pub(super) async fn copy_from(
+        &self,
+        source: &ImageHolder,
+        reference: &str,
+        holders: &[ImageHolder],
+    ) -> Result<(), RuntimeError> {
+        let name = self.name_for_copy(source, reference).await;
+        let fetched = self.fetch(source.image, holders).await;
+        let view = fetched.map_err(|error| RuntimeError::Refused(error.to_string()))?;
+        self.register_copy(&view, &name, source).await
+    }
+
+    /// Returns `reference`, or the permanent name of a build that has lost its name on `source`. The copy
+    /// of a rollback target must not take the name from the latest build.
+    async fn name_for_copy(&self, source: &ImageHolder, reference: &str) -> String {
+        let repository = image::repository(reference);
+        let mut names = source.build_names().iter();
+        let permanent =
+            names.find(|it| build::is_permanent_name(it) && image::repository(it) == repository);
+        if let Some((permanent, digest)) = permanent.zip(image::digest(reference)) {
+            let name = image::familiar(reference);
+            let named = self.holders_among(&name, vec![source.node]).await;
+            if !named.iter().any(|it| it.has_same_image(source)) {
+                return image::pinned(permanent, &digest.to_string());
+            }
+        }
+        reference.to_owned()
+    }
+}
