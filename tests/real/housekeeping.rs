@@ -237,3 +237,21 @@ fn extended_small_disks_outlast_many_releases_a_noisy_task_and_a_crash_loop() ->
     };
     cluster.hosts.explain(steps())
 }
+
+#[test]
+fn extended_a_single_node_makes_room_for_its_builds() -> Result<()> {
+    let cluster = SmallCluster::start(1, 400 << 20)?;
+    let steps = || {
+        cluster.sh(&format!(
+            "cd; mkdir app; printf 'FROM {IMAGE_TOOLS}\\nCOPY data /\\n' >app/Dockerfile"
+        ))?;
+        // The images alone are larger than the disk, and each keeps its name.
+        for commit in 0..45 {
+            cluster.sh(&format!(
+                "cd; head -c 10000000 /dev/urandom >app/data; swarmr build -t localhost/app:{commit} app"
+            ))?;
+        }
+        Ok(())
+    };
+    cluster.hosts.explain(steps())
+}

@@ -1,5 +1,6 @@
 //! `POST /swarmr/v1/builds`: authorizes a build, has a node run it, and records it in the audit log.
 
+mod copy;
 mod node;
 
 use std::collections::BTreeMap;
@@ -136,8 +137,12 @@ impl Build {
             Arc::new(api.engine.of_node(&self.builder, api.control.clone()))
         };
         let upload_failure = context.failure();
+        let namespace = job.request.namespace.clone();
+        api.control.prepare_build(&self.builder, &self.name).await;
         match run(engine, job, context, &self.events).await {
-            Ok(image) => Ok(self.describe(image)),
+            Ok(image) => {
+                Ok(copy::to_second_node(api, self.describe(image), &namespace, &self.events).await)
+            }
             Err(error) => Err(upload_failure.get().cloned().unwrap_or(error)),
         }
     }

@@ -1,0 +1,39 @@
+//! The last step of a build, after which the image survives the loss of its builder.
+
+use std::time::Duration;
+
+use swarmr_api_types::build::{BuildEvent, BuiltImage};
+use tokio::time::timeout;
+
+use crate::context::Api;
+use crate::engine::build::EventSender;
+
+/// A longer wait shows its reason.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
+
+/// A failure is only a warning, because a fix must be deployable while the other nodes are down or full.
+pub(super) async fn to_second_node(
+    api: &Api,
+    image: BuiltImage,
+    namespace: &str,
+    events: &EventSender,
+) -> BuiltImage {
+    let reference = image.reference.clone();
+    let mut copying = api.control.copy_build(&reference, namespace);
+    let copied = match timeout(QUIET_WAIT, &mut copying).await {
+        Ok(copied) => copied,
+        Err(_) => {
+            let line = "copying the image to another node".to_owned();
+            events.send(BuildEvent::Output { line }).await;
+            copying.await
+        }
+    };
+    if let Err(error) = copied {
+        let message = format!(
+            "the image is only on node {}, and would be lost with it: {error}",
+            image.node
+        );
+        events.send(BuildEvent::Warning { message }).await;
+    }
+    image
+}
