@@ -86,13 +86,19 @@ impl Daemon {
 async fn hand_over_images(node: &Node) -> Result<(), LifecycleError> {
     // Older managers refuse the request, and unreachable ones make the next step fail.
     let stranded = Box::pin(node.hand_over_images(node.id)).await;
-    let mut stranded = stranded.into_iter().flatten();
-    match stranded.find(|it| it.is_required && it.cause != StrandedCause::NoHolder) {
-        Some(image) => Err(LifecycleError::Unsafe(format!(
-            "{image}. Try again later, or use --force to leave anyway"
-        ))),
-        None => Ok(()),
+    let lost: Vec<String> = stranded
+        .into_iter()
+        .flatten()
+        .filter(|it| it.is_required && it.cause != StrandedCause::NoHolder)
+        .map(|it| it.to_string())
+        .collect();
+    if lost.is_empty() {
+        return Ok(());
     }
+    Err(LifecycleError::Unsafe(format!(
+        "{}. Try again later, or use --force to leave anyway",
+        lost.join("; ")
+    )))
 }
 
 /// Notifies the managers that this node is leaving. If this node is a manager, also waits until it
