@@ -63,7 +63,8 @@ fn is_internal(op: &Op) -> bool {
         Op::Conditional { op, .. } => is_internal(op),
         Op::ChangeCertificates(change) => change.requested_host().is_none(),
         Op::ChangeProtection(change) => change.is_internal(),
-        Op::FailRollout { .. }
+        Op::AdvanceRelease(_)
+        | Op::FailRollout { .. }
         | Op::NoteBuild { .. }
         | Op::NoteUpgrade { .. }
         | Op::CreateSession { .. }
@@ -215,6 +216,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         | Op::NoteUpgrade { .. }
         | Op::ReportTransfer { .. }
         | Op::NoteSilences(_)
+        | Op::AdvanceRelease(_)
         | Op::SetClockOffset(_)
         | Op::ChangeCertificates(_)
         | Op::FailRollout { .. }

@@ -37,6 +37,7 @@ pub mod planning;
 pub mod protection;
 pub mod registry;
 pub mod release;
+pub mod release_plan;
 pub mod revision;
 pub mod route;
 pub mod selector;

@@ -7,8 +7,12 @@ use swarmr_spec::release::{GitCommit, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::State;
+use swarmr_state::objects::convergence::{Phase, held_service};
 use swarmr_state::objects::release::Release;
 pub use swarmr_state::objects::release::ReleaseStatus;
+pub use swarmr_state::objects::release_progress::{ReleaseFailure, ReleaseFailureKind};
+
+use crate::service::HoldReason;
 
 /// One deployment or rollback of a stack.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
@@ -35,6 +39,37 @@ pub struct StackRelease {
     /// Present only when a single release is requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub specs: Option<ReleaseSpecs>,
+    /// Whether the cluster is still deploying it or rolling it back.
+    pub in_progress: bool,
+    /// The services that it waits for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pending: Vec<PendingService>,
+    /// Set if it waits only for a user to promote or resume an update.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<HoldReason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ReleaseFailure>,
+    /// Set if its failure returns the stack to what it was before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackStatus>,
+}
+
+/// A service that has not converged.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PendingService {
+    pub name: String,
+    pub reason: String,
+    /// Whether no node can run one of its tasks.
+    pub unschedulable: bool,
+}
+
+/// The state of the rollback of a failed release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RollbackStatus {
+    InProgress,
+    Completed,
 }
 
 /// A service as a release left it.
@@ -91,6 +126,20 @@ pub struct ReleaseCheck {
 }
 
 impl StackRelease {
+    /// Returns whether the next deployment waits for it. One that waits for a user could do so forever.
+    pub const fn blocks_deployments(&self) -> bool {
+        self.in_progress && self.hold.is_none()
+    }
+
+    /// Returns the message, preceded by what became of the stack.
+    pub fn explanation(&self) -> String {
+        match self.rollback {
+            Some(RollbackStatus::InProgress) => format!("rolling back: {}", self.message),
+            Some(RollbackStatus::Completed) => format!("rolled back: {}", self.message),
+            None => self.message.clone(),
+        }
+    }
+
     /// Returns `deploy`, or `rollback to N`.
     pub fn cause(&self) -> String {
         self.rollback_to
@@ -107,6 +156,14 @@ pub fn list(state: &State, stack: &str, now: Timestamp) -> Vec<StackRelease> {
 
 /// Returns a release with its files and specs.
 pub fn one(state: &State, release: &Release, now: Timestamp) -> StackRelease {
+    StackRelease {
+        source: Some(ReleaseSource::clone(&release.source)),
+        specs: Some(specs(state, release)),
+        ..summary(state, release, now)
+    }
+}
+
+pub fn specs(state: &State, release: &Release) -> ReleaseSpecs {
     let services = release.services.iter();
     let mut selector_services = release.selector_services.clone();
     for selector in &mut selector_services {
@@ -114,21 +171,17 @@ pub fn one(state: &State, release: &Release, now: Timestamp) -> StackRelease {
             selector.network.clone_from(name);
         }
     }
-    let specs = ReleaseSpecs {
+    ReleaseSpecs {
         services: services
             .map(|it| state.restorable_spec(release, &it.spec))
             .collect(),
         selector_services,
         network_policies: release.network_policies.clone(),
-    };
-    StackRelease {
-        source: Some(ReleaseSource::clone(&release.source)),
-        specs: Some(specs),
-        ..summary(state, release, now)
     }
 }
 
-fn summary(state: &State, release: &Release, now: Timestamp) -> StackRelease {
+/// Returns a release without its files and specs.
+pub fn summary(state: &State, release: &Release, now: Timestamp) -> StackRelease {
     let outcome = state.release_outcome(release, now);
     let services = release.services.iter().map(|service| ReleasedService {
         name: service.spec.name.clone(),
@@ -139,6 +192,19 @@ fn summary(state: &State, release: &Release, now: Timestamp) -> StackRelease {
             _ => None,
         },
     });
+    let active = state.as_active(release);
+    let convergence = active
+        .map(|it| state.release_convergence(it, now))
+        .unwrap_or_default();
+    let pending = convergence
+        .iter()
+        .filter(|it| !it.is_converged())
+        .map(|it| PendingService {
+            name: it.service.name().to_owned(),
+            reason: it.detail.clone(),
+            unschedulable: it.is_unschedulable(),
+        });
+    let is_rolling_back = active.is_some_and(|it| it.is_rolling_back());
     StackRelease {
         release: release.number,
         created_at: release.meta.created_at,
@@ -150,5 +216,17 @@ fn summary(state: &State, release: &Release, now: Timestamp) -> StackRelease {
         services: services.collect(),
         source: None,
         specs: None,
+        in_progress: active.is_some(),
+        pending: pending.collect(),
+        hold: held_service(&convergence).map(|it| match it.phase {
+            Phase::AwaitingPromotion => HoldReason::Promotion,
+            _ => HoldReason::User,
+        }),
+        failure: release.failure.clone(),
+        rollback: if is_rolling_back {
+            Some(RollbackStatus::InProgress)
+        } else {
+            release.was_rolled_back.then_some(RollbackStatus::Completed)
+        },
     }
 }

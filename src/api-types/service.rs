@@ -13,7 +13,7 @@ use swarmr_spec::policy::{
 use swarmr_spec::service::{EndpointSpec, PortConfig};
 use swarmr_spec::{Mode, Nanos, NetworkId, ServiceId, ServiceSpec, Timestamp};
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
-use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
+use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Job, State, Task};
 
 use crate::{JobStatus, Meta, task_detail};
@@ -251,6 +251,9 @@ pub fn status(service: &swarmr_state::Service, state: &State) -> ServiceStatus {
     counts.completed_replicas = completed.count() as u64;
     let global_tasks = counts.desired_tasks + counts.completed_replicas;
     counts.desired_tasks = service.spec.replicas().unwrap_or(global_tasks);
+    if service.is_skipped() {
+        counts.completed_replicas = counts.desired_tasks.saturating_sub(counts.running_tasks);
+    }
     counts
 }
 
@@ -262,16 +265,11 @@ pub fn final_tasks<'a>(
     let policy = service.spec.task_template.restart_policy.as_ref();
     let always_restarts = policy
         .is_none_or(|it| it.condition() == RestartCondition::Any && it.max_attempts().is_none());
-    let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
-    if !always_restarts && !service.stopped {
-        let order = |task: &Task| (task.is_wanted(), task.meta.created_at);
-        for task in state.tasks_of(service.id) {
-            let known = newest.entry(task.slot).or_insert(task);
-            if order(task) > order(known) {
-                *known = task;
-            }
-        }
-    }
+    let newest = if always_restarts || service.stopped || service.is_skipped() {
+        BTreeMap::new()
+    } else {
+        state.newest_tasks(service.id)
+    };
     newest.into_values().filter(|task| {
         let has_slot = task.slot.node().is_none_or(|id| state.node(id).is_some());
         has_slot && task.ended_by_itself() && task.desired == DesiredState::Shutdown

@@ -1,11 +1,51 @@
 //! Requests for the releases of stacks.
 
 use swarmr_api_types::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
+use swarmr_api_types::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 
 use crate::deploy::RESOLVE_DEADLINE;
 use crate::{Client, ClientError, target};
 
 impl Client {
+    /// A daemon that does not know the endpoint applies no releases. It answers non-admins with 403.
+    pub async fn stack_status(&self, stack: &str) -> Result<StackStatus, ClientError> {
+        match self
+            .get(&target(&["swarmr", "v1", "stacks", stack], &[]))
+            .await
+        {
+            Err(ClientError::Refused { status, .. })
+                if matches!(status.as_u16(), 403 | 404 | 501) =>
+            {
+                Ok(StackStatus::default())
+            }
+            status => status,
+        }
+    }
+
+    pub(crate) async fn plan_release(
+        &self,
+        stack: &str,
+        request: &ReleaseRequest,
+    ) -> Result<ReleasePlan, ClientError> {
+        let target = target(&["swarmr", "v1", "stacks", stack, "plan"], &[]);
+        self.with_deadline(RESOLVE_DEADLINE)
+            .post(&target, request)
+            .await
+    }
+
+    pub(crate) async fn apply_release(
+        &self,
+        stack: &str,
+        request: &ReleaseRequest,
+    ) -> Result<u64, ClientError> {
+        let target = target(&["swarmr", "v1", "stacks", stack, "apply"], &[]);
+        let created: ReleaseCreated = self
+            .with_deadline(RESOLVE_DEADLINE)
+            .post(&target, request)
+            .await?;
+        Ok(created.release)
+    }
+
     /// Lists a stack's releases, newest first, without their files and specs.
     pub async fn stack_releases(&self, stack: &str) -> Result<Vec<StackRelease>, ClientError> {
         self.get(&releases_target(stack, &[], &[])).await

@@ -8,6 +8,7 @@
 //! `dotenv` reads files of variables, `same` compares a stack with the cluster, and `import` plans a
 //! migration from Docker Swarm. `traefik` translates Traefik's labels to routes.
 
+pub mod compare;
 mod convert;
 mod dotenv;
 mod fields;
@@ -18,7 +19,9 @@ pub mod import;
 mod load;
 mod merge;
 mod node;
+pub mod order;
 mod redeploy;
+pub mod references;
 mod release;
 mod same;
 pub mod traefik;

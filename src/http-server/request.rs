@@ -41,8 +41,18 @@ impl BufferedRequest {
         path: &str,
         request: Request<Upload>,
     ) -> Result<Self, ApiError> {
+        Self::read_up_to(MAX_BYTES, version, path, request).await
+    }
+
+    /// Like [`Self::read`], with another size limit.
+    pub async fn read_up_to(
+        max_bytes: usize,
+        version: ApiVersion,
+        path: &str,
+        request: Request<Upload>,
+    ) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
-        let body = read_within(DEADLINE, body, MAX_BYTES).await?;
+        let body = read_within(DEADLINE, body, max_bytes).await?;
         Ok(Self::new(version, path, parts, body))
     }
 

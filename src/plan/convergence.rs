@@ -49,6 +49,7 @@ pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Sett
     let now = now.max(state.clock());
     let reconciler = ServiceReconciler::of(state, service, now)?;
     let settled = match &reconciler.service.job {
+        _ if reconciler.service.is_skipped() => Some(Settled::Completed),
         Some(job) => job_settlement(&reconciler, job),
         None => slots_settlement(&reconciler),
     }?;

@@ -8,7 +8,8 @@
 //!
 //! `work_queue` decides when a service is reconciled, `reconcile` how, and `nodes` where its tasks
 //! may run. `autoscale` scales services, `error_rate` rolls back updates that fail requests, and
-//! `autopilot` chooses managers. `protection` plans the replicas and backups of volumes. `explain` and
+//! `autopilot` chooses managers. `release` finishes the releases of stacks.
+//! `protection` plans the replicas and backups of volumes. `explain` and
 //! `convergence` answer clients, and `clock` detects jumps of the wall clock.
 
 mod autopilot;
@@ -20,6 +21,7 @@ mod explain;
 mod nodes;
 mod protection;
 mod reconcile;
+mod release;
 mod work_queue;
 
 pub use autopilot::{AutopilotStatus, Voters, choose_managers};
@@ -38,6 +40,7 @@ pub use explain::suggestions::Suggestion;
 pub use explain::volume_move::{check_failover, check_move};
 pub use protection::{ProtectionPlan, plan_protection};
 pub use reconcile::wait::{Stage, Wait};
+pub use release::finish_release;
 pub use work_queue::{Plan, WorkQueue};
 
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -49,8 +52,8 @@ use swarmr_state::{Change, State};
 use self::reconcile::rollout::{deadline, drain, failure_policy, handover, rebalance, update};
 use self::reconcile::scheduler::{place, sharing};
 use self::reconcile::{
-    enforce, gate, global, job, node_loss, ordered, reap, replicas, restart, stopped, volumes,
-    workload,
+    enforce, gate, global, job, migration, node_loss, ordered, reap, replicas, restart, stopped,
+    volumes, workload,
 };
 use nodes::capacity::CapacityTracker;
 use reconcile::reconciler::ServiceReconciler;
@@ -108,6 +111,9 @@ fn prepare<'a>(
     }
     if reconciler.service.stopped {
         stopped::settle(&mut reconciler);
+        return Break(reconciler.close());
+    }
+    if migration::hold(&mut reconciler) {
         return Break(reconciler.close());
     }
     if deadline::begin_if_overdue(&mut reconciler) {

@@ -28,13 +28,14 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use swarmr_spec::file::FileId;
 use swarmr_spec::{
-    Autopilot, ClientId, ConfigId, ConfigSpec, NetworkId, NodeId, SecretId, SecretSpec, ServiceId,
-    ServiceSpec, TaskId, Timestamp,
+    Autopilot, ClientId, ConfigId, ConfigSpec, NetworkId, NodeId, OperationId, SecretId,
+    SecretSpec, ServiceId, ServiceSpec, TaskId, Timestamp,
 };
 
 use self::objects::alert::AlertKey;
 use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::release::StackHistory;
+use self::objects::release_progress::StagedCommit;
 use self::objects::routing::RouteCertificates;
 use self::objects::standalone::NodeAttachments;
 use self::objects::tunnel::UsedAddresses;
@@ -121,6 +122,7 @@ pub struct State {
     protections: Table<String, VolumeProtection>,
     /// Keyed by the stack's name.
     releases: Table<String, StackHistory>,
+    staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.
     users: Table<String, User>,

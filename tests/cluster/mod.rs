@@ -4,6 +4,7 @@
 //! Each test creates its own daemons and shares nothing with the others. `helpers` reads a cluster's
 //! state; `refusal` checks the errors for bad input.
 
+mod atomic_releases;
 mod autopilot;
 mod autoscale;
 mod backups;

@@ -138,10 +138,10 @@ fn stack_deploy_moves_and_swaps_hosts() -> Result<()> {
     let deploy = |services: &[(&str, &str)]| deploy(node, folder.path(), services, "");
     deploy(&[("a", "one.test=80"), ("b", "two.test=80")]);
 
-    // `a` needs the host of `b`, so `b` goes first, and each is updated once.
+    // `a` needs the host of `b`, and each is updated once.
     let moved = deploy(&[("a", "two.test=80"), ("b", "three.test=80")]);
     let updated = moved.lines().filter_map(|line| line.split(':').next());
-    let expected = ["Updating service s_b", "Updating service s_a"];
+    let expected = ["Updating service s_a", "Updating service s_b"];
     assert_eq!(updated.collect::<Vec<_>>(), expected);
 
     deploy(&[("a", "three.test=80"), ("b", "two.test=80")]);

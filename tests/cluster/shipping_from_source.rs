@@ -89,7 +89,8 @@ fn a_stack_ships_changes_to_its_source() {
     let node = &local[0];
     let project = Project::new();
     project.write("compose.yml", SHOP);
-    let deploy = "stack deploy -d -c DIR/compose.yml shop";
+    // The migration never completes on the fake engine.
+    let deploy = "stack deploy -d --supersede -c DIR/compose.yml shop";
     let build = &format!("{deploy} --build");
 
     project.fail(node, deploy, "\"swarmr stack deploy --build shop\"");

@@ -45,6 +45,7 @@ fn operation_format_is_compatible_with_releases() {
             stage: swarmr_state::command::UpgradeStage::Rollback,
         }],
         super::pod_settings::idle_pause(),
+        vec![super::releases::commit().into()],
     ]
     .concat();
     let mut changes = Vec::<Change>::new();

@@ -6,12 +6,23 @@ use golden::{Form, Group};
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::release::{GitCommit, ReleaseFile, ReleaseSource};
 use swarmr_spec::selector::SelectorServiceSpec;
-use swarmr_spec::{ServiceSpec, Timestamp};
+
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{
+    ConfigId, Digest, Nanos, OperationId, SecretId, SecretSpec, ServiceSpec, TaskId, Timestamp,
+};
+use swarmr_state::command::{ReleaseCommit, ReleaseStep, ReleaseVerdict};
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::release::{
     Release, ReleaseChange, ReleaseOrigin, ReleaseOutcome, ReleaseStatus, ReleasedService,
     StackHistory,
 };
-use swarmr_state::{Meta, Op};
+use swarmr_state::objects::release_progress::{
+    ReleaseFailure, ReleaseFailureKind, ReleaseProgress, SavedService, StackObject, StagedCommit,
+    UndoLog,
+};
+use swarmr_state::objects::service::Previous;
+use swarmr_state::{Meta, Op, Secret};
 
 use super::samples::WEB;
 use super::{check_all_variants, check_sample};
@@ -82,6 +93,9 @@ fn stack_history_formats_are_compatible_with_releases() {
         network_policies: vec![NetworkPolicySpec::default()],
         networks: [("id".to_owned(), "shop_default".to_owned())].into(),
         bytes: 100,
+        progress: None,
+        failure: None,
+        was_rolled_back: false,
         outcome: Some(ReleaseOutcome {
             status: ReleaseStatus::Failed,
             message: "service shop_web: a task has failed".to_owned(),
@@ -92,5 +106,146 @@ fn stack_history_formats_are_compatible_with_releases() {
         releases: vec![Arc::new(release)],
     };
     check_sample(&mut group, "StackHistory", &history);
+    group.finish();
+}
+
+pub(super) fn commit() -> ReleaseStep {
+    ReleaseStep::Commit(ReleaseCommit {
+        stack: "shop".to_owned(),
+        author: "ci".to_owned(),
+        origin: ReleaseOrigin::Rollback { to: 1 },
+        seen: 7,
+        effects: vec![Op::RemoveService { id: WEB }],
+        removals: vec![StackObject::Service(WEB)],
+        skips_migrations: true,
+        always_rolls_back: true,
+        timeout: Some(Nanos::from_secs(60)),
+    })
+}
+
+#[test]
+fn release_progress_formats_are_compatible_with_releases() {
+    const CODE: &str = "state/objects/release_progress.rs";
+    let mut group = Group::open("release-progress", Form::Named);
+    let id = OperationId::of_key("key");
+    let part = SecretPayload::new("part");
+    let failure = ReleaseFailure {
+        kind: ReleaseFailureKind::Task,
+        service: "shop_web".to_owned(),
+        task: Some(TaskId::of(WEB, 1)),
+    };
+    let finish = |verdict| ReleaseStep::Finish {
+        stack: "shop".to_owned(),
+        index: 9,
+        verdict,
+    };
+    let steps = [
+        commit(),
+        ReleaseStep::Stage {
+            id,
+            number: 1,
+            part: part.clone(),
+        },
+        ReleaseStep::CommitStaged {
+            id,
+            stack: "shop".to_owned(),
+            is_rollback: true,
+        },
+        finish(ReleaseVerdict::Converged),
+        finish(ReleaseVerdict::Failed {
+            failure: failure.clone(),
+            message: "a task has failed".to_owned(),
+            rolls_back: true,
+            stops_task: true,
+        }),
+    ];
+    check_all_variants(
+        &mut group,
+        ("state/command/release.rs", "ReleaseStep"),
+        &steps,
+    );
+    let kinds = [
+        ReleaseFailureKind::Update,
+        ReleaseFailureKind::Task,
+        ReleaseFailureKind::CrashLoop,
+        ReleaseFailureKind::Unschedulable,
+        ReleaseFailureKind::Deadline,
+    ];
+    check_all_variants(&mut group, (CODE, "ReleaseFailureKind"), &kinds);
+    let removals = vec![
+        StackObject::Service(WEB),
+        StackObject::SelectorService("shop_all".to_owned()),
+        StackObject::NetworkPolicy("shop_closed".to_owned()),
+        StackObject::Secret(SecretId::from_bits(1)),
+        StackObject::Config(ConfigId::from_bits(2)),
+    ];
+    check_all_variants(&mut group, (CODE, "StackObject"), &removals);
+    let meta = Meta::new(9, Timestamp(5_000));
+    let saved = SavedService {
+        id: WEB,
+        target: Previous {
+            spec: Arc::default(),
+            spec_version: 3,
+        },
+        logins: [("registry.test".to_owned(), part.clone())].into(),
+    };
+    let secret = Secret {
+        id: SecretId::from_bits(1),
+        meta,
+        spec: SecretSpec::default(),
+        number: 2,
+        superseded: false,
+        revoked: vec![Digest::from_bytes([7; 32])],
+    };
+    let undo = UndoLog {
+        services: [
+            ("shop_new".to_owned(), None),
+            ("shop_web".to_owned(), Some(saved)),
+        ]
+        .into(),
+        secrets: [(SecretId::from_bits(3), Arc::new(secret))].into(),
+        ..UndoLog::default()
+    };
+    let progress = ReleaseProgress {
+        stack: "shop".to_owned(),
+        since: Timestamp(5_000),
+        index: 9,
+        always_rolls_back: true,
+        timeout: Some(Nanos::from_secs(60)),
+        changed: [WEB].into(),
+        obsolete_migrations: [WEB].into(),
+        removals,
+        undo,
+    };
+    let release = Release {
+        number: 2,
+        meta,
+        author: "ci".to_owned(),
+        rollback_to: None,
+        source: Arc::default(),
+        services: Vec::new(),
+        selector_services: Vec::new(),
+        network_policies: Vec::new(),
+        networks: [].into(),
+        bytes: 100,
+        outcome: None,
+        progress: Some(Arc::new(progress)),
+        failure: Some(failure),
+        was_rolled_back: true,
+    };
+    check_sample(&mut group, "Release", &release);
+    check_sample(
+        &mut group,
+        "StagedCommit",
+        &StagedCommit {
+            since: Timestamp(5_000),
+            parts: [(0, part)].into(),
+        },
+    );
+    check_sample(
+        &mut group,
+        "DrainBlocker-Migration",
+        &DrainBlocker::Migration,
+    );
     group.finish();
 }

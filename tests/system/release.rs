@@ -88,7 +88,7 @@ impl Run {
     pub(super) fn deploy_releases(&mut self, releases: &[ReleaseKind]) -> Result<()> {
         if !self.is_calm() {
             for release in releases {
-                let script = self.deploy_script(*release, "--detach");
+                let script = self.deploy_script(*release, "--detach --supersede");
                 self.command(&script)?;
             }
             return Ok(());
@@ -106,7 +106,7 @@ impl Run {
             .iter()
             .map(|it| self.deploy_script(*it, "--detach") + "; sleep 2")
             .collect();
-        scripts.push(self.deploy_script(*last, ""));
+        scripts.push(self.deploy_script(*last, "--supersede"));
         let (output, failures) = while_probing(
             || probe(&self.cluster).map(drop),
             || self.cluster.run(&scripts.join("; "), 2 * WAIT_LIMIT),

@@ -62,6 +62,9 @@ pub enum Route {
     ServiceRevision(String, String),
     ServiceRun(String),
 
+    StackStatus(String),
+    StackPlan(String),
+    StackApply(String),
     ReleaseList(String),
     ReleaseCreate(String),
     /// This route and the following two have the stack's name and the release's number.
@@ -195,6 +198,7 @@ impl Route {
                 | Self::ServiceSteer(..)
                 | Self::ServiceRun(_)
                 | Self::ReleaseCreate(_)
+                | Self::StackApply(_)
                 | Self::ReleaseFinish(..)
                 | Self::NetworkCreate
                 | Self::NetworkPrune
@@ -251,6 +255,7 @@ impl Route {
                 | Self::ServiceRevision(..)
                 | Self::ServiceExplain(_)
                 | Self::ReleaseList(_)
+                | Self::StackStatus(_)
                 | Self::ReleaseInspect(..)
                 | Self::TaskList
                 | Self::TaskInspect(_)

@@ -28,6 +28,7 @@ use crate::planning::{DryRun, Explanation};
 use crate::protection::{BackupRestore, FailoverPlan, Requested, RestoreEvent, VolumeUpdate};
 use crate::registry::{Registry, RegistryLogin};
 use crate::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
+use crate::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 use crate::revision::Revision;
 use crate::selector::SelectorService;
 use crate::token::{Token, TokenCreate};
@@ -332,6 +333,17 @@ fn services() -> Vec<Endpoint> {
             || summary("Lists a service's revisions, newest first.").returns::<Vec<Revision>>()),
         get("/swarmr/v1/services/{}/revisions/{}", Viewer).namespaced().to(|it| Route::ServiceRevision(it.name(), it.name()),
             || summary("Returns a revision of a service, with its spec.").returns::<Revision>()),
+        get("/swarmr/v1/stacks/{}", Viewer).namespaced().to(|it| Route::StackStatus(it.name()),
+            || summary("Returns a stack's newest release, and whether the cluster can apply releases.").returns::<StackStatus>()),
+        post("/swarmr/v1/stacks/{}/plan", Viewer).namespaced().to(|it| Route::StackPlan(it.name()),
+            || summary("Returns what a deployment or rollback of a stack would change.")
+                .accepts::<ReleaseRequest>()
+                .returns::<ReleasePlan>()),
+        post("/swarmr/v1/stacks/{}/apply", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::StackApply(it.name()),
+            || summary("Begins a deployment or rollback of a stack, which the cluster then finishes.")
+                .accepts::<ReleaseRequest>()
+                .status(StatusCode::CREATED)
+                .returns::<ReleaseCreated>()),
         get("/swarmr/v1/stacks/{}/releases", Viewer).namespaced().to(|it| Route::ReleaseList(it.name()),
             || summary("Lists a stack's releases, newest first.").returns::<Vec<StackRelease>>()),
         post("/swarmr/v1/stacks/{}/releases", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ReleaseCreate(it.name()),
@@ -562,6 +574,7 @@ fn images() -> Vec<Endpoint> {
         get("/distribution/{..}/json", Operator).namespaced().to(|it| Route::Distribution(it.name()),
             || summary("Resolves an image name to its digest and platforms.")
                 .flag("warnings", "Return warnings here, not with the next write of a service.")
+                .text("stack", "Resolve for a stack that can build the image itself, and so never to another stack's build.")
                 .header(REGISTRY_AUTH, LOGIN)
                 .returns::<Value>()),
         get("/images/search", Operator),

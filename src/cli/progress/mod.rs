@@ -29,9 +29,9 @@ pub(crate) use tracker::Line;
 use snapshot::{paused_before, snapshot};
 use tracker::{Snapshot, Tracker, WaitStatus};
 
-const POLL_PERIOD: Duration = Duration::from_millis(200);
+pub(crate) const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// How long polls may fail consecutively. A leader election takes far less time.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ProgressFlags {

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use hyper::StatusCode;
 use swarmr_api_types::Service;
+use swarmr_api_types::image::ResolvedImage;
 use swarmr_compose::{PinnedImage, Stack, StackBuild};
 use swarmr_spec::build::is_internal;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
 
-use super::{ChangeLog, DeployError, DeployMode};
+use super::{ChangeLog, DeployError, DeployMode, DeployOptions, RESOLVE_DEADLINE, ResolvePolicy};
+use crate::{ClientError, target};
 
 /// The references that must not be resolved, each with its platforms.
 #[derive(Debug, Default)]
@@ -16,8 +19,10 @@ pub(super) struct BuiltImages(BTreeMap<String, Vec<Platform>>);
 
 impl BuiltImages {
     /// Replaces the names of the stack's built images with their references. An image that was not
-    /// built this time stays as it is deployed, unless its name can be resolved.
-    pub(super) fn substitute(
+    /// built this time stays as it is deployed, unless its name resolves to something else than a
+    /// stack's build.
+    pub(super) async fn substitute(
+        options: &DeployOptions<'_>,
         stack: &mut Stack,
         existing: &[Service],
         change_log: &ChangeLog<'_>,
@@ -25,13 +30,52 @@ impl BuiltImages {
         let mut images = Self::default();
         // Found first, because `deployed_image` needs the names that are about to be replaced.
         let mut references = BTreeMap::new();
+        let mut digests = BTreeMap::new();
         for build in &stack.builds {
             let service = &build.service;
+            let deployed = deployed_image(stack, build, existing);
+            if build.is_named
+                && build.built.is_none()
+                && !deployed
+                    .as_ref()
+                    .is_some_and(|it| is_internal(&it.reference))
+            {
+                let should_resolve = match options.resolve {
+                    ResolvePolicy::Always => true,
+                    ResolvePolicy::Changed => deployed.is_none(),
+                    ResolvePolicy::Never => false,
+                };
+                let resolved = if should_resolve {
+                    Some(resolve(options, stack, build).await)
+                } else {
+                    None
+                };
+                match resolved {
+                    Some(Ok(resolved)) => {
+                        for warning in &resolved.warnings {
+                            change_log.say(&format!("warning: {warning}"));
+                        }
+                        digests.insert(image::familiar(&build.image), resolved.descriptor.digest);
+                        continue;
+                    }
+                    Some(Err(error)) if deployed.is_some() => change_log.say(&format!(
+                        "warning: cannot resolve image {}: {error}",
+                        build.image
+                    )),
+                    Some(Err(
+                        error @ ClientError::Refused {
+                            status: StatusCode::CONFLICT,
+                            ..
+                        },
+                    )) => return Err(error.into()),
+                    _ => {}
+                }
+            }
             let mut platforms = Vec::new();
             let reference = if let Some(built) = &build.built {
                 platforms.push(built.platform.clone());
                 built.reference.clone()
-            } else if let Some(deployed) = deployed_image(stack, build, existing) {
+            } else if let Some(deployed) = deployed {
                 change_log.say(&format!(
                     "service {service} is not built, and keeps its deployed image"
                 ));
@@ -54,6 +98,11 @@ impl BuiltImages {
             let reference = references.get(&image::familiar(image));
             if let Some(reference) = reference.filter(|_| !image.contains('@')) {
                 image.clone_from(reference);
+            } else if let Some(digest) = digests
+                .get(&image::familiar(image))
+                .filter(|_| !image.contains('@'))
+            {
+                *image = image::pinned(image, digest);
             }
         }
         Ok(images)
@@ -122,7 +171,26 @@ struct DeployedImage {
     platforms: Vec<Platform>,
 }
 
-/// Finds the earlier build that the stack runs, if resolving the image's name would not find it.
+/// Resolves the name of an image that the stack could have built, but has not this time.
+async fn resolve(
+    options: &DeployOptions<'_>,
+    stack: &Stack,
+    build: &StackBuild,
+) -> Result<ResolvedImage, ClientError> {
+    let mut logins = stack.services.iter().zip(&options.logins);
+    let login =
+        logins.find(|(spec, _)| names(&spec.task_template.container_spec.image, &build.image));
+    let mut client = options.client.with_deadline(RESOLVE_DEADLINE);
+    if let Some((_, Some(login))) = login {
+        client = client.with_login(login);
+    }
+    let query = [("warnings", "true"), ("stack", stack.name.as_str())];
+    client
+        .get(&target(&["distribution", &build.image, "json"], &query))
+        .await
+}
+
+/// Finds the image that the stack runs in place of a build.
 fn deployed_image(
     stack: &Stack,
     build: &StackBuild,
@@ -135,7 +203,9 @@ fn deployed_image(
     let is_earlier_build = |reference: &&String| {
         let has_name_of = |it: &StackBuild| last_part(reference) == last_part(&it.image);
         if build.is_named {
-            return is_internal(reference) && has_name_of(build);
+            let is_pinned = reference.contains('@')
+                && image::familiar(reference) == image::familiar(&build.image);
+            return is_pinned || (is_internal(reference) && has_name_of(build));
         }
         // Identical builds share one image.
         let mut identical = stack.builds.iter().filter(|it| it.options == build.options);

@@ -57,6 +57,18 @@ impl<'a> ChangeLog<'a> {
     pub fn say(&self, text: &str) {
         self.reporter.say(text);
     }
+
+    /// Like [`Self::say`], for what is no warning.
+    pub(super) fn note(&self, text: &str) {
+        if !self.quiet {
+            self.say(text);
+        }
+    }
+
+    /// Returns a dry run that reports no changes.
+    pub(super) const fn warnings_only(&self) -> Self {
+        Self::new(self.reporter, DeployMode::DryRun, true)
+    }
 }
 
 /// Formats a change as Docker does (`Creating service s_web`), or as `+ service s_web` in a dry run.

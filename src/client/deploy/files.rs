@@ -2,18 +2,18 @@
 //! object: `s_key`, then `s_key.2`, and so on. Services use the newest. One that is in a config directory
 //! gets a new version under its name instead, which running tasks receive.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmr_api_types::file::Renewed;
 use swarmr_api_types::{Created, Version};
 use swarmr_compose::StackFile;
+use swarmr_compose::references::{FileRef, followed_files};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::config::Payload;
 use swarmr_spec::file::FileKind;
 use swarmr_spec::nullable::nullable;
-use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::service::Labels;
 
 use super::DeployError;
@@ -67,13 +67,6 @@ pub struct ListedFileSpec {
     data: Payload,
 }
 
-/// The name and ID of the secret or config that a service will reference.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FileRef {
-    pub(super) name: String,
-    id: String,
-}
-
 /// Creates the objects that are missing or whose content changed. Returns all of them, keyed by their
 /// names in the Compose file.
 pub(super) async fn ensure(
@@ -83,12 +76,7 @@ pub(super) async fn ensure(
     services: &[ServiceSpec],
     change_log: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, FileRef>, DeployError> {
-    let volumes = services.iter().flat_map(ServiceSpec::task_volumes);
-    let followed = volumes
-        .flat_map(|volume| &volume.files)
-        .map(|file| &file.from);
-    let followed = followed.filter(|from| from.kind == kind.file_kind());
-    let followed: BTreeSet<&String> = followed.map(|from| &from.name).collect();
+    let followed = followed_files(services, kind.file_kind());
     let mut file_refs = BTreeMap::new();
     for file in files {
         let named = filters(&[("name".to_owned(), file.name.clone())]).unwrap_or_default();
@@ -127,7 +115,7 @@ pub(super) async fn ensure(
     Ok(file_refs)
 }
 
-fn body(file: &StackFile, name: &str) -> Value {
+pub(super) fn body(file: &StackFile, name: &str) -> Value {
     let mut body = json!({"Name": name, "Labels": file.labels});
     if let Some(data) = &file.data {
         body["Data"] = json!(data);
@@ -219,70 +207,4 @@ async fn renew(
         client.post_bytes(&target, &body(file, &name)).await?;
     }
     Ok(FileRef { name, id })
-}
-
-/// Rewrites a service's references from the names in the Compose file to the objects' names and IDs.
-pub(super) fn resolve_all(
-    spec: &mut ServiceSpec,
-    secrets: &BTreeMap<String, FileRef>,
-    configs: &BTreeMap<String, FileRef>,
-) {
-    spec.rename_route_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
-    for container in spec.container_specs_mut() {
-        resolve_references(&mut container.secrets, Kind::Secret, secrets);
-        resolve_references(&mut container.configs, Kind::Config, configs);
-    }
-    for reference in spec.value_refs_mut() {
-        let file_refs = match reference.kind {
-            FileKind::Secret => secrets,
-            FileKind::Config => configs,
-        };
-        if let Some(file) = file_refs.get(&reference.name) {
-            reference.name.clone_from(&file.name);
-        }
-    }
-}
-
-fn resolve_references(references: &mut [Value], kind: Kind, file_refs: &BTreeMap<String, FileRef>) {
-    let kind = kind.file_kind();
-    for reference in references {
-        if let Some(object) = kind.name_in(reference).and_then(|name| file_refs.get(name)) {
-            kind.set_id(reference, &object.id);
-            kind.set_name(reference, &object.name);
-        }
-    }
-}
-
-/// Returns the names of the secrets and configs that a service's containers and routes use.
-pub fn files_of(spec: &ServiceSpec) -> Vec<String> {
-    let routes = spec.routes();
-    let references = spec.container_specs().flat_map(|it| it.written_files());
-    let mounted = references.filter_map(|(kind, reference)| kind.name_in(reference));
-    let names = mounted
-        .chain(spec.value_refs().map(|reference| reference.name.as_str()))
-        .chain(routes.iter().flat_map(HttpRoute::secrets));
-    names.map(str::to_owned).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn references_follow_the_newest_object() {
-        let mut references = [json!({"ConfigID": "", "ConfigName": "s_a", "File": {"Name": "/a"}})];
-        let file_refs = FileRef {
-            name: "s_a.2".to_owned(),
-            id: "x".to_owned(),
-        };
-        resolve_references(
-            &mut references,
-            Kind::Config,
-            &[("s_a".to_owned(), file_refs)].into(),
-        );
-        assert_eq!(
-            references[0],
-            json!({"ConfigID": "x", "ConfigName": "s_a.2", "File": {"Name": "/a"}})
-        );
-    }
 }

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use swarmr_api_types::Service;
 use swarmr_api_types::image::ResolvedImage;
 use swarmr_compose::IMAGE;
+use swarmr_compose::compare::is_pinned_form;
 use swarmr_spec::extension::TaskContainer;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
@@ -89,27 +90,6 @@ async fn pin_others(
             ));
         }
     }
-}
-
-/// Returns whether `deployed` is `image` with a digest.
-pub(super) fn is_pinned_form(deployed: &str, image: &str) -> bool {
-    let added = deployed.strip_prefix(image);
-    added.is_some_and(|rest| {
-        rest.starts_with("@sha256:") || (rest.is_empty() && image.contains('@'))
-    })
-}
-
-/// Returns the image of the container `name` in `deployed`, if that is `image` with a digest.
-pub(super) fn pinned_image<'a>(
-    deployed: &'a ServiceSpec,
-    name: &str,
-    image: &str,
-) -> Option<&'a str> {
-    let container = deployed
-        .other_containers()
-        .iter()
-        .find(|it| it.name == name)?;
-    Some(container.container_spec.image.as_str()).filter(|it| is_pinned_form(it, image))
 }
 
 async fn pin_main(

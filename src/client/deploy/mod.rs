@@ -1,8 +1,9 @@
 //! Deploys a stack through the API. Used by the CLI and the web UI.
 //!
-//! Networks come first, then secrets and configs, network policies, services and selector services.
-//! Objects that already match are left unchanged, so deploying is idempotent, except that what has failed
-//! is tried again.
+//! [`Plan`] has the cluster carry out a release as one operation. Below format level 5, [`deploy`] and
+//! [`roll_back`] write the objects one by one instead: networks, secrets and configs, network policies,
+//! services and selector services. Either way, objects that already match are left unchanged, except that
+//! what has failed is tried again.
 
 mod builds;
 mod change;
@@ -11,7 +12,7 @@ mod files;
 mod images;
 mod networks;
 mod objects;
-mod order;
+mod plan;
 mod release;
 mod remove;
 mod restore;
@@ -19,20 +20,22 @@ mod routes;
 mod services;
 mod traefik;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::builds::pin_built;
 pub use self::change::{ChangeLog, DeployMode, Reporter};
 pub use self::error::DeployError;
-pub use self::files::{Kind, ListedFile, files_of};
+pub use self::files::{Kind, ListedFile};
 pub use self::images::{RESOLVE_DEADLINE, ResolvePolicy, pin, unpinned_warning};
 pub use self::objects::{StackObjects, remove_stack_objects, restore_stack_objects};
+pub use self::plan::Plan;
 pub use self::release::{Rollback, RollbackError, is_unknown_endpoint, record_release, roll_back};
 pub use self::remove::{remove_object, remove_services};
 pub use self::restore::undo;
 pub use self::services::{DeployedService, deploy_services, place as deploy_service};
 use swarmr_api_types::Service;
-use swarmr_compose::{NAMESPACE, Stack};
+pub use swarmr_compose::references::files_of;
+use swarmr_compose::{NAMESPACE, Stack, order, references};
 
 use self::builds::BuiltImages;
 use self::services::{Unchanged, deploy_all, shares_a_port};
@@ -75,19 +78,49 @@ pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>
     client.get(&target(&["services"], &query)).await
 }
 
-/// Deploys the stack. In a dry run, only reports the changes.
+struct Prepared {
+    existing: Vec<Service>,
+    /// A client for each service, which sends its registry credentials.
+    clients: BTreeMap<String, Client>,
+}
+
+/// Pins the stack's images, and warns about probable mistakes.
+async fn prepare(
+    options: &DeployOptions<'_>,
+    stack: &mut Stack,
+    change_log: &ChangeLog<'_>,
+) -> Result<Prepared, DeployError> {
+    let existing = stack_services(options.client, &stack.name).await?;
+    traefik::warn_about_labels(options.client, stack, change_log).await?;
+    let built = BuiltImages::substitute(options, stack, &existing, change_log).await?;
+    let clients =
+        images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
+    let is_obsolete =
+        |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
+    for service in existing
+        .iter()
+        .filter(is_obsolete)
+        .filter(|_| !options.prunes)
+    {
+        let name = &service.spec.name;
+        if let Some(owner) = joined_service(stack, name) {
+            change_log.say(&format!(
+                "warning: service {name} is now a container of {owner}, but also still runs on its own: \
+                 remove it, or deploy with --prune"
+            ));
+        }
+    }
+    Ok(Prepared { existing, clients })
+}
+
+/// Writes the stack's objects one by one. In a dry run, only reports the changes.
 pub async fn deploy(
     options: &DeployOptions<'_>,
     mut stack: Stack,
     change_log: &mut ChangeLog<'_>,
 ) -> Result<Deployment, DeployError> {
     let client = options.client;
-    let existing = stack_services(client, &stack.name).await?;
-    traefik::warn_about_labels(client, &stack, change_log).await?;
-
-    let built = BuiltImages::substitute(&mut stack, &existing, change_log)?;
-    let clients =
-        images::pin_all(options, &mut stack.services, &existing, &built, change_log).await;
+    let Prepared { existing, clients } = prepare(options, &mut stack, change_log).await?;
     let networks = networks::ensure(client, &stack.networks, change_log).await?;
     let secrets = files::ensure(
         client,
@@ -133,19 +166,6 @@ pub async fn deploy(
     order::volume_owners_first(&mut stack.services);
     let is_obsolete =
         |service: &&Service| !stack.services.iter().any(|it| it.name == service.spec.name);
-    for service in existing
-        .iter()
-        .filter(is_obsolete)
-        .filter(|_| !options.prunes)
-    {
-        let name = &service.spec.name;
-        if let Some(owner) = joined_service(&stack, name) {
-            change_log.say(&format!(
-                "warning: service {name} is now a container of {owner}, but also still runs on its own: \
-                 remove it, or deploy with --prune"
-            ));
-        }
-    }
     let obsolete = existing
         .iter()
         .filter(is_obsolete)
@@ -154,7 +174,7 @@ pub async fn deploy(
     let mut specs = Vec::new();
     for mut spec in stack.services {
         let client = clients.get(&spec.name).unwrap_or(client);
-        files::resolve_all(&mut spec, &secrets, &configs);
+        references::resolve_all(&mut spec, &secrets, &configs);
         specs.push((spec, client));
     }
     // Those that hold a port are removed earlier.

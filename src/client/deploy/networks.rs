@@ -55,7 +55,7 @@ pub(super) async fn ensure(
     Ok(names)
 }
 
-fn body(network: &StackNetwork) -> NetworkCreate {
+pub(super) fn body(network: &StackNetwork) -> NetworkCreate {
     let spec = network.spec.clone();
     let config = spec.ipam.config.into_iter().map(|config| IpamConfig {
         subnet: config.subnet,

@@ -1,14 +1,12 @@
 //! The selector services and network policies of a stack.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use swarmr_api_types::network_policy::NetworkPolicy;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::selector::SelectorService;
 use swarmr_compose::NAMESPACE;
+use swarmr_compose::compare::changed_fields;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
@@ -158,19 +156,6 @@ pub(super) async fn prune<S: NamedSpec>(
         }
     }
     Ok(())
-}
-
-/// Lists the fields in which two specs differ.
-fn changed_fields<S: Serialize>(old: &S, new: &S) -> String {
-    let [old, new] = [old, new].map(|spec| serde_json::to_value(spec).unwrap_or_default());
-    let keys = [&old, &new]
-        .into_iter()
-        .filter_map(Value::as_object)
-        .flat_map(|it| it.keys());
-    let changed = keys
-        .filter(|key| old[key] != new[key])
-        .map(|key| key.to_lowercase());
-    Vec::from_iter(BTreeSet::from_iter(changed)).join(", ")
 }
 
 /// Removes a stack's selector services and network policies.

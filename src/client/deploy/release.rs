@@ -64,10 +64,7 @@ pub async fn record_release(
     if deployment.services.is_empty() {
         return None;
     }
-    if JsonSize::of(&source).bytes > MAX_SOURCE_BYTES {
-        source.files.clear();
-    }
-    let has_files = !source.files.is_empty();
+    let has_files = limit_source(&mut source);
     let create = ReleaseCreate {
         source: Some(source),
         rollback_to: None,
@@ -75,13 +72,19 @@ pub async fn record_release(
     };
     let number = record(client, stack, &create, change_log).await?;
     if !has_files {
-        change_log.say(&format!(
-            "warning: release {number} is kept without its Compose files, because they exceed {} KiB or \
-             their inline secrets cannot be removed",
-            MAX_SOURCE_BYTES >> 10
-        ));
+        change_log.say(&format!("warning: release {number} is {WITHOUT_FILES}"));
     }
     Some(number)
+}
+
+pub(super) const WITHOUT_FILES: &str = "kept without its Compose files, because they exceed 512 KiB or their inline secrets cannot be removed";
+
+/// Drops the files if they are too large to be kept. Returns whether there are any.
+pub(super) fn limit_source(source: &mut ReleaseSource) -> bool {
+    if JsonSize::of(source).bytes > MAX_SOURCE_BYTES {
+        source.files.clear();
+    }
+    !source.files.is_empty()
 }
 
 async fn record(

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::{Network, Service};
+use swarmr_compose::compare::with_network_names;
+use swarmr_compose::order;
 use swarmr_spec::ServiceSpec;
 
 use super::objects::{self, StackObjects};
-use super::services::{shares_a_port, with_network_names};
+use super::services::shares_a_port;
 use super::{
-    ChangeLog, DeployError, DeployedService, Deployment, deploy_services, order, remove_services,
+    ChangeLog, DeployError, DeployedService, Deployment, deploy_services, remove_services,
     stack_services,
 };
 use crate::{Client, target};

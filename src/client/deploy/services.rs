@@ -8,15 +8,15 @@ use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::service::{HoldReason, Settled, UpdateStatus};
 use swarmr_api_types::{Created, Service, ServiceUpdated};
-use swarmr_compose::{IMAGE, filled, same};
-use swarmr_spec::difference::differences;
+use swarmr_compose::compare::{comparable, summarize_changes, with_network_names};
+use swarmr_compose::same;
 use swarmr_spec::extension::ContainerRef;
 use swarmr_spec::namespace::{DEFAULT, has_prefix};
-use swarmr_spec::{Mode, ServiceSpec, validate};
+use swarmr_spec::{ServiceSpec, validate};
 
 use super::DeployError;
 use super::change::{ChangeLog, DeployMode, Verb};
-use super::images::{is_pinned_form, pinned_image};
+
 use super::objects::list;
 use super::remove::remove_services;
 use super::routes::{Handover, remove_routes};
@@ -191,7 +191,7 @@ pub async fn place(
     };
     let mut service = existing.clone();
     for attempt in 1.. {
-        let (old, mut new) = comparable(&spec, &service, networks);
+        let (old, mut new) = comparable(&spec, &service.spec, networks);
         let resources = |it: ContainerRef<'_>| (it.limits().cloned(), it.reservations().cloned());
         if !old
             .containers()
@@ -257,17 +257,6 @@ fn is_converged(service: &Service) -> bool {
     service.spec.mode.is_job() || (all_run && !is_in_progress(service.update_status.as_ref()))
 }
 
-/// Summarizes the differences between two specs.
-fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
-    let mut old = filled(old);
-    let new = filled(new);
-    // The label duplicates the image, so do not report it as a separate change.
-    if let Some(image) = new.labels.get(IMAGE) {
-        old.labels.insert(IMAGE.to_owned(), image.clone());
-    }
-    differences(&old, &new).join(", ")
-}
-
 fn warn(change_log: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
     // Skip validation warnings, which the Compose loader has already reported with their file and
     // line.
@@ -278,61 +267,6 @@ fn warn(change_log: &ChangeLog<'_>, spec: &ServiceSpec, warnings: &[String]) {
     for warning in warnings.iter().filter(|it| !known.contains(it)) {
         change_log.say(&format!("warning: {}: {warning}", spec.name));
     }
-}
-
-/// Returns the current spec, with networks by name, and the desired spec, in which fields that the Compose
-/// files leave unset keep their current values.
-fn comparable(
-    desired: &ServiceSpec,
-    existing: &Service,
-    networks: &BTreeMap<String, String>,
-) -> (ServiceSpec, ServiceSpec) {
-    let old = with_network_names(&existing.spec, networks);
-    let mut new = desired.clone();
-    new.task_template.force_update = old.task_template.force_update;
-    // Keep the current replica count if the file sets none. With autoscaling, the file's count is only the initial one.
-    let scales = old.autoscale().is_some() && new.autoscale().is_some();
-    if let (Mode::Replicated(old), Mode::Replicated(new)) = (&old.mode, &mut new.mode) {
-        new.replicas = new.replicas.filter(|_| !scales).or(old.replicas);
-    }
-    // Docker's client appends the digest to the image name. If the deployed image differs only by
-    // that digest, keep the digest and the platforms.
-    let old_image = &old.task_template.container_spec.image;
-    let image = &mut new.task_template.container_spec.image;
-    if is_pinned_form(old_image, image) {
-        image.clone_from(old_image);
-        let platforms = |spec: &ServiceSpec| spec.task_template.placement().platforms;
-        if platforms(&new).is_empty() {
-            let platforms = platforms(&old);
-            new.task_template
-                .placement
-                .get_or_insert_default()
-                .platforms = platforms;
-        }
-    }
-    for container in new.swarmr.iter_mut().flat_map(|it| &mut it.containers) {
-        let image = &mut container.container_spec.image;
-        if let Some(deployed) = pinned_image(&old, &container.name, image) {
-            deployed.clone_into(image);
-        }
-    }
-    (old, new)
-}
-
-/// Returns a stored spec with its networks as a Compose file has them: by name, and sorted.
-pub(super) fn with_network_names(
-    spec: &ServiceSpec,
-    networks: &BTreeMap<String, String>,
-) -> ServiceSpec {
-    let mut spec = spec.clone();
-    let attachments = &mut spec.task_template.networks;
-    for network in attachments.iter_mut() {
-        if let Some(name) = networks.get(&network.target) {
-            network.target.clone_from(name);
-        }
-    }
-    attachments.sort_by(|left, right| left.target.cmp(&right.target));
-    spec
 }
 
 /// Runs a failed job or run-once service again, or resumes an update that a failure has paused. Makes the

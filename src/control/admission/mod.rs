@@ -6,7 +6,7 @@ pub mod limits;
 pub mod namespaces;
 pub mod ports;
 mod protection;
-mod releases;
+pub(crate) mod releases;
 pub mod routing;
 pub mod service;
 #[cfg(test)]

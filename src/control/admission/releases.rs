@@ -3,6 +3,7 @@
 use swarmr_spec::json_size::JsonSize;
 use swarmr_spec::release::MAX_SOURCE_BYTES;
 use swarmr_state::State;
+use swarmr_state::command::ReleaseCommit;
 use swarmr_state::objects::release::{KEPT_RELEASES, ReleaseChange, ReleaseOrigin};
 
 use super::limits::LimitViolations;
@@ -15,6 +16,38 @@ pub(super) fn check(change: &ReleaseChange, state: &State) -> Result<(), Admissi
     let ReleaseChange::Create { stack, origin, .. } = change else {
         return Ok(());
     };
+    check_source(origin)?;
+    // `apply` reports why there is no next release.
+    if let Ok(release) = state.next_release(stack, origin.clone()) {
+        let before = total_bytes(state);
+        let history = state.stack_history(stack);
+        let full = history.filter(|it| it.releases.len() >= KEPT_RELEASES);
+        let dropped = full.and_then(|it| it.releases.first());
+        let after = before + release.bytes - dropped.map_or(0, |it| it.bytes);
+        check_total(before, after)?;
+    }
+    Ok(())
+}
+
+/// `next` is the state after the commit.
+pub(crate) fn check_commit(
+    commit: &ReleaseCommit,
+    state: &State,
+    next: &State,
+) -> Result<(), AdmissionError> {
+    check_source(&commit.origin)?;
+    check_total(total_bytes(state), total_bytes(next))
+}
+
+fn total_bytes(state: &State) -> u64 {
+    state
+        .stack_histories()
+        .flat_map(|it| &it.releases)
+        .map(|it| it.bytes)
+        .sum()
+}
+
+fn check_source(origin: &ReleaseOrigin) -> Result<(), AdmissionError> {
     let mut violations = LimitViolations::default();
     if let ReleaseOrigin::Deploy(source) = origin {
         if source.git.as_ref().is_some_and(|it| !it.is_valid()) {
@@ -29,20 +62,16 @@ pub(super) fn check(change: &ReleaseChange, state: &State) -> Result<(), Admissi
             "leave out the files",
         );
     }
-    // `apply` reports why there is no next release.
-    if let Ok(release) = state.next_release(stack, origin.clone()) {
-        let all = state.stack_histories().flat_map(|it| &it.releases);
-        let before: u64 = all.map(|it| it.bytes).sum();
-        let history = state.stack_history(stack);
-        let full = history.filter(|it| it.releases.len() >= KEPT_RELEASES);
-        let dropped = full.and_then(|it| it.releases.first());
-        let after = before + release.bytes - dropped.map_or(0, |it| it.bytes);
-        violations.bytes(
-            "Release",
-            (before.min(TOTAL_BYTES), after),
-            (TOTAL_BYTES, "for the releases of all stacks together"),
-            "remove stacks that are no longer used",
-        );
-    }
+    require_none("release", violations.0)
+}
+
+fn check_total(before: u64, after: u64) -> Result<(), AdmissionError> {
+    let mut violations = LimitViolations::default();
+    violations.bytes(
+        "Release",
+        (before.min(TOTAL_BYTES), after),
+        (TOTAL_BYTES, "for the releases of all stacks together"),
+        "remove stacks that are no longer used",
+    );
     require_none("release", violations.0)
 }

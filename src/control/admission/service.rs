@@ -1,16 +1,31 @@
 //! The canonical form of a service spec.
 
+use std::collections::BTreeMap;
+
 use swarmr_spec::mount_options::OptionGroup;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::service::{EndpointMode, NetworkAttachmentConfig};
-use swarmr_spec::{Mode, ServiceSpec};
+use swarmr_spec::{Mode, NetworkId, ServiceSpec};
 use swarmr_state::{AnyNetwork, FindError, State};
 
 use super::AdmissionError;
 
 /// Replaces network names with IDs, and merges duplicate attachments.
 pub fn resolve_networks(spec: &mut ServiceSpec, state: &State) -> Result<(), AdmissionError> {
+    resolve_planned_networks(spec, state, &BTreeMap::new())
+}
+
+/// Like [`resolve_networks`], with the networks that the same write creates.
+pub fn resolve_planned_networks(
+    spec: &mut ServiceSpec,
+    state: &State,
+    planned: &BTreeMap<String, NetworkId>,
+) -> Result<(), AdmissionError> {
     for network in &mut spec.task_template.networks {
+        if let Some(id) = planned.get(&network.target) {
+            network.target = id.to_string();
+            continue;
+        }
         let found = match state.find_any_network(&network.target) {
             Err(FindError::NotFound { .. }) if is_nodes_own(&network.target) => continue,
             found => found?,

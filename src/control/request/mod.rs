@@ -9,6 +9,7 @@ mod conditional;
 pub(crate) mod denials;
 pub mod idempotency;
 mod namespace_volumes;
+mod release;
 mod sessions;
 pub mod traces;
 pub(crate) mod visibility;

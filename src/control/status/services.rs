@@ -17,6 +17,9 @@ use super::alerts::{
 };
 
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
+    if service.is_skipped() {
+        return;
+    }
     if let Some(job) = &service.job {
         describe_job(state, service, job, report);
         return describe_stuck_tasks(state, service, report);

@@ -24,6 +24,7 @@ pub(crate) trait FileResource:
 {
     type Rendered: Serialize;
     fn id(bits: u128) -> Self::Id;
+    fn renamed(&self, name: &str) -> Self;
     fn newest(state: &State) -> Vec<Arc<File<Self>>>;
     fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
     fn to_wire(file: &File<Self>) -> Self::Rendered;
@@ -132,6 +133,13 @@ impl FileResource for ConfigSpec {
     fn id(bits: u128) -> ConfigId {
         ConfigId::from_bits(bits)
     }
+    fn renamed(&self, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..self.clone()
+        }
+    }
+
     fn newest(state: &State) -> Vec<Arc<File<Self>>> {
         state.configs().cloned().collect()
     }
@@ -171,6 +179,13 @@ impl FileResource for SecretSpec {
     fn id(bits: u128) -> SecretId {
         SecretId::from_bits(bits)
     }
+    fn renamed(&self, name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..self.clone()
+        }
+    }
+
     fn newest(state: &State) -> Vec<Arc<File<Self>>> {
         state.secrets().cloned().collect()
     }

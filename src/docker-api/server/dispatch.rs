@@ -80,7 +80,13 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerR
         Route::Restore => return Box::pin(backup::restore(api, request)).await,
         _ => {}
     }
-    let req = BufferedRequest::read(version, &path, request).await?;
+    let max_bytes = match route {
+        Route::StackPlan(_) | Route::StackApply(_) if api.caller.role() >= ClientRole::Operator => {
+            swarmr_api_types::release_plan::MAX_REQUEST_BYTES
+        }
+        _ => swarmr_http_server::request::MAX_BYTES,
+    };
+    let req = BufferedRequest::read_up_to(max_bytes, version, &path, request).await?;
     let mut response = pin!(respond(api, &req, route));
     if req.body.len() <= LARGE_BODY_BYTES {
         return response.await;
@@ -167,6 +173,9 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ServiceRun(name) => services::run_now(api, &name).await,
         Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
         Route::ServiceLogs(name) => logs::of_service(api, req, &name).await,
+        Route::StackStatus(stack) => releases::status(api, &stack).await,
+        Route::StackPlan(stack) => Box::pin(releases::preview(api, req, &stack)).await,
+        Route::StackApply(stack) => Box::pin(releases::apply(api, req, &stack)).await,
         Route::ReleaseList(stack) => releases::list(api, &stack).await,
         Route::ReleaseCreate(stack) => releases::create(api, req, &stack).await,
         Route::ReleaseInspect(stack, number) => releases::inspect(api, &stack, &number).await,

@@ -52,7 +52,9 @@ pub(crate) fn repeat(
             let request = RequestId::from_bits(record.operation.bits());
             services::run_started(state, &id, request)
         }
-        Route::ReleaseCreate(stack) => releases::created_response(state, stack, record.version),
+        Route::ReleaseCreate(stack) | Route::StackApply(stack) => {
+            releases::created_response(state, stack, record.version)
+        }
         Route::ConfigRenew(_) => files::renew_response::<ConfigSpec>(state, &id),
         Route::SecretRenew(_) => files::renew_response::<SecretSpec>(state, &id),
         Route::TokenCreate => tokens::created_response(state, &id, api.control.cluster_time(state)),

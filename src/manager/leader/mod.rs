@@ -21,6 +21,7 @@ mod members;
 mod planner;
 mod previous_managers;
 mod protection;
+mod releases;
 mod reporter;
 mod rotation;
 mod scaling;
@@ -148,6 +149,7 @@ pub(crate) fn lead(
         TransferReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
     let protection =
         ProtectionReporter::start(store.clone(), failures.clone(), tracker, term_ended.clone());
+    let release_planner = releases::run(store.clone(), failures.clone());
     let protection_planner = protection::plan(store.clone(), failures.clone());
     tracker.spawn_critical(members::run(
         store.clone(),
@@ -216,6 +218,7 @@ pub(crate) fn lead(
         tokio::select! {
             () = leader.run(events) => {}
             () = protection_planner => {}
+            () = release_planner => {}
         }
     });
     let work = async move {

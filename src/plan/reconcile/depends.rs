@@ -14,8 +14,8 @@ use swarmr_state::{Service, State, Task};
 use super::reconciler::ServiceReconciler;
 use super::rollout::probation;
 
-/// A stack's services are written one after the other, so a dependency's update can begin, and even
-/// fail, this long before that of its dependant.
+/// Outside of a release, services are written one after the other, so a dependency's update can begin, and
+/// even fail, this long before that of its dependant.
 const SAME_RELEASE_WITHIN: Nanos = Nanos::from_secs(10);
 
 /// Returns the first unmet dependency. With `for_update`, only dependencies that gate updates are
@@ -56,9 +56,19 @@ pub(crate) fn failure(
         return None;
     }
     let since = rollout.resumed_at.unwrap_or(rollout.started_at);
+    let is_of_release = reconciler
+        .service
+        .spec
+        .stack()
+        .is_some_and(|it| state.active_release(it).is_some());
+    let margin = if is_of_release {
+        Nanos::ZERO
+    } else {
+        SAME_RELEASE_WITHIN
+    };
     for dependency in dependencies.iter().filter(|it| it.on_update) {
         let service = state.find_service_named(&dependency.service);
-        if service.is_some_and(|it| has_failed(state, it, dependency.condition, since)) {
+        if service.is_some_and(|it| has_failed(state, it, dependency.condition, since, margin)) {
             return Some(format!("because service {} has failed", dependency.service));
         }
     }
@@ -81,13 +91,23 @@ fn is_outdated(reconciler: &ServiceReconciler<'_>, slot: Slot) -> bool {
 }
 
 /// Returns whether a dependency has failed for an update that began at `since`.
-fn has_failed(state: &State, service: &Service, condition: Condition, since: Timestamp) -> bool {
+fn has_failed(
+    state: &State,
+    service: &Service,
+    condition: Condition,
+    since: Timestamp,
+    margin: Nanos,
+) -> bool {
     let must_complete = condition == Condition::Completed;
+    if service.is_skipped() {
+        let revision = service.revisions.last();
+        return service.was_rolled_back() && revision.is_some_and(|it| it.at > since);
+    }
     if let Some(job) = &service.job {
         let end = job.run(job.iteration).and_then(|run| run.end.as_ref());
         return must_complete && end.is_some_and(|it| it.outcome == Outcome::Failed);
     }
-    let is_of_same_release = |at: Timestamp| at + SAME_RELEASE_WITHIN >= since;
+    let is_of_same_release = |at: Timestamp| at + margin >= since;
     let was_rolled_back = service.revisions.last().is_some_and(|it| {
         matches!(it.cause, RevisionCause::RolledBackByItself { .. }) && is_of_same_release(it.at)
     });
@@ -108,14 +128,9 @@ fn has_failed(state: &State, service: &Service, condition: Condition, since: Tim
 
 /// Returns the newest task of each slot.
 fn last_tasks<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
-    let mut last: BTreeMap<Slot, &Task> = BTreeMap::new();
-    for task in state.tasks_of(service.id) {
-        let known = last.entry(task.slot).or_insert(task);
-        if (task.is_wanted(), task.meta.created_at) > (known.is_wanted(), known.meta.created_at) {
-            *known = task;
-        }
-    }
-    last.into_values()
+    state
+        .newest_tasks(service.id)
+        .into_values()
         .filter(|task| task.desired != DesiredState::Remove)
 }
 
@@ -136,6 +151,14 @@ fn unmet_dependency(state: &State, dependency: &Dependency, for_update: bool) ->
             unmet(DependencyState::Missing)
         };
     };
+    if service.is_skipped() {
+        let is_running = !state.running_migrations(service).is_empty();
+        return unmet(DependencyState::Tasks {
+            reached: 0,
+            wanted: 1,
+        })
+        .filter(|_| is_running);
+    }
     let is_updating = service
         .rollout
         .as_ref()

@@ -32,7 +32,12 @@ pub(crate) fn reject_misplaced(
         })
         .cloned()
         .collect();
-    if placed.is_empty() {
+    if placed.is_empty()
+        || !reconciler
+            .state
+            .running_migrations(reconciler.service)
+            .is_empty()
+    {
         return;
     }
     let specs = &reconciler.service.specs;

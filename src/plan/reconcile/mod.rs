@@ -6,6 +6,7 @@ pub(crate) mod enforce;
 pub(crate) mod gate;
 pub(crate) mod global;
 pub(crate) mod job;
+pub(crate) mod migration;
 pub(crate) mod node_loss;
 pub(crate) mod ordered;
 pub(crate) mod reap;

@@ -44,6 +44,8 @@ pub enum Wait {
     Unavailable(Slot),
     /// Rebalancing would move a task, but a disruption budget or a quota forbids it.
     Rebalance(String),
+    /// This task is a migration, which is not replaced before it has finished.
+    Migration(TaskId),
 }
 
 /// The progress of a staged update.
@@ -87,6 +89,9 @@ impl fmt::Display for Wait {
                 "waiting for slot {slot}, because no more tasks may be unavailable"
             ),
             Self::Rebalance(why) => write!(f, "cannot rebalance: {why}"),
+            Self::Migration(task) => {
+                write!(f, "waiting for the migration in task {task} to finish")
+            }
             Self::Paused(why) => f.write_str(why),
             Self::NextRun(at) => write!(f, "next run at {at}"),
             Self::Suspended => f.write_str("the schedule is suspended"),

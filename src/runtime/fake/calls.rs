@@ -152,7 +152,13 @@ impl Runtime for FakeRuntime {
         if !runs {
             self.emit(&id, task, EventKind::Exited);
         } else if image.contains("fleeting") {
-            tokio::spawn(self.clone().exit_after_delay(id, task));
+            tokio::spawn(
+                self.clone()
+                    .exit_after_delay(id, task, super::FLEETING_RUN_TIME, 1),
+            );
+        } else if let Some(seconds) = found.number_after("completes-after-") {
+            let delay = Duration::from_secs(seconds.into());
+            tokio::spawn(self.clone().exit_after_delay(id, task, delay, 0));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 //! | `broken` | exits with 1 as soon as it is started |
 //! | `once` | exits with 0 as soon as it is started |
 //! | `fleeting` | exits with 1 after three seconds |
+//! | `completes-after-SECONDS` | exits with 0 after that time |
 //! | `forever` | keeps running, even where Kubernetes expects it to complete |
 //! | `as-root`, `as-nobody` | uses an image with that user, instead of 65532 |
 //! | `unstartable` | cannot be started |
@@ -298,12 +299,18 @@ impl FakeRuntime {
         }
     }
 
-    async fn exit_after_delay(self, container: String, task: Option<TaskId>) {
-        tokio::time::sleep(FLEETING_RUN_TIME).await;
+    async fn exit_after_delay(
+        self,
+        container: String,
+        task: Option<TaskId>,
+        delay: Duration,
+        code: i64,
+    ) {
+        tokio::time::sleep(delay).await;
         let ended = self.change(|state| {
             let found = state.containers.get_mut(&container);
             let running = found.filter(|it| it.is_running());
-            running.map(|it| it.phase = exited(1)).is_some()
+            running.map(|it| it.phase = exited(code)).is_some()
         });
         if ended {
             self.emit(&container, task, EventKind::Exited);

@@ -133,9 +133,17 @@ impl State {
         update_each(&mut self.network_policies, |it| jump.meta(&mut it.meta));
         update_each(&mut self.releases, |history| {
             for release in &mut history.releases {
-                jump.meta(&mut Arc::make_mut(release).meta);
+                let release = Arc::make_mut(release);
+                jump.meta(&mut release.meta);
+                jump.timers(
+                    release
+                        .progress
+                        .as_mut()
+                        .map(|it| &mut Arc::make_mut(it).since),
+                );
             }
         });
+        update_each(&mut self.staged_commits, |it| jump.timer(&mut it.since));
         for document in self.all_documents().cloned().collect::<Vec<_>>() {
             let mut meta = document.meta;
             jump.meta(&mut meta);

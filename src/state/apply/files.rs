@@ -5,18 +5,21 @@ use std::sync::Arc;
 
 use swarmr_spec::file::{FileId, FileKind, FileReference};
 use swarmr_spec::namespace::QuotaResource;
-use swarmr_spec::{SecretId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_spec::{Digest, SecretId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, not_found};
 use crate::State;
 use crate::command::Reply;
-use crate::objects::files::{File, FileSpec, Files};
+use crate::objects::files::{File, FileSpec, Files, payload_digest};
 use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Rollout;
 use crate::objects::service::Service;
 use crate::store::file_followers::references_file_by_name;
+
+/// How many replaced values a secret remembers.
+const REVOKED_MAX: usize = 100;
 
 impl<S: FileSpec> Files<S> {
     pub fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
@@ -45,6 +48,7 @@ impl<S: FileSpec> Files<S> {
             spec,
             number,
             superseded: false,
+            revoked: Vec::new(),
         };
         self.all.insert(id, Arc::new(file));
     }
@@ -76,6 +80,52 @@ impl<S: FileSpec> Files<S> {
         let current = file.meta.version;
         check_version(S::KIND, file.spec.name(), current..=current, version)?;
         Ok(file)
+    }
+
+    /// Gives a stack's new secret `NAME.N` the revoked values of its earlier generations.
+    pub(super) fn inherit_revoked(&mut self, id: S::Id) {
+        let Some((base, _)) = self
+            .all
+            .get(&id)
+            .and_then(|it| it.spec.name().rsplit_once('.'))
+        else {
+            return;
+        };
+        let is_generation = |name: &str| {
+            name == base
+                || name
+                    .rsplit_once('.')
+                    .is_some_and(|(stem, number)| stem == base && number.parse::<u64>().is_ok())
+        };
+        let revoked = self
+            .names
+            .range(Arc::<str>::from(base)..)
+            .take_while(|(name, _)| name.starts_with(base))
+            .filter(|(name, _)| is_generation(name))
+            .filter_map(|(_, id)| self.all.get(id))
+            .flat_map(|it| it.revoked.iter().copied())
+            .collect();
+        self.set_revoked(id, revoked);
+    }
+
+    fn set_revoked(&mut self, id: S::Id, mut revoked: Vec<Digest>) {
+        let Some(file) = self.all.get_mut(&id).filter(|_| !revoked.is_empty()) else {
+            return;
+        };
+        let mut seen = BTreeSet::from([payload_digest(file.spec.payload())]);
+        revoked.retain(|digest| seen.insert(*digest));
+        // The first value is the one that a forgotten file is most likely to have.
+        if revoked.len() > REVOKED_MAX {
+            revoked.drain(1..=revoked.len() - REVOKED_MAX);
+        }
+        Arc::make_mut(file).revoked = revoked;
+    }
+
+    fn supersede(&mut self, id: S::Id) {
+        if let Some(file) = self.all.get_mut(&id) {
+            Arc::make_mut(file).superseded = true;
+        }
+        self.superseded.insert(id);
     }
 
     /// Deletes superseded versions that are not in `used`.
@@ -115,6 +165,10 @@ pub(super) struct Renewal<S: FileSpec> {
     pub(super) version: u64,
     pub(super) id: S::Id,
     pub(super) spec: S,
+    /// The services that are not updated to the new version, because the caller updates them.
+    pub(super) except: BTreeSet<ServiceId>,
+    /// Whether the former value is recorded as revoked.
+    pub(super) revokes: bool,
 }
 
 /// Returns whether any container of `spec` mounts one of these versions.
@@ -172,22 +226,70 @@ impl State {
             return Err(immutable_error(previous));
         }
         let number = previous.number + 1;
+        let mut revoked = previous.revoked.clone();
+        if renewal.revokes {
+            revoked.push(payload_digest(previous.spec.payload()));
+        }
         let versions = files.versions(renewal.spec.name());
         let versions: BTreeSet<FileId> = versions.into_iter().map(Into::into).collect();
+        if renewal.revokes {
+            self.check_no_release_updates(&versions)?;
+        }
         let before = self.clone();
         let name = renewal.spec.name().to_owned();
         let files = table(self);
-        if let Some(previous) = files.all.get_mut(&renewal.former) {
-            Arc::make_mut(previous).superseded = true;
-        }
-        files.superseded.insert(renewal.former);
+        files.supersede(renewal.former);
         files.put(index, at, renewal.id, renewal.spec, number);
-        let moved = self.redirect_services(index, at, &versions, renewal.id.into());
+        files.set_revoked(renewal.id, revoked);
+        let moved =
+            self.redirect_services(index, at, &versions, renewal.id.into(), &renewal.except);
         match moved {
             Ok(_) => self.named_file_changed(index, S::FILE_KIND, &name),
             Err(_) => *self = before,
         }
         self.prune_unused_files(moved)
+    }
+
+    /// Fails while a release updates a service that mounts one of `versions`, because the failure of that
+    /// update would bring the revoked value back.
+    fn check_no_release_updates(&self, versions: &BTreeSet<FileId>) -> Result<(), Rejected> {
+        for service in self.services.values() {
+            if let Some(active) = service.spec.stack().and_then(|it| self.active_release(it))
+                && active.progress.changed.contains(&service.id)
+                && service.rollout.as_ref().is_some_and(Rollout::is_update)
+                && mounts_any(&service.spec, versions)
+            {
+                let problem = format!(
+                    "release {} is updating service {}, and its rollback would restore the old value: try again after it, or end it with \"swarmr stack rollback {}\"",
+                    active.release.number,
+                    service.name(),
+                    active.stack
+                );
+                return Err(Rejected::Conflict { problem });
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes `saved` the newest version again, unless `current` has been replaced or removed since.
+    pub(super) fn reinstate_file<S: FileSpec>(
+        &mut self,
+        index: u64,
+        table: FileTable<S>,
+        current: S::Id,
+        saved: &Arc<File<S>>,
+    ) {
+        let name = saved.spec.name();
+        let files = table(self);
+        if files.names.get(name) != Some(&current) {
+            return;
+        }
+        files.supersede(current);
+        files.remove_version(saved.id);
+        files.names.insert(name.into(), saved.id);
+        files.bytes += saved.spec.size();
+        files.all.insert(saved.id, saved.clone());
+        self.named_file_changed(index, S::FILE_KIND, name);
     }
 
     fn redirect_services(
@@ -196,11 +298,13 @@ impl State {
         at: Timestamp,
         from: &BTreeSet<FileId>,
         to: FileId,
+        except: &BTreeSet<ServiceId>,
     ) -> Applied {
         // Skip jobs without a schedule, because the update would run them again.
         let moves = |service: &&Arc<Service>| {
             (service.job.is_none() || service.spec.schedule().is_some())
                 && mounts_any(&service.spec, from)
+                && !except.contains(&service.id)
         };
         let moving: Vec<(ServiceId, u64, ServiceSpec)> = self
             .services
@@ -212,7 +316,11 @@ impl State {
             for container in spec.container_specs_mut() {
                 container.redirect_files(from, to);
             }
+            let was_skipped = self.require_service(id)?.is_skipped();
             self.update_service(index, at, id, version, spec)?;
+            if was_skipped {
+                self.skip_migration(index, at, id);
+            }
         }
         Ok(Reply::Written { version: index })
     }

@@ -53,6 +53,7 @@ impl State {
             (None, _) => job.replace_live_runs(at, &completed),
         }
         let standing = service.spec.schedule().is_none();
+        service.skipped_version = None;
         job.start(
             Cause::Requested(request),
             service.spec_version,

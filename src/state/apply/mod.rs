@@ -37,7 +37,7 @@ mod scaling;
 mod selector_services;
 mod service_actions;
 mod service_checks;
-pub(crate) mod services;
+mod services;
 mod standalone;
 mod task_actions;
 mod tasks;
@@ -46,12 +46,14 @@ mod users;
 mod volumes;
 mod webhooks;
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use swarmr_spec::{Nanos, Timestamp};
 
 use crate::State;
 use crate::command::{Command, Op, Reply, ServiceChange};
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use files::Renewal;
@@ -176,6 +178,8 @@ impl State {
                     version,
                     id,
                     spec: *spec,
+                    except: BTreeSet::new(),
+                    revokes: false,
                 };
                 self.renew_file(index, at, |state| &mut state.configs, renewal)
             }
@@ -198,6 +202,8 @@ impl State {
                     version,
                     id,
                     spec: *spec,
+                    except: BTreeSet::new(),
+                    revokes: self.level() >= ClusterVersion::FIFTH,
                 };
                 let applied = self.renew_file(index, at, |state| &mut state.secrets, renewal);
                 applied.inspect(|_| self.secret_written(index, id))
@@ -311,6 +317,7 @@ impl State {
                 self.set_task_metadata(index, at, task, *metadata)
             }
             Op::ChangeProtection(change) => self.change_protection(index, at, *change),
+            Op::AdvanceRelease(step) => self.advance_release(index, at, *step),
             Op::ChangeRelease(change) => self.change_release(index, at, *change),
             Op::NoteBuild { .. } | Op::NoteUpgrade { .. } => Ok(Reply::Done),
         };

@@ -159,8 +159,11 @@ impl State {
     }
 
     /// Returns whether a task holds room that preemption may take. A task that is bound to a volume
-    /// could not start elsewhere, and one of a strict service is never interrupted for another.
+    /// could not start elsewhere, and one of a strict service or a migration is never interrupted for another.
     pub fn is_preemptible(&self, task: &Task) -> bool {
+        let is_migration = self
+            .service(task.service)
+            .is_some_and(|it| self.is_migration(it));
         let is_strict = self.service(task.service).is_some_and(|service| {
             let own = service.spec_at(task.spec_version);
             service.spec.is_strict_single() || own.is_some_and(|it| it.is_strict_single())
@@ -168,6 +171,7 @@ impl State {
         task.is_wanted()
             && task.occupies_node()
             && !is_strict
+            && !is_migration
             && (self.task_volumes(task).iter()).all(|it| it.bound_node().is_none())
     }
 

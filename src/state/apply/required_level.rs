@@ -218,6 +218,7 @@ impl Op {
             }
             Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => ClusterVersion::FOURTH,
             Self::SteerService { steer, .. } => steer.needs(),
+            Self::AdvanceRelease(_) => ClusterVersion::FIFTH,
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {
                 ServiceChange::Spec(spec) => needs_of(spec),

@@ -91,6 +91,24 @@ impl State {
         let to = service
             .rollback_target()
             .ok_or_else(|| no_previous(service))?;
+        let is_migration = self.is_migration(service);
+        let reply = self.roll_back_automatically(index, at, id, to, message)?;
+        // An old migration tool may refuse a newer schema.
+        if is_migration {
+            self.skip_migration(index, at, id);
+        }
+        Ok(reply)
+    }
+
+    pub(super) fn roll_back_automatically(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        id: ServiceId,
+        to: Previous,
+        message: &str,
+    ) -> Applied {
+        let service = self.require_service(id)?;
         let previous = service.healthy_before(&to).filter(|it| {
             self.level() >= ClusterVersion::FIFTH && self.check_files(&it.spec).is_ok()
         });

@@ -18,7 +18,9 @@ use crate::objects::registry_auth::RegistryAuths;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::revision::RevisionCause;
 use crate::objects::scaling::Scaling;
-use crate::objects::service::{Endpoint, Hold, Previous, Rollout, RolloutState, Service};
+use crate::objects::service::{
+    Endpoint, Hold, Previous, Rollout, RolloutState, Service, redeploys,
+};
 use crate::objects::task::DesiredState;
 
 impl State {
@@ -73,6 +75,7 @@ impl State {
             rollout: None,
             stopped: false,
             suspended_by: None,
+            skipped_version: None,
             started_at: None,
             renewed: 0,
             job,
@@ -152,10 +155,12 @@ impl State {
             // soon as it sees a completed update, even an earlier one.
             service.rollout.take_if(|rollout| !rollout.is_unfinished());
         }
+        // The tasks from before a migration was skipped do not count as its run, even with the same spec.
+        let ends_skip = redeploys && service.is_skipped();
         if redeploys {
             service.spec_version = index;
         }
-        if joins_network {
+        if joins_network || ends_skip {
             service.renewed = index;
         }
         if (redeploys || (continues && service.rollout.is_none())) && rolls {
@@ -371,15 +376,6 @@ impl State {
             }
         }
     }
-}
-
-/// Returns whether a spec change requires replacing the tasks. Changes to the replica count, the
-/// service's labels or its update and rollback policies do not.
-pub(crate) fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    old.task_template != new.task_template
-        || old.networks != new.networks
-        || old.endpoint_spec != new.endpoint_spec
-        || !old.extends_same_tasks(new)
 }
 
 /// Returns whether an update resumes a paused rollout, which it does by changing the update or

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::ProxyProtocol;
 use swarmr_spec::nullable::is_default;
-use swarmr_spec::service::{Protocol, PublishMode};
+use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
 use crate::State;
@@ -64,17 +64,26 @@ impl State {
             serving.map(|(task, it)| (task, it.address)).collect();
         for port in &service.endpoint.ports {
             if port.publish_mode == PublishMode::Ingress {
-                let target = (port.protocol, port.target_port);
-                let serving = serving
-                    .iter()
-                    .filter(|(task, _)| task.is_serving() || task.open_ports().contains(&target));
+                let target_of = |task: &Task| target_port(service, port, task);
+                let serving = serving.iter().filter(|(task, _)| {
+                    task.is_serving()
+                        || task
+                            .open_ports()
+                            .contains(&(port.protocol, target_of(task)))
+                });
+                // All backends share one target, so the old one stays until a task serves the new one.
+                let targets = serving.clone().map(|(task, _)| target_of(task));
+                let target = targets
+                    .min_by_key(|it| *it != port.target_port)
+                    .unwrap_or(port.target_port);
+                let serving = serving.filter(|(task, _)| target_of(task) == target);
                 let extension = service.spec.port_extension(port);
                 published.push(PublishedPort {
                     service: service.id,
                     service_name: service.name().to_owned(),
                     protocol: port.protocol,
                     published: port.published_port,
-                    target: port.target_port,
+                    target,
                     host_ips: extension.map(|it| it.host_ips.clone()).unwrap_or_default(),
                     proxy_protocol: extension.and_then(|it| it.proxy_protocol),
                     network,
@@ -109,6 +118,15 @@ impl State {
             || self.local_networks_of(spec).next().is_some()
             || (protocol == Protocol::Udp && has_other_default_network())
     }
+}
+
+/// Returns the target that a published port has in the task's own spec.
+fn target_port(service: &Service, port: &PortConfig, task: &Task) -> u16 {
+    let key = |it: &PortConfig| (it.publish_mode, it.protocol, it.published_port);
+    service
+        .outgoing_spec(task.spec_version)
+        .and_then(|spec| spec.ports().iter().find(|it| key(it) == key(port)))
+        .map_or(port.target_port, |it| it.target_port)
 }
 
 /// Returns whether a task accepts traffic over IPv6. This is known only for TCP, and assumed

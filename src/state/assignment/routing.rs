@@ -61,7 +61,8 @@ pub struct RouteBackend {
     pub address: Ipv4Addr,
     /// Its relative share of the service's requests. With 0, it gets none.
     pub weight: u32,
-    /// For the member of a selector service, each routed port with the member's own.
+    /// Each routed port with the task's own, for the member of a selector service and for an old task
+    /// in a rollout that changes a route's port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<(u16, u16)>,
 }
@@ -252,7 +253,10 @@ impl State {
                 node,
                 address: attachment.address,
                 weight: self.weight(task, node).into(),
-                targets: Vec::new(),
+                targets: service
+                    .outgoing_spec(task.spec_version)
+                    .map(|old| service.spec.moved_route_ports(old))
+                    .unwrap_or_default(),
             };
             Some((task.spec_version == service.spec_version, backend))
         });

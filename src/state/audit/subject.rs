@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId, TaskId};
 
 use crate::State;
-use crate::command::{DocumentChange, Op, ServiceAction, ServiceChange};
+use crate::command::{DocumentChange, Op, ReleaseStep, ServiceAction, ServiceChange};
 
 use crate::objects::protection::ProtectionChange;
 use crate::objects::release::{ReleaseChange, ReleaseOrigin};
@@ -45,6 +45,27 @@ impl Subject {
                 .unwrap_or_default(),
             name: change.key.path(),
         }
+    }
+
+    fn of_release_step(step: &ReleaseStep) -> Self {
+        let (stack, is_rollback) = match step {
+            ReleaseStep::Commit(commit) => (
+                &commit.stack,
+                matches!(commit.origin, ReleaseOrigin::Rollback { .. }),
+            ),
+            ReleaseStep::CommitStaged {
+                stack, is_rollback, ..
+            } => (stack, *is_rollback),
+            ReleaseStep::Stage { .. } | ReleaseStep::Finish { .. } => {
+                return Self::new("manage", &"", "");
+            }
+        };
+        let action = if is_rollback {
+            "stack rollback"
+        } else {
+            "stack deploy"
+        };
+        Self::new(action, &"", stack.as_str())
     }
 
     fn of_release(change: &ReleaseChange) -> Self {
@@ -243,6 +264,7 @@ impl State {
             }
 
             Op::ChangeProtection(change) => Subject::of_protection(change),
+            Op::AdvanceRelease(step) => Subject::of_release_step(step),
             Op::ChangeRelease(change) => Subject::of_release(change),
             Op::NoteBuild { node, image, stage } => Subject::new(stage.action(), node, &**image),
             Op::NoteUpgrade {

@@ -7,6 +7,7 @@ mod build;
 mod change;
 mod documents;
 pub mod origin;
+mod release;
 mod upgrade;
 
 use std::net::Ipv4Addr;
@@ -50,6 +51,7 @@ use crate::objects::webhook::{Delivered, WebhookSpec};
 pub use build::BuildStage;
 pub use change::{Change, NewTask};
 pub use documents::{DocumentChange, DocumentWrite};
+pub use release::{ReleaseCommit, ReleaseStep, ReleaseVerdict};
 pub use upgrade::UpgradeStage;
 
 /// One replicated log entry.
@@ -421,6 +423,8 @@ pub enum Op {
         artifact: swarmr_spec::Digest,
         stage: UpgradeStage,
     },
+    /// Begins or finishes a release of a stack.
+    AdvanceRelease(Box<ReleaseStep>),
 }
 
 /// How a user changes a service.

@@ -29,6 +29,8 @@ pub enum DrainBlocker {
     Last,
     /// Its service's disruption budget requires as many available tasks as there are, or more.
     Budget { available: u64, required: u64 },
+    /// It is a migration, which is left to finish.
+    Migration,
 }
 
 impl DrainBlocker {
@@ -49,6 +51,7 @@ impl fmt::Display for DrainBlocker {
             ),
             Self::Delay(until) => write!(f, "leaves its node at {until} at the earliest"),
             Self::Successor(task) => write!(f, "leaves its node once task {task} is running"),
+            Self::Migration => f.write_str("stays on its node until the migration has finished"),
             Self::Last => f.write_str("stops once the other tasks have left its node"),
             Self::Budget {
                 available,

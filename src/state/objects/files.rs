@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_spec::service::Labels;
-use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
+use swarmr_spec::{ConfigId, ConfigSpec, Digest, SecretId, SecretSpec};
 
 use super::meta::Meta;
 use crate::Table;
@@ -59,6 +60,15 @@ pub struct File<S: FileSpec> {
     /// Whether a newer version exists. This one is kept as long as a service can roll back to it.
     #[serde(default)]
     pub superseded: bool,
+    /// The digests of the values that rotations have replaced, which a stack's files must not bring back.
+    /// Recorded for secrets, from format level 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked: Vec<Digest>,
+}
+
+/// Returns the entry of [`File::revoked`] for a value.
+pub fn payload_digest(payload: &[u8]) -> Digest {
+    Digest::from_bytes(Sha256::digest(payload).into())
 }
 
 const fn first() -> u64 {

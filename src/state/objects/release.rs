@@ -13,6 +13,7 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{ServiceId, ServiceSpec};
 
 use super::meta::Meta;
+use super::release_progress::{ReleaseFailure, ReleaseProgress};
 use super::service::Service;
 use crate::State;
 
@@ -93,6 +94,14 @@ pub struct Release {
     /// `None` while the tasks still decide it, which only happens to the newest release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<ReleaseOutcome>,
+    /// Set until the cluster has finished the release. Releases that a client recorded have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Arc<ReleaseProgress>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ReleaseFailure>,
+    /// Whether the stack has returned to what it was before this release, which has failed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_rolled_back: bool,
 }
 
 /// A service as a release left it.
@@ -183,7 +192,7 @@ impl State {
         }
         // A rotation skips jobs, which it would run again. They keep the version that they have.
         let current = self.service_named(&spec.name);
-        if current.is_some_and(|it| it.spec.files().eq(spec.files())) {
+        if current.is_some_and(|it| it.job.is_some() && it.spec.files().eq(spec.files())) {
             return spec;
         }
         for container in spec.container_specs_mut() {

@@ -74,6 +74,12 @@ impl Service {
             .is_some_and(|newest| newest.cause == RevisionCause::RolledBack { to })
     }
 
+    /// Returns whether the current revision was created by an automatic rollback.
+    pub fn was_rolled_back(&self) -> bool {
+        let cause = self.revisions.last().map(|it| it.cause);
+        matches!(cause, Some(RevisionCause::RolledBackByItself { .. }))
+    }
+
     /// Returns the newest revision with this spec version.
     pub(crate) fn revision_of(&self, version: u64) -> Option<u64> {
         self.revisions

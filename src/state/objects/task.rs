@@ -1,6 +1,7 @@
 //! Tasks. A task is one attempt to run a container for a slot. Its observed state only moves
 //! forward.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 
@@ -12,6 +13,7 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::container::ContainerId;
 use super::meta::Meta;
+use crate::State;
 use crate::encoding::rare::{DefaultBox, SharedDefault};
 use crate::encoding::text::Text;
 use crate::objects::claims::Claims;
@@ -203,6 +205,29 @@ impl Task {
     /// Returns its readiness and the status of each container, if its agent reports them.
     pub fn detail(&self) -> Option<&TaskDetail> {
         self.status.container.as_ref()?.detail.as_deref()
+    }
+}
+
+impl State {
+    /// Returns the newest task of each of a service's slots. One that is desired comes before all others.
+    pub fn newest_tasks(&self, service: ServiceId) -> BTreeMap<Slot, &Task> {
+        // One plan can create a task and replace it at once, which gives both the same time.
+        let breaks_ties = self.level() >= super::level::ClusterVersion::FIFTH;
+        let rank = |task: &Task| {
+            (
+                task.is_wanted(),
+                task.meta.created_at,
+                breaks_ties && task.ended_by_itself(),
+            )
+        };
+        let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
+        for task in self.tasks_of(service) {
+            let known = newest.entry(task.slot).or_insert(task);
+            if rank(task) > rank(known) {
+                *known = task;
+            }
+        }
+        newest
     }
 }
 

@@ -8,7 +8,7 @@ use swarmr_spec::NodeId;
 
 use super::find::Named as _;
 use crate::State;
-use crate::command::{Op, ServiceAction};
+use crate::command::{Op, ReleaseStep, ServiceAction};
 use crate::objects::condition::Shortage;
 use crate::objects::node::{Node, NodeState};
 
@@ -97,6 +97,7 @@ Self::WriteDocuments(write) => match write.changes.as_slice() {
 [] => false,
 },
             Self::Conditional { op, .. } => op.takes_room(),
+            Self::AdvanceRelease(step) => !matches!(**step, ReleaseStep::Finish { .. }),
             // What can be stopped must be able to start again, for example after a backup.
             Self::SteerService { steer, .. } => !matches!(
                 steer,

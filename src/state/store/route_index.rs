@@ -254,6 +254,14 @@ impl State {
         self.replace_routes(id, new);
     }
 
+    /// Lets others take an owner's routes, apart from `kept`, until the owner is indexed again.
+    pub(crate) fn unindex_routes_except(&mut self, id: ServiceId, kept: &[HttpRoute]) {
+        let kept: Vec<HttpRoute> = kept.iter().map(|it| it.clone().normalized()).collect();
+        let mut routes = self.route_index.routes_of(id).to_vec();
+        routes.retain(|route| kept.contains(route));
+        self.replace_routes(id, routes);
+    }
+
     fn replace_routes(&mut self, id: ServiceId, new: Vec<HttpRoute>) {
         let index = &mut self.route_index;
         if index.routes_of(id) == new {

@@ -2,7 +2,7 @@
 
 use imbl::{OrdMap, OrdSet};
 use swarmr_spec::json_size::JsonSize;
-use swarmr_spec::service::Protocol;
+use swarmr_spec::service::{PortConfig, Protocol};
 use swarmr_spec::validate::MAX_REPLICAS;
 use swarmr_spec::{Mode, NetworkId, ServiceId, ServiceSpec};
 
@@ -178,6 +178,19 @@ impl State {
         }
         self.index_routes(id);
         self.index_file_follower(id);
+    }
+
+    /// Lets others take a service's fixed ports, apart from `kept`, until the service is indexed again.
+    pub(crate) fn unindex_ports_except(&mut self, id: ServiceId, kept: &[PortConfig]) {
+        let Some(service) = self.services.get(&id) else {
+            return;
+        };
+        let key = |port: &PortConfig| (port.protocol, port.published_port, id);
+        for port in service.spec.ports() {
+            if kept.iter().all(|it| key(it) != key(port)) {
+                self.service_index.ports.remove(&key(port));
+            }
+        }
     }
 
     pub(crate) fn rebuild_service_index(&mut self) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
-use swarmr_spec::{TaskId, Timestamp};
+use swarmr_spec::{OperationId, TaskId, Timestamp};
 
 use super::documents::Documents;
 use crate::audit::log::{self, AuditLog};
@@ -23,6 +23,7 @@ use crate::objects::node::Node;
 use crate::objects::protection::{Destination, VolumeProtection};
 use crate::objects::registry::Registry;
 use crate::objects::release::StackHistory;
+use crate::objects::release_progress::StagedCommit;
 use crate::objects::routing::{
     AcmeAccount, Challenge, RouteAuthority, RouteCertificate, RouteCertificates,
 };
@@ -105,6 +106,8 @@ struct Stored {
     protections: Vec<Arc<VolumeProtection>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     releases: Vec<Arc<StackHistory>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    staged_commits: Vec<(OperationId, Arc<StagedCommit>)>,
 }
 
 impl State {
@@ -154,6 +157,7 @@ impl State {
             destinations: self.destinations.values().cloned().collect(),
             protections: self.protections.values().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
+            staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
         codec::encode_into(&stored, output)
     }
@@ -205,6 +209,7 @@ impl State {
             destinations: table(stored.destinations, |it| it.name.clone()),
             protections: table(stored.protections, |it| it.name.clone()),
             releases: table(stored.releases, |it| it.stack.clone()),
+            staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()
         };
         state.rebuild_indexes();

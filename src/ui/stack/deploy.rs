@@ -1,21 +1,20 @@
 //! Deploys a stack from a pasted Compose file, or again from the files of its newest release.
 
-use std::sync::Arc;
-
 use hyper::{Response, StatusCode};
+use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_api_types::uri::encode;
 use swarmr_client::deploy::{
-    ChangeLog, DeployMode, DeployOptions, ResolvePolicy, deploy, record_release,
+    ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy, deploy, record_release,
 };
 use swarmr_compose::{Finding, stack_name};
 use swarmr_http_server::{Body, Query, Refusal};
-use swarmr_state::objects::release::Release;
+
 use swarmr_state::{ClusterVersion, State};
 
 use super::ROLE;
 use super::draft::{Converted, Draft};
 use super::page;
-use super::progress::{Progress, ProgressLog, Run, outdated_preview, refusal_of};
+use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use crate::auth::UiUser;
 use crate::parts::{NO_HISTORY, path, releases_path};
 use crate::reply;
@@ -49,16 +48,12 @@ impl Outcome {
     }
 }
 
-fn newest_release<'a>(state: &'a State, stack: &str) -> Option<&'a Arc<Release>> {
-    state.stack_history(stack)?.releases.last()
-}
-
 /// Renders the form, with the files of the stack's newest release if it has one. A link cannot prefill
 /// it with anything else.
 pub(crate) fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let name = query.get("stack").unwrap_or_default();
     let state = ui_user.api_client.state();
-    let release = newest_release(&state, name);
+    let release = state.newest_release(name);
     let draft = release.and_then(|release| Draft::of_release(&state, name, release));
     let draft = draft.unwrap_or_else(|| Draft::empty(name));
     page::render(ui_user, &draft, None)
@@ -104,7 +99,7 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     }
     let keeps_history = state.level() >= ClusterVersion::FOURTH;
     if action != "deploy" || form.get("previewed").is_some() {
-        let mut dry_run = run(ui_user, &draft, &converted, DeployMode::DryRun).await;
+        let mut dry_run = run(ui_user, &draft, &converted, form, DeployMode::DryRun).await;
         if let Err(refusal) = dry_run.result {
             outcome.refusal = Some(refusal);
             return respond(outcome);
@@ -118,7 +113,7 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
             return respond(outcome);
         }
     }
-    let applied = run(ui_user, &draft, &converted, DeployMode::Apply).await;
+    let applied = run(ui_user, &draft, &converted, form, DeployMode::Apply).await;
     match applied.result {
         Err(refusal) => outcome.refusal = Some(refusal),
         // The output has the reason.
@@ -146,7 +141,7 @@ fn obstacle(
             format!("you are signed in as {role}, but deploying requires the {ROLE} role");
         return Some(Outcome::refused(StatusCode::FORBIDDEN, message));
     }
-    let newest = newest_release(state, &draft.name).map(|it| it.number);
+    let newest = state.newest_release(&draft.name).map(|it| it.number);
     if let Some(shown) = release.filter(|shown| newest != Some(*shown)) {
         let message = format!(
             "These are the files of release {shown}, which is no longer the stack's newest one. Copy your \
@@ -164,7 +159,13 @@ fn obstacle(
     })
 }
 
-async fn run(ui_user: &UiUser, draft: &Draft, converted: &Converted, mode: DeployMode) -> Run {
+async fn run(
+    ui_user: &UiUser,
+    draft: &Draft,
+    converted: &Converted,
+    form: &Query,
+    mode: DeployMode,
+) -> Run {
     let client = ui_user.api_client.client();
     let log = ProgressLog::default();
     let state = ui_user.api_client.state();
@@ -181,12 +182,27 @@ async fn run(ui_user: &UiUser, draft: &Draft, converted: &Converted, mode: Deplo
     };
     let mut change_log = ChangeLog::new(&log, mode, false);
     let stack = converted.redeployment.stack.clone();
-    let result = match deploy(&options, stack, &mut change_log).await {
-        Ok(deployment) => {
-            let source = converted.source.clone();
-            Ok(record_release(&client, &draft.name, source, &deployment, &change_log).await)
+    let source = converted.source.clone();
+    let result = if state.level() >= ClusterVersion::FIFTH {
+        match Plan::deployment(
+            &options,
+            &ReleaseOptions::default(),
+            stack,
+            source,
+            &change_log,
+        )
+        .await
+        {
+            Ok(plan) => carry_out(&plan, &client, Some(form), &mut change_log).await,
+            Err(error) => Err(refusal_of(error)),
         }
-        Err(error) => Err(refusal_of(error)),
+    } else {
+        match deploy(&options, stack, &mut change_log).await {
+            Ok(deployment) => {
+                Ok(record_release(&client, &draft.name, source, &deployment, &change_log).await)
+            }
+            Err(error) => Err(refusal_of(error)),
+        }
     };
     Run {
         progress: log.finish(),

@@ -5,7 +5,8 @@ use std::io;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use parking_lot::Mutex;
-use swarmr_client::deploy::{DeployError, Reporter};
+use swarmr_client::Client;
+use swarmr_client::deploy::{ChangeLog, DeployError, DeployMode, Plan, Reporter};
 use swarmr_http_server::{Query, Refusal};
 
 use crate::live::digest;
@@ -62,6 +63,50 @@ impl Reporter for ProgressLog {
     fn say(&self, text: &str) {
         self.0.lock().notes.push(text.trim_end().to_owned());
     }
+}
+
+/// Reports a plan. Unless it is a dry run, also applies it if it is still the one that `form` has shown.
+pub(super) async fn carry_out(
+    plan: &Plan,
+    client: &Client,
+    form: Option<&Query>,
+    change_log: &mut ChangeLog<'_>,
+) -> Result<Option<u64>, Refusal> {
+    let ahead = plan.release_ahead().map(|it| {
+        format!(
+            "Release {} by {} has not finished. Deploy after it, or roll the stack back.",
+            it.release, it.author
+        )
+    });
+    let mut release = None;
+    if change_log.mode == DeployMode::Apply && plan.has_changes() {
+        if let Some(message) = ahead {
+            return Err(Refusal {
+                status: StatusCode::CONFLICT,
+                message,
+            });
+        }
+        let preview = ProgressLog::default();
+        report(
+            plan,
+            &mut ChangeLog::new(&preview, DeployMode::DryRun, false),
+        )?;
+        if form
+            .is_some_and(|it| it.get("previewed").is_some() && !preview.finish().was_previewed(it))
+        {
+            return Err(outdated_preview());
+        }
+        release = Some(plan.apply(client).await?);
+    } else if let Some(message) = ahead {
+        change_log.say(&message);
+    }
+    report(plan, change_log)?;
+    Ok(release)
+}
+
+fn report(plan: &Plan, change_log: &mut ChangeLog<'_>) -> Result<(), Refusal> {
+    plan.report(change_log)
+        .map_err(|error| refusal_of(error.into()))
 }
 
 pub(super) fn refusal_of(error: DeployError) -> Refusal {

@@ -2,10 +2,12 @@
 
 use hyper::{Response, StatusCode};
 use maud::html;
-use swarmr_client::deploy::{ChangeLog, DeployMode, RollbackError, roll_back};
+use swarmr_api_types::release_plan::ReleaseOptions;
+use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError, roll_back};
 use swarmr_http_server::{Body, Query, Refusal};
+use swarmr_state::ClusterVersion;
 
-use super::progress::{ProgressLog, Run, outdated_preview, refusal_of};
+use super::progress::{ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use super::{ROLE, prefix};
 use crate::auth::UiUser;
 use crate::layout::{Layout, forbidden};
@@ -24,11 +26,11 @@ pub(crate) async fn respond(
     if role < ROLE {
         return forbidden(ui_user, &title, role, ROLE);
     }
-    let mut last = run(ui_user, stack, to, DeployMode::DryRun).await;
+    let mut last = run(ui_user, stack, to, submitted, DeployMode::DryRun).await;
     let is_planned = last.result.is_ok();
     let is_confirmed = is_planned && submitted.is_some_and(|it| last.progress.was_previewed(it));
     if is_confirmed {
-        last = run(ui_user, stack, to, DeployMode::Apply).await;
+        last = run(ui_user, stack, to, submitted, DeployMode::Apply).await;
     }
     let progress = &last.progress;
     let has_changes = !progress.changes.is_empty();
@@ -62,17 +64,35 @@ pub(crate) async fn respond(
     Layout::of(ui_user, &title).answer(status, body)
 }
 
-async fn run(ui_user: &UiUser, stack: &str, to: u64, mode: DeployMode) -> Run {
+async fn run(
+    ui_user: &UiUser,
+    stack: &str,
+    to: u64,
+    form: Option<&Query>,
+    mode: DeployMode,
+) -> Run {
     let client = ui_user.api_client.client();
     let log = ProgressLog::default();
     let mut change_log = ChangeLog::new(&log, mode, false);
-    let result = match roll_back(&client, stack, Some(to), &mut change_log).await {
-        Ok(rollback) => Ok(rollback.release),
-        Err(RollbackError::Deploy(error)) => Err(refusal_of(error)),
-        Err(error) => Err(Refusal {
+    let refusal = |error| match error {
+        RollbackError::Deploy(error) => refusal_of(error),
+        error => Refusal {
             status: StatusCode::CONFLICT,
             message: error.to_string(),
-        }),
+        },
+    };
+    let result = if ui_user.api_client.state().level() >= ClusterVersion::FIFTH {
+        let options = ReleaseOptions {
+            rollback_to: Some(to),
+            ..ReleaseOptions::default()
+        };
+        match Plan::rollback(&client, stack, &options).await {
+            Ok(plan) => carry_out(&plan, &client, form, &mut change_log).await,
+            Err(error) => Err(refusal(error)),
+        }
+    } else {
+        let rollback = roll_back(&client, stack, Some(to), &mut change_log).await;
+        rollback.map(|it| it.release).map_err(refusal)
     };
     Run {
         progress: log.finish(),

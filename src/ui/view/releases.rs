@@ -74,7 +74,7 @@ pub(super) fn status(status: ReleaseStatus) -> Markup {
 fn status_with_reason(release: &StackRelease) -> Markup {
     html! {
         (status(release.status))
-        @if !release.message.is_empty() { p.next { (short_digests(&release.message)) } }
+        @if !release.message.is_empty() { p.next { (short_digests(&release.explanation())) } }
     }
 }
 

@@ -6,6 +6,7 @@ mod limits;
 mod logs;
 mod matrix;
 mod references;
+mod releases;
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;

@@ -93,7 +93,7 @@ fn row(release: &StackRelease, now: Timestamp) -> Data {
         ("Commit", commit.unwrap_or_default().into()),
         ("Cause", release.cause().into()),
         ("Status", release.status.word().into()),
-        ("Message", release.message.clone().into()),
+        ("Message", release.explanation().into()),
         ("Images", images.join(", ").into()),
     ])
 }
@@ -109,7 +109,7 @@ fn show(context: &Context, release: StackRelease) -> Result<(), Failure> {
         release.status.word()
     ));
     if !release.message.is_empty() {
-        context.say(&release.message);
+        context.say(&release.explanation());
     }
     if let Some(git) = &release.git {
         let dirty = if git.dirty { " (dirty)" } else { "" };

@@ -6,10 +6,12 @@ mod git;
 mod history;
 mod images;
 mod list;
+mod log_tail;
+mod release;
 mod remove;
 mod rollback;
+mod sequential;
 mod source;
-mod wait;
 
 use clap::{Args, Subcommand};
 use swarmr_client::deploy::{label_of, stack_services};

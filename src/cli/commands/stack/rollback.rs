@@ -1,12 +1,14 @@
 //! `swarmr stack rollback`.
 
 use clap::Args;
-use swarmr_client::deploy::{ChangeLog, DeployError, DeployMode, RollbackError, roll_back};
+use swarmr_api_types::release_plan::ReleaseOptions;
+use swarmr_client::deploy::{DeployError, DeployMode, Plan, RollbackError};
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
 use super::history::request_failure;
-use super::wait::Waiter;
+use super::release::ReleaseCommand;
+use super::sequential;
 use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
@@ -19,6 +21,12 @@ pub(crate) struct RollbackArgs {
     /// Release to return to, from "stack history" [default: the previous one that succeeded]
     #[arg(long, value_name = "RELEASE")]
     to: Option<u64>,
+    /// Run that release's migrations and jobs again; they must tolerate the present data
+    #[arg(long)]
+    run_migrations: bool,
+    /// Stop a running migration instead of letting it finish
+    #[arg(long)]
+    stop_migrations: bool,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -41,39 +49,40 @@ pub(super) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Fai
     } else {
         DeployMode::Apply
     };
-    let mut change_log = ChangeLog::new(context, mode, args.quiet);
-    let rollback = roll_back(&context.client, stack, args.to, &mut change_log).await;
-    let rollback = rollback.map_err(failure)?;
-    let to = rollback.to;
-    let say = |text: String| {
-        if !args.quiet {
-            context.say(&text);
-        }
+    let command = ReleaseCommand {
+        context,
+        stack,
+        mode,
+        is_detached: args.detach == Some(true),
+        is_quiet: args.quiet,
+        timeout: args.timeout,
+        always_rolls_back: false,
     };
-    let has_changes = change_log.changes > 0;
-    if !has_changes {
-        say(format!(
-            "nothing to change: stack {stack} already has the specs of release {to}"
-        ));
-    } else if args.dry_run {
-        say(format!("stack {stack} would return to release {to}"));
+    let client = &context.client;
+    let restored = if client.stack_status(stack).await?.applies_releases {
+        let options = ReleaseOptions {
+            rollback_to: args.to,
+            run_migrations: args.run_migrations,
+            stop_migrations: args.stop_migrations,
+            ..ReleaseOptions::default()
+        };
+        let plan = async || {
+            Plan::rollback(client, stack, &options)
+                .await
+                .map_err(failure)
+        };
+        let plan = Box::pin(command.run(plan)).await?;
+        plan.preview.rollback_to.filter(|_| plan.has_changes())
     } else {
-        say(format!("stack {stack} is returning to release {to}"));
-    }
-    if args.dry_run || args.detach == Some(true) {
-        return Ok(());
-    }
-    let waiter = Waiter::new(context, stack, &rollback.specs, args.timeout, args.quiet);
-    waiter
-        .wait_for_release(rollback.services, rollback.release)
-        .await?;
-    if has_changes {
-        say(format!("stack {stack} was rolled back to release {to}"));
+        Box::pin(sequential::roll_back(&command, args.to)).await?
+    };
+    if let Some(to) = restored.filter(|_| command.waits()) {
+        command.note(&format!("stack {stack} was rolled back to release {to}"));
     }
     Ok(())
 }
 
-fn failure(error: RollbackError) -> Failure {
+pub(super) fn failure(error: RollbackError) -> Failure {
     let message = error.to_string();
     match error {
         RollbackError::Deploy(DeployError::Client(error)) => request_failure(error),

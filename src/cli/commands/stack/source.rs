@@ -78,12 +78,8 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 }
 
 impl SourceFlags {
-    /// Loads the stack into the selected namespace, and prints its warnings.
-    pub(super) fn stack(&self, context: &Context, name: &str) -> Result<Stack, Failure> {
-        self.open(context, name)?.stack(context)
-    }
-
-    /// Like [`Self::stack`], and also returns what a release keeps of the files.
+    /// Loads the stack into the selected namespace, and prints its warnings. Also returns what a release keeps
+    /// of the files.
     pub(super) fn stack_and_source(
         &self,
         context: &Context,

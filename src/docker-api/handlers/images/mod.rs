@@ -4,6 +4,7 @@ mod force;
 mod handover;
 mod registry;
 mod resolve;
+mod stack;
 
 use std::collections::BTreeMap;
 

@@ -13,6 +13,7 @@ use swarmr_protocol::image::{ImageHolder, ImageOrigin, select_holder, without_su
 use swarmr_spec::{Digest, NodeId, image};
 
 use super::registry::{self, Repository, is_denial};
+use super::stack::resolve_for_stack;
 use crate::HandlerResult;
 use crate::context::Api;
 
@@ -49,7 +50,10 @@ pub(crate) async fn distribution(api: &Api, req: &BufferedRequest, name: &str) -
         return reply::ok(&repository.inspect(name, registry::DEADLINE).await?);
     }
     let holders = api.control.image_holders(&image::familiar(name)).await;
-    let resolution = resolve(api, &repository, name, &holders).await;
+    let resolution = match req.query.get("stack") {
+        Some(stack) => resolve_for_stack(api, &repository, name, holders, stack).await,
+        None => resolve(api, &repository, name, &holders).await,
+    };
     // Docker's client shows only the warnings of the service write that follows, so store the
     // warnings for that request unless the client requested them here.
     let Resolution {

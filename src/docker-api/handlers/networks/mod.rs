@@ -74,21 +74,7 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
         return Ok(api.engine.pass(req).await?);
     }
     let id = NetworkId::from_bits(api.control.fresh_id());
-    let mut warnings = Vec::new();
-    let op = if is_overlay || create.driver.is_empty() {
-        let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
-        if options.is_some_and(|it| !it.is_empty()) {
-            warnings.push("IPAM.Options: the default address driver has no options".to_owned());
-        }
-        let spec = Box::new(admit::network(create)?);
-        warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
-        Op::CreateNetwork { id, spec }
-    } else {
-        Op::CreateLocalNetwork {
-            id,
-            spec: Box::new(admit::local_network(create)?),
-        }
-    };
+    let (op, warnings) = creation(id, create)?;
     api.propose(op).await.map_err(|error| {
         let mut error = ApiError::from(error);
         // Docker returns 403 for these errors, but only on this endpoint.
@@ -109,6 +95,29 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
             .join("\n"),
     };
     reply::json(StatusCode::CREATED, &created)
+}
+
+/// Returns the operation that creates a network of the cluster, with its warnings.
+pub(crate) fn creation(
+    id: NetworkId,
+    create: NetworkCreate,
+) -> Result<(Op, Vec<String>), ApiError> {
+    let mut warnings = Vec::new();
+    let op = if create.driver == "overlay" || create.driver.is_empty() {
+        let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
+        if options.is_some_and(|it| !it.is_empty()) {
+            warnings.push("IPAM.Options: the default address driver has no options".to_owned());
+        }
+        let spec = Box::new(admit::network(create)?);
+        warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
+        Op::CreateNetwork { id, spec }
+    } else {
+        Op::CreateLocalNetwork {
+            id,
+            spec: Box::new(admit::local_network(create)?),
+        }
+    };
+    Ok((op, warnings))
 }
 
 pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

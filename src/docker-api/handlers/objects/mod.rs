@@ -25,7 +25,7 @@ use crate::http::filters::Filters;
 use crate::http::lenient;
 
 /// The spec of an object that is addressed by its name.
-trait ObjectSpec: DeserializeOwned + Send + Sync {
+pub(crate) trait ObjectSpec: DeserializeOwned + Send + Sync {
     const KIND: ObjectKind;
     /// The object as the API returns it.
     type Rendered: Serialize + Send;

@@ -1,6 +1,9 @@
 //! Handlers for the releases of stacks.
 
+mod apply;
 mod check;
+mod plan;
+mod request;
 
 use std::sync::Arc;
 
@@ -13,6 +16,7 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::objects::release::{Release, ReleaseChange, ReleaseOrigin};
 use swarmr_state::{Op, Reply, State};
 
+pub(crate) use self::apply::{apply, preview, status};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::lenient;
@@ -99,21 +103,26 @@ pub(crate) async fn check(api: &Api, stack: &str, number: &str) -> HandlerResult
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
     let release = find(&state, stack, number)?;
-    api.authorize(&Op::ChangeRelease(Box::new(ReleaseChange::Create {
-        stack: stack.to_owned(),
-        author: api.caller.name(),
-        origin: ReleaseOrigin::Rollback { to: release.number },
-        since: state.index(),
-    })))?;
+    let problems = rollback_problems(api, &unrestricted, stack, release).await?;
+    reply::ok(&ReleaseCheck { problems })
+}
+
+async fn rollback_problems(
+    api: &Api,
+    unrestricted: &Arc<State>,
+    stack: &str,
+    release: &Release,
+) -> Result<Vec<String>, ApiError> {
+    let state = api.restrict(unrestricted.clone());
+    api.authorize_stack(stack, unrestricted)?;
     let checker = check::Checker {
         api,
         state: &state,
-        unrestricted: &unrestricted,
+        unrestricted,
         stack,
         release,
     };
-    let problems = checker.problems().await;
-    reply::ok(&ReleaseCheck { problems })
+    Ok(checker.problems().await)
 }
 
 fn require_services(state: &State, stack: &str) -> Result<(), ApiError> {

@@ -3,7 +3,7 @@
 pub(crate) mod actions;
 mod docker_stack;
 pub(crate) mod docker_wait;
-mod mounts;
+pub(crate) mod mounts;
 mod names;
 mod namespace;
 mod planning;
@@ -200,7 +200,7 @@ fn image_warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
 }
 
 /// Returns warnings about the objects that a spec refers to.
-fn reference_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+pub(crate) fn reference_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for reference in swarmr_control::status::missing_references(state, spec) {
         warnings.push(format!(
@@ -353,7 +353,10 @@ async fn predefined_network_name(api: &Api, id: &str) -> Option<String> {
 /// Decodes the credentials that a client sent for the image's registry. `{}` means none, and an
 /// invalid header is ignored.
 pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<RegistryAuth> {
-    let text = headers.get(&REGISTRY_AUTH)?.to_str().ok()?;
+    decode_login(headers.get(&REGISTRY_AUTH)?.to_str().ok()?, image)
+}
+
+pub(crate) fn decode_login(text: &str, image: &str) -> Option<RegistryAuth> {
     let text = text.trim_end_matches('=');
     let decoded = base64::engine::general_purpose::URL_SAFE_NO_PAD
         .decode(text)

@@ -198,6 +198,7 @@ impl World {
                 Wait::Promotion { .. }
                 | Wait::PausedByUser
                 | Wait::Stopped
+                | Wait::Migration(_)
                 | Wait::Suspended
                 | Wait::NoTimes(_)
                 | Wait::Unavailable(_)

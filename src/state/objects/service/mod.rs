@@ -20,6 +20,7 @@ use super::registry_auth::RegistryAuths;
 use super::revision::Revision;
 use super::scaling::Scaling;
 use super::task::Slot;
+pub(crate) use policy::redeploys;
 use stored::Stored;
 
 /// One service.
@@ -65,6 +66,8 @@ pub struct Service {
     /// The autoscaling history.
     #[serde(default)]
     pub scaling: Scaling,
+    /// The spec version of a migration that a rollback has restored without running it.
+    pub skipped_version: Option<u64>,
 }
 
 // With `Eq`, an `Arc` compares pointers first, so comparing two states skips unchanged services.
@@ -79,6 +82,11 @@ impl Service {
     /// accepted.
     pub const fn current_versions(&self) -> RangeInclusive<u64> {
         self.spec_written..=self.meta.version
+    }
+
+    /// Returns whether the current spec counts as completed without having run.
+    pub fn is_skipped(&self) -> bool {
+        self.skipped_version == Some(self.spec_version)
     }
 
     /// Returns whether the service has anti-affinity rules.
@@ -113,6 +121,13 @@ impl Service {
         let previous = self.previous.iter().map(|previous| &previous.spec);
         let revisions = self.revisions.iter().map(|revision| &revision.spec);
         self.specs.values().chain(previous).chain(revisions)
+    }
+
+    /// Returns the spec of that version if a rollout is replacing its tasks.
+    pub(crate) fn outgoing_spec(&self, version: u64) -> Option<&Arc<ServiceSpec>> {
+        let is_rolling = self.rollout.as_ref().is_some_and(Rollout::is_unfinished);
+        self.spec_at(version)
+            .filter(|_| is_rolling && version != self.spec_version)
     }
 
     /// The spec that a task of that version runs.
@@ -268,6 +283,12 @@ impl Rollout {
     /// Returns whether this is an unfinished update, and so neither a rollback nor a restart.
     pub fn is_update(&self) -> bool {
         self.is_unfinished() && !self.restart && !self.state.is_rollback()
+    }
+
+    /// Returns whether the planner has put an unmet dependency into the message.
+    pub fn awaits_dependency(&self) -> bool {
+        let rest = self.message.strip_prefix(self.noun());
+        rest.is_some_and(|it| it.starts_with(" is waiting for "))
     }
 
     /// Returns the kind of rollout, for messages.

@@ -7,7 +7,6 @@ use swarmr_spec::{ServiceSpec, UpdateOrder, UpdatePolicy};
 
 use super::Service;
 use crate::State;
-use crate::apply::services::redeploys;
 
 impl State {
     /// Returns whether a service has a route, or is the authentication service of one.
@@ -83,5 +82,21 @@ impl State {
         } else {
             StopFirstCause::DefaultOrder
         }))
+    }
+}
+
+/// Returns whether a spec change requires replacing the tasks. Changes to the replica count, the
+/// service's labels or its update and rollback policies do not.
+pub(crate) fn redeploys(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.task_template != new.task_template
+        || old.networks != new.networks
+        || old.endpoint_spec != new.endpoint_spec
+        || !old.extends_same_tasks(new)
+}
+
+impl Service {
+    /// Returns whether an update to `spec` replaces the tasks.
+    pub fn is_redeployed_by(&self, spec: &ServiceSpec) -> bool {
+        redeploys(&self.spec, spec)
     }
 }

@@ -55,6 +55,8 @@ pub(super) struct Stored {
     logins: RegistryAuths,
     #[serde(default, skip_serializing_if = "is_default")]
     scaling: Scaling,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    skipped_version: Option<u64>,
     /// This field and the following ones occur only in snapshots of older releases, which store
     /// whole specs instead of indexes into `table`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,6 +125,7 @@ impl From<Service> for Stored {
             rebalance: service.rebalance,
             logins: service.logins,
             scaling: service.scaling,
+            skipped_version: service.skipped_version,
             spec: None,
             previous: None,
             specs: BTreeMap::new(),
@@ -193,6 +196,7 @@ impl TryFrom<Stored> for Service {
             rebalance: stored.rebalance,
             logins: stored.logins,
             scaling: stored.scaling,
+            skipped_version: stored.skipped_version,
         })
     }
 }
@@ -246,6 +250,7 @@ mod tests {
             rollout: None,
             stopped: true,
             suspended_by: None,
+            skipped_version: None,
             started_at: None,
             renewed: 0,
             rebalance: true,
@@ -301,6 +306,7 @@ mod tests {
             revisions: Vec::new(),
             stopped: false,
             suspended_by: None,
+            skipped_version: None,
             rebalance: false,
             logins: RegistryAuths::new(),
             scaling: Scaling::default(),

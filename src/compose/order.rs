@@ -7,7 +7,7 @@ use swarmr_spec::ServiceSpec;
 /// Sorts the services that determine the node of a shared volume to the front: the volume's
 /// writers, starting with those that have placement constraints. The volume is then already bound
 /// to a node when the tasks of the other services are scheduled.
-pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
+pub fn volume_owners_first(services: &mut [ServiceSpec]) {
     let mut users: BTreeMap<String, usize> = BTreeMap::new();
     for spec in services.iter() {
         let sources: BTreeSet<&String> = spec.named_volumes().map(|it| &it.source).collect();
@@ -23,6 +23,24 @@ pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
         let is_constrained = !spec.task_template.constraints().is_empty();
         (!binds, !(binds && is_constrained))
     });
+}
+
+/// Returns the services with each after its dependencies, and otherwise in their order.
+pub fn dependencies_first(services: &[ServiceSpec]) -> Vec<&ServiceSpec> {
+    let mut unvisited: BTreeMap<&str, &ServiceSpec> =
+        services.iter().map(|it| (it.name.as_str(), it)).collect();
+    let mut sorted = Vec::new();
+    for root in services {
+        let mut path = Vec::from_iter(unvisited.remove(root.name.as_str()));
+        while let Some(spec) = path.last().copied() {
+            let mut dependencies = spec.swarmr.iter().flat_map(|it| &it.depends_on);
+            match dependencies.find_map(|it| unvisited.remove(it.service.as_str())) {
+                Some(dependency) => path.push(dependency),
+                None => sorted.extend(path.pop()),
+            }
+        }
+    }
+    sorted
 }
 
 #[cfg(test)]

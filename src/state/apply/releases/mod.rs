@@ -1,7 +1,11 @@
-//! Records the releases of stacks, and decides from the tasks whether they have worked.
+//! The history of stacks. `commit` begins a release, and `finish` ends it with the leader's verdict.
 //!
-//! No client needs to wait for a release. Its status is computed on demand until it is stored, which
-//! happens at the latest just before one of its services changes again.
+//! Below format level 5, a client writes the services itself and records the release afterwards. The status
+//! of such a release is computed on demand until it is stored, which happens at the latest just before one of
+//! its services changes again.
+
+mod commit;
+mod finish;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +18,7 @@ use swarmr_spec::{Mode, Timestamp};
 use super::Applied;
 use crate::State;
 use crate::command::Reply;
+use crate::objects::convergence::blocking_service;
 use crate::objects::job::{Job, Outcome};
 use crate::objects::meta::Meta;
 use crate::objects::rejected::Rejected;
@@ -21,7 +26,6 @@ use crate::objects::release::{
     KEPT_RELEASES, Release, ReleaseChange, ReleaseOrigin, ReleaseOutcome, ReleaseStatus,
     ReleasedService, StackHistory,
 };
-use crate::objects::revision::RevisionCause;
 use crate::objects::service::{Hold, Service};
 use crate::objects::task::{DesiredState, Slot, Task, TaskState};
 
@@ -85,17 +89,21 @@ impl State {
 
     /// Returns the stack's present objects as a release that has no author or time yet.
     pub fn next_release(&self, stack: &str, origin: ReleaseOrigin) -> Result<Release, Rejected> {
+        if self.stack_services(stack).next().is_none() {
+            return Err(Rejected::Conflict {
+                problem: format!("stack {stack} has no services"),
+            });
+        }
+        self.capture_release(stack, origin)
+    }
+
+    fn capture_release(&self, stack: &str, origin: ReleaseOrigin) -> Result<Release, Rejected> {
         let services = self.stack_services(stack).map(|service| ReleasedService {
             id: service.id,
             revision: service.revision(),
             spec: service.spec.clone(),
         });
         let services: Vec<ReleasedService> = services.collect();
-        if services.is_empty() {
-            return Err(Rejected::Conflict {
-                problem: format!("stack {stack} has no services"),
-            });
-        }
         let (source, rollback_to): (Arc<ReleaseSource>, _) = match origin {
             ReleaseOrigin::Deploy(source) => (source, None),
             ReleaseOrigin::Rollback { to } => {
@@ -136,13 +144,16 @@ impl State {
             networks,
             bytes: (spec_bytes + other_bytes) as u64,
             outcome: None,
+            progress: None,
+            failure: None,
+            was_rolled_back: false,
         })
     }
 
     /// Returns the outcome of a deployment that a service has undone before its release was recorded.
     fn early_failure(&self, stack: &str, since: u64) -> Option<ReleaseOutcome> {
         let mut services = self.stack_services(stack);
-        let service = services.find(|it| it.spec_written > since && was_rolled_back(it))?;
+        let service = services.find(|it| it.spec_written > since && it.was_rolled_back())?;
         Some(rollout_failure(service))
     }
 
@@ -162,19 +173,35 @@ impl State {
             .insert(stack.clone(), Arc::new(StackHistory { stack, releases }));
     }
 
-    fn newest_release(&self, stack: &str) -> Option<&Arc<Release>> {
+    pub fn newest_release(&self, stack: &str) -> Option<&Arc<Release>> {
         self.stack_history(stack)?.releases.last()
     }
 
-    /// Returns the stack's newest release, unless its outcome is stored.
+    fn newest_release_mut(&mut self, stack: &str) -> Option<&mut Release> {
+        let history = Arc::make_mut(self.releases.get_mut(stack)?);
+        history.releases.last_mut().map(Arc::make_mut)
+    }
+
+    /// Returns the stack's newest release, if a client has recorded it and its outcome is not stored.
     fn open_release(&self, stack: &str) -> Option<&Arc<Release>> {
-        self.newest_release(stack).filter(|it| it.outcome.is_none())
+        self.newest_release(stack)
+            .filter(|it| it.outcome.is_none() && it.progress.is_none())
     }
 
     fn store_outcome(&mut self, stack: &str, outcome: ReleaseOutcome) {
-        let history = self.releases.get_mut(stack).map(Arc::make_mut);
-        if let Some(release) = history.and_then(|it| it.releases.last_mut()) {
-            Arc::make_mut(release).outcome = Some(outcome);
+        if let Some(release) = self.newest_release_mut(stack) {
+            release.outcome = Some(outcome);
+        }
+    }
+
+    /// Abandons the stack's active release, which then neither removes nor rolls back anything.
+    fn supersede_release(&mut self, stack: &str, message: String) {
+        if let Some(release) = self.newest_release_mut(stack) {
+            release.progress = None;
+            release.outcome.get_or_insert(ReleaseOutcome {
+                status: ReleaseStatus::Superseded,
+                message,
+            });
         }
     }
 
@@ -188,6 +215,10 @@ impl State {
 
     /// Stores the outcome of the open release, whose tasks are about to stop representing it.
     fn end_release(&mut self, stack: &str, at: Timestamp) {
+        if let Some(active) = self.active_release(stack) {
+            let message = format!("release {} has replaced it", active.release.number + 1);
+            return self.supersede_release(stack, message);
+        }
         let Some(release) = self.open_release(stack) else {
             return;
         };
@@ -210,6 +241,18 @@ impl State {
         let Some(stack) = old.spec.stack() else {
             return;
         };
+        if let Some(active) = self.active_release(stack) {
+            let is_awaited = active.progress.changed.contains(&old.id)
+                || active.release.services.iter().any(|it| it.id == old.id);
+            if is_awaited && new.is_none_or(|new| is_manual_change(old, new)) {
+                let verb = if new.is_some() { "changed" } else { "removed" };
+                self.supersede_release(
+                    stack,
+                    format!("service {} was {verb} by another command", old.name()),
+                );
+            }
+            return;
+        }
         let open = self.open_release(stack);
         if !open.is_some_and(|release| release.services.iter().any(|it| it.id == old.id)) {
             return;
@@ -219,7 +262,7 @@ impl State {
             Some(new) if new.spec_version == old.spec_version => {
                 self.note_release_progress(old, at)
             }
-            Some(new) if new.spec_written != old.spec_written && was_rolled_back(new) => {
+            Some(new) if new.spec_written != old.spec_written && new.was_rolled_back() => {
                 self.store_outcome(stack, rollout_failure(new));
             }
             _ => self.end_release(stack, at),
@@ -244,6 +287,17 @@ impl State {
 
     /// Returns whether a release has worked, as far as that is known at `now`.
     pub fn release_outcome(&self, release: &Release, now: Timestamp) -> ReleaseOutcome {
+        if release.outcome.is_none()
+            && let Some(active) = self.as_active(release)
+        {
+            let services = self.release_convergence(active, now);
+            return ReleaseOutcome {
+                status: ReleaseStatus::Deploying,
+                message: blocking_service(&services)
+                    .map(|it| it.message())
+                    .unwrap_or_default(),
+            };
+        }
         let stored = release.outcome.clone();
         stored.unwrap_or_else(|| self.evaluate(release, Proof::MonitoredUntil(now)))
     }
@@ -326,14 +380,7 @@ impl State {
 
     /// Leaves out the slots that were given up, such as those of a global service on drained nodes.
     fn newest_task_by_slot(&self, service: &Service) -> BTreeMap<Slot, &Task> {
-        let rank = |task: &Task| (task.is_wanted(), task.meta.created_at);
-        let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
-        for task in self.tasks_of(service.id) {
-            let known = newest.entry(task.slot).or_insert(task);
-            if rank(task) > rank(known) {
-                *known = task;
-            }
-        }
+        let mut newest = self.newest_tasks(service.id);
         newest.retain(|_, task| {
             let has_finished = task.has_failed() || task.status.state == TaskState::Complete;
             let is_current = task.spec_version == service.spec_version;
@@ -365,9 +412,10 @@ fn has_stack_label(labels: &Labels, stack: &str) -> bool {
     labels.get(STACK_LABEL).is_some_and(|it| it == stack)
 }
 
-fn was_rolled_back(service: &Service) -> bool {
-    let cause = service.revisions.last().map(|it| it.cause);
-    matches!(cause, Some(RevisionCause::RolledBackByItself { .. }))
+/// Returns whether a user has replaced a service's spec or has stopped it. Scaling does not count.
+fn is_manual_change(old: &Service, new: &Service) -> bool {
+    let is_stopped = new.stopped && !old.stopped && new.suspended_by.is_none();
+    is_stopped || (new.revision() != old.revision() && !new.was_rolled_back())
 }
 
 fn rollout_failure(service: &Service) -> ReleaseOutcome {

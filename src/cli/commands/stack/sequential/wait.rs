@@ -1,26 +1,21 @@
 //! Waits until a stack's release is live.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use bytes::BytesMut;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarmr_api_types::Task;
 use swarmr_client::deploy::DeployedService;
-use swarmr_client::target;
+
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, ServiceSpec};
 
+use crate::commands::stack::log_tail::log_tail;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::output::frames::next_frame;
-use crate::output::{SafeText, safe_format, word};
+use crate::output::{SafeText, word};
 use crate::progress::{self, Operation, ProgressFlags};
-
-const LOG_LINES: &str = "20";
-const LOG_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) struct Waiter<'a> {
     context: &'a Context,
@@ -123,9 +118,8 @@ impl<'a> Waiter<'a> {
                 Err(mut failure) => {
                     if self.run_once.contains(name) {
                         self.forget_dependants(name, &mut pending);
-                        let log =
-                            tokio::time::timeout(LOG_DEADLINE, self.log_tail(&service.id)).await;
-                        if let Ok(Some(log)) = log {
+                        let log = self.log_tail(&service.id).await;
+                        if let Some(log) = log {
                             failure.message.push(&log);
                         }
                     }
@@ -163,30 +157,7 @@ impl<'a> Waiter<'a> {
         let failed = tasks
             .iter()
             .filter(|task| word(&task.status.state) == "failed");
-        let task = failed
-            .max_by_key(|task| task.meta.created_at)?
-            .id
-            .to_string();
-        let query = [
-            ("stdout", "1"),
-            ("stderr", "1"),
-            ("tail", LOG_LINES),
-            ("all-containers", "true"),
-        ];
-        let path = target(&["tasks", &task, "logs"], &query);
-        let mut stream = self.context.client.stream(&path).await.ok()?;
-        let mut buffer = BytesMut::new();
-        while let Some(bytes) = stream.next().await.ok()? {
-            buffer.extend_from_slice(&bytes);
-        }
-        let mut output = Vec::new();
-        while let Some((_, payload)) = next_frame(&mut buffer).ok()? {
-            output.extend_from_slice(&payload);
-        }
-        let mut text = safe_format!("\n  the end of its log:");
-        for line in String::from_utf8_lossy(&output).lines() {
-            text.push(&safe_format!("\n  | {}", line));
-        }
-        (!output.is_empty()).then_some(text)
+        let task = failed.max_by_key(|task| task.meta.created_at)?.id;
+        log_tail(self.context, task).await
     }
 }

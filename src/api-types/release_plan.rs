@@ -1,0 +1,133 @@
+//! Planning and applying a release: `/swarmr/v1/stacks/NAME/plan` and `/swarmr/v1/stacks/NAME/apply`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::{Nanos, ServiceSpec};
+
+use crate::NetworkCreate;
+use crate::release::StackRelease;
+
+/// The size limit of a [`ReleaseRequest`].
+pub const MAX_REQUEST_BYTES: usize = 64 << 20;
+
+/// What a client needs to know before it plans a release. The stack need not exist.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StackStatus {
+    /// Whether the cluster plans and applies releases, which it does from format level 5.
+    pub applies_releases: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest: Option<StackRelease>,
+}
+
+/// A deployment or a rollback.
+#[derive(Debug, Clone, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ReleaseRequest {
+    /// What to deploy. A rollback has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack: Option<DesiredStack>,
+    /// Whether to roll the stack back instead.
+    pub rollback: bool,
+    pub options: ReleaseOptions,
+}
+
+/// The objects of a stack. They refer to each other by their names in the Compose files, with the prefix.
+#[derive(Clone, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DesiredStack {
+    /// Those that exist are left as they are.
+    pub networks: Vec<NetworkCreate>,
+    /// The bodies of `POST /secrets/create`. One that has only a name must exist.
+    pub secrets: Vec<Value>,
+    /// Like `Secrets`.
+    pub configs: Vec<Value>,
+    pub services: Vec<ServiceSpec>,
+    pub selector_services: Vec<SelectorServiceSpec>,
+    pub network_policies: Vec<NetworkPolicySpec>,
+    /// The value of `X-Registry-Auth` for each service that has one.
+    pub registry_auth: BTreeMap<String, String>,
+    pub source: ReleaseSource,
+}
+
+/// Leaves out the secrets and credentials.
+impl fmt::Debug for DesiredStack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DesiredStack").finish_non_exhaustive()
+    }
+}
+
+/// How a release is carried out.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct ReleaseOptions {
+    /// Remove the stack's objects that the deployment does not have.
+    pub prune: bool,
+    /// Roll the stack back after any failure, whatever its services' update policies are.
+    pub always_roll_back: bool,
+    /// Fail the release if it takes longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Nanos>,
+    /// Replace an unfinished release instead of being refused. A rollback always does.
+    pub supersede: bool,
+    /// Stop the migrations that are running, instead of waiting for them.
+    pub stop_migrations: bool,
+    /// The target of a rollback. By default, the previous release that succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback_to: Option<u64>,
+    /// Run the migrations of a rollback's target.
+    pub run_migrations: bool,
+    /// Refuse the request unless this is the stack's newest release, or 0 and it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<u64>,
+    /// Refuse the request unless its plan has this digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan_digest: Option<String>,
+}
+
+/// What a request would do.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ReleasePlan {
+    pub changes: Vec<PlannedChange>,
+    /// Identifies the changes.
+    pub digest: String,
+    /// The migrations that will run, and the services that will be unavailable.
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The services that do not change, and have not converged.
+    pub unconverged: Vec<String>,
+    /// The target, if it is a rollback.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback_to: Option<u64>,
+    /// What prevents the rollback, each with its remedy.
+    pub problems: Vec<String>,
+}
+
+/// One change of a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct PlannedChange {
+    pub action: PlannedAction,
+    /// Such as `service` or `network policy`.
+    pub kind: String,
+    pub name: String,
+    #[serde(default)]
+    pub detail: String,
+}
+
+/// What happens to an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlannedAction {
+    Create,
+    Update,
+    Remove,
+}

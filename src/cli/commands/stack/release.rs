@@ -1,0 +1,409 @@
+//! Begins a release when its turn has come, and follows it until the cluster has finished it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_api_types::Task;
+use swarmr_api_types::format::age;
+use swarmr_api_types::release::{
+    ReleaseFailure, ReleaseFailureKind, ReleaseStatus, RollbackStatus, StackRelease,
+};
+use swarmr_api_types::service::HoldReason;
+use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, label_of};
+use swarmr_spec::Nanos;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep};
+
+use super::log_tail::log_tail;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::output::{SafeText, word};
+use crate::progress::{POLL_PERIOD, RETRY_TIMEOUT};
+
+/// How often in a row a plan may be outdated by the time that it is applied.
+const ATTEMPTS: usize = 20;
+
+/// One run of `stack deploy`, `stack diff` or `stack rollback`.
+pub(super) struct ReleaseCommand<'a> {
+    pub(super) context: &'a Context,
+    pub(super) stack: &'a str,
+    pub(super) mode: DeployMode,
+    pub(super) is_detached: bool,
+    pub(super) is_quiet: bool,
+    /// Applies to the wait for a turn, and again to the release.
+    pub(super) timeout: Option<Nanos>,
+    /// Whether the cluster fails the release at its timeout, and rolls it back.
+    pub(super) always_rolls_back: bool,
+}
+
+impl ReleaseCommand<'_> {
+    /// Returns the plan that was printed or applied.
+    pub(super) async fn run(
+        &self,
+        plan: impl AsyncFn() -> Result<Plan, Failure>,
+    ) -> Result<Plan, Failure> {
+        let mut interrupt = signal(SignalKind::interrupt())
+            .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
+        let interrupted = |message: &str| {
+            Failure::new(Exit::Interrupted, format!("interrupted: {message}"))
+                .next(self.history_hint())
+        };
+        let (plan, number) = tokio::select! {
+            begun = self.begin(plan) => begun?,
+            _ = interrupt.recv() => return Err(interrupted("if the release has begun, the cluster finishes it")),
+        };
+        if let Some(number) = number.filter(|_| !self.is_detached) {
+            tokio::select! {
+                result = self.follow(number, &plan) => result?,
+                _ = interrupt.recv() => return Err(interrupted(&format!("release {number} continues in the background"))),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Also returns the release to follow, if there is one.
+    async fn begin(
+        &self,
+        make_plan: impl AsyncFn() -> Result<Plan, Failure>,
+    ) -> Result<(Plan, Option<u64>), Failure> {
+        let deadline = self.deadline();
+        let mut attempts = 0;
+        loop {
+            let plan = make_plan().await?;
+            let number = if self.mode == DeployMode::DryRun {
+                if let Some(ahead) = plan.release_ahead() {
+                    self.context.say(&format!(
+                        "{} has not finished, so the plan may change",
+                        self.describe(ahead)
+                    ));
+                }
+                None
+            } else if let Some(identical) = plan.identical_release() {
+                self.note(&format!("{} has the same specs", self.describe(identical)));
+                Some(identical.release)
+            } else if let Some(ahead) = plan.release_ahead() {
+                self.wait_for_turn(ahead, deadline).await?;
+                attempts = 0;
+                continue;
+            } else if plan.has_changes() || (plan.needs_release() && !self.is_detached) {
+                attempts += 1;
+                match plan.apply(&self.context.client).await {
+                    Err(error) if error.is_stale() && attempts < ATTEMPTS => {
+                        sleep(POLL_PERIOD).await;
+                        continue;
+                    }
+                    applied => Some(applied?),
+                }
+            } else {
+                None
+            };
+            let reported = self.report(&plan);
+            // Once a release has begun, a closed pipe must not decide the exit code.
+            if number.is_none() {
+                reported?;
+            }
+            return Ok((plan, number));
+        }
+    }
+
+    fn report(&self, plan: &Plan) -> Result<(), Failure> {
+        let mut change_log = ChangeLog::new(self.context, self.mode, self.is_quiet);
+        plan.report(&mut change_log)
+            .map_err(|error| Failure::from_stdout_error(&error))?;
+        match plan.preview.rollback_to {
+            Some(to) => self.report_rollback(to, plan.has_changes()),
+            None if !plan.has_changes() => self.report_unchanged(&plan.preview.unconverged),
+            None => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn report_rollback(&self, to: u64, has_changes: bool) {
+        let stack = self.stack;
+        self.note(&match self.mode {
+            _ if !has_changes => {
+                format!("nothing to change: stack {stack} already has the specs of release {to}")
+            }
+            DeployMode::DryRun => format!("stack {stack} would return to release {to}"),
+            DeployMode::Apply => format!("stack {stack} is returning to release {to}"),
+        });
+    }
+
+    pub(super) fn report_unchanged(&self, unconverged: &[String]) {
+        if unconverged.is_empty() {
+            self.note("nothing to change");
+        } else {
+            self.note(&format!(
+                "the specs are up to date, but these services have not converged: {}",
+                unconverged.join(", ")
+            ));
+        }
+    }
+
+    async fn wait_for_turn(
+        &self,
+        ahead: &StackRelease,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let description = self.describe(ahead);
+        self.context.say(&format!(
+            "waiting for {description}; --supersede replaces it"
+        ));
+        let mut shown = BTreeMap::new();
+        while let Some(release) = self
+            .poll(ahead.release)
+            .await?
+            .filter(StackRelease::blocks_deployments)
+        {
+            self.show_pending(&release, &mut shown);
+            if deadline.is_some_and(|it| Instant::now() >= it) {
+                let message =
+                    format!("timed out: {description} has not finished, so nothing was changed");
+                return Err(Failure::new(Exit::TimedOut, message)
+                    .next("Deploy again later, or with --supersede."));
+            }
+            sleep(POLL_PERIOD).await;
+        }
+        Ok(())
+    }
+
+    /// Succeeds only if this release does, or reaches a step that awaits promotion.
+    async fn follow(&self, number: u64, plan: &Plan) -> Result<(), Failure> {
+        let deadline = self.deadline().filter(|_| !self.always_rolls_back);
+        let mut shown = BTreeMap::new();
+        let mut failed: Option<(StackRelease, SafeText)> = None;
+        loop {
+            let Some(release) = self.poll(number).await? else {
+                // The history goes with the stack, as after the rollback of a first deployment.
+                if failed.is_none() && !plan.has_services() {
+                    return Ok(());
+                }
+                return Err(match failed {
+                    Some((release, log)) => {
+                        self.failure(&release, &log).next("The stack was removed.")
+                    }
+                    None => Failure::new(
+                        Exit::Conflict,
+                        format!(
+                            "stack {} was removed before release {number} had finished",
+                            self.stack
+                        ),
+                    ),
+                });
+            };
+            let is_late = deadline.is_some_and(|it| Instant::now() >= it);
+            match release.status {
+                ReleaseStatus::Succeeded => {
+                    self.show_converged(&release, &mut shown);
+                    self.show_task_warnings().await;
+                    return Ok(());
+                }
+                ReleaseStatus::Superseded => {
+                    let message = format!("release {number} was superseded: {}", release.message);
+                    return Err(Failure::new(Exit::Conflict, message).next(self.history_hint()));
+                }
+                ReleaseStatus::Failed => {
+                    let log = match failed {
+                        Some((_, log)) => log,
+                        None => self.begin_failure(&release).await,
+                    };
+                    if !release.in_progress || is_late {
+                        return Err(self.failure(&release, &log));
+                    }
+                    self.show_pending(&release, &mut shown);
+                    failed = Some((release, log));
+                }
+                ReleaseStatus::Deploying if release.hold.is_some() => return self.held(&release),
+                ReleaseStatus::Deploying if is_late => return Err(self.timed_out(&release)),
+                ReleaseStatus::Deploying => {
+                    self.show_converged(&release, &mut shown);
+                    self.show_pending(&release, &mut shown);
+                }
+            }
+            sleep(POLL_PERIOD).await;
+        }
+    }
+
+    /// Returns `None` if the release is no longer kept. It outlasts an election or a restart of the daemon.
+    async fn poll(&self, number: u64) -> Result<Option<StackRelease>, Failure> {
+        let started = Instant::now();
+        loop {
+            match self
+                .context
+                .client
+                .stack_releases(self.stack)
+                .await
+                .map_err(Failure::from)
+            {
+                Ok(releases) => return Ok(releases.into_iter().find(|it| it.release == number)),
+                Err(failure) if failure.exit == Exit::NotFound => return Ok(None),
+                Err(failure)
+                    if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
+                        && started.elapsed() < RETRY_TIMEOUT =>
+                {
+                    sleep(POLL_PERIOD).await
+                }
+                Err(failure) => {
+                    return Err(failure.next(format!(
+                        "The cluster finishes release {number} by itself. {}",
+                        self.history_hint()
+                    )));
+                }
+            }
+        }
+    }
+
+    /// `shown` has the reasons that were printed for each service that has not converged.
+    fn show_pending(&self, release: &StackRelease, shown: &mut BTreeMap<String, BTreeSet<String>>) {
+        for service in &release.pending {
+            // Each restart has another time in its reason.
+            let wording = service.reason.replace(|it: char| it.is_ascii_digit(), "");
+            if shown
+                .entry(service.name.clone())
+                .or_default()
+                .insert(wording)
+            {
+                self.note(&format!("service {}: {}", service.name, service.reason));
+            }
+        }
+    }
+
+    fn show_converged(
+        &self,
+        release: &StackRelease,
+        shown: &mut BTreeMap<String, BTreeSet<String>>,
+    ) {
+        shown.retain(|name, _| {
+            let is_pending = release.pending.iter().any(|it| it.name == *name);
+            if !is_pending {
+                self.note(&format!("service {name} converged"));
+            }
+            is_pending
+        });
+    }
+
+    /// Warns about closed ports and images that could not be refreshed.
+    async fn show_task_warnings(&self) {
+        let tasks: Vec<Task> = self
+            .context
+            .list(&["tasks"], &[label_of(self.stack)])
+            .await
+            .unwrap_or_default();
+        let running = tasks.iter().filter(|task| {
+            word(&task.status.state) == "running" && word(&task.desired_state) == "running"
+        });
+        let errors: BTreeSet<&str> = running.map(crate::progress::task_error).collect();
+        for warning in errors.iter().filter(|it| it.starts_with("warning: ")) {
+            self.context.say(warning);
+        }
+    }
+
+    /// Returns the end of the failing task's log, before a rollback can remove that task.
+    async fn begin_failure(&self, release: &StackRelease) -> SafeText {
+        if release.in_progress {
+            self.note(&format!(
+                "release {} has failed: rolling back {}",
+                release.release, self.stack
+            ));
+        }
+        match release.failure.as_ref().and_then(|it| it.task) {
+            Some(task) => log_tail(self.context, task).await.unwrap_or_default(),
+            None => SafeText::default(),
+        }
+    }
+
+    fn failure(&self, release: &StackRelease, log: &SafeText) -> Failure {
+        let mut failure = Failure::error(format!(
+            "release {} failed: {}",
+            release.release, release.message
+        ));
+        failure.message.push(log);
+        let Some(ReleaseFailure { kind, service, .. }) = &release.failure else {
+            return failure;
+        };
+        failure.exit = match kind {
+            ReleaseFailureKind::Update => Exit::RolledBack,
+            ReleaseFailureKind::Task => Exit::JobFailed,
+            ReleaseFailureKind::CrashLoop => Exit::Error,
+            ReleaseFailureKind::Unschedulable => Exit::Unschedulable,
+            ReleaseFailureKind::Deadline => Exit::TimedOut,
+        };
+        let stack = self.stack;
+        let diagnosis = match kind {
+            // The rollback removes a service that the release has created.
+            _ if release.rollback.is_some()
+                && release
+                    .services
+                    .iter()
+                    .any(|it| it.name == *service && it.revision == 1) =>
+            {
+                String::new()
+            }
+            ReleaseFailureKind::Unschedulable if release.rollback.is_none() => {
+                format!(" \"swarmr service explain {service}\" shows why no node fits.")
+            }
+            _ => format!(
+                " \"swarmr service ps {service}\" shows its tasks, and \"swarmr service logs {service}\" their output."
+            ),
+        };
+        failure.next(match release.rollback {
+            Some(RollbackStatus::Completed) => format!("The stack was rolled back.{diagnosis} Fix the cause, and deploy again."),
+            Some(RollbackStatus::InProgress) => format!("The stack is being rolled back.{diagnosis} {}", self.history_hint()),
+            None if release.release == 1 => format!("The stack's services remain.{diagnosis} Fix the cause and deploy again, or run \"swarmr stack rm {stack}\"."),
+            None => format!("The stack was not rolled back.{diagnosis} Deploy a fix, or return to a release that succeeded with \"swarmr stack rollback {stack}\"."),
+        })
+    }
+
+    fn held(&self, release: &StackRelease) -> Result<(), Failure> {
+        let message = format!(
+            "release {} is on hold: {}",
+            release.release, release.message
+        );
+        if release.hold == Some(HoldReason::Promotion) {
+            // The step that the file asks for has succeeded, and the next is up to the user.
+            self.context.say(&message);
+            return Ok(());
+        }
+        Err(Failure::new(Exit::RolledBack, message).next("\"swarmr service resume\" continues it."))
+    }
+
+    fn timed_out(&self, release: &StackRelease) -> Failure {
+        let failure = match release.pending.iter().find(|it| it.unschedulable) {
+            Some(service) => Failure::new(
+                Exit::Unschedulable,
+                format!(
+                    "{}: tasks cannot be scheduled: {}",
+                    service.name, service.reason
+                ),
+            ),
+            None => Failure::new(Exit::TimedOut, format!("timed out: {}", release.message)),
+        };
+        failure.next(format!(
+            "Release {} continues in the background. {}",
+            release.release,
+            self.history_hint()
+        ))
+    }
+
+    pub(super) fn waits(&self) -> bool {
+        self.mode == DeployMode::Apply && !self.is_detached
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        if !self.is_quiet {
+            self.context.say(text);
+        }
+    }
+
+    fn describe(&self, release: &StackRelease) -> String {
+        let age = age::ago(release.created_at, self.context.now()).to_lowercase();
+        format!("release {} (by {}, {age})", release.release, release.author)
+    }
+
+    fn history_hint(&self) -> String {
+        format!("\"swarmr stack history {}\" shows its status.", self.stack)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.timeout.map(|it| Instant::now() + it.to_std())
+    }
+}

@@ -1,0 +1,192 @@
+//! A release that the cluster plans and carries out. A preview prints the plan, and a deployment applies it.
+
+use std::io;
+
+use serde_json::{Value, json};
+use swarmr_api_types::release::{ReleaseStatus, RollbackStatus, StackRelease};
+use swarmr_api_types::release_plan::{
+    DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest,
+};
+use swarmr_compose::{Stack, StackFile};
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::release::ReleaseSource;
+
+use super::change::Verb;
+use super::release::{WITHOUT_FILES, limit_source};
+use super::{ChangeLog, DeployError, DeployOptions, RollbackError, files, networks, prepare};
+use crate::{Client, ClientError};
+
+/// The changes of a deployment or a rollback, with the request that applies exactly those.
+#[derive(Debug)]
+pub struct Plan {
+    stack: String,
+    request: ReleaseRequest,
+    pub preview: ReleasePlan,
+    /// The stack's newest release when the plan was made.
+    pub newest: Option<StackRelease>,
+}
+
+impl Plan {
+    /// Plans a deployment. It only reads.
+    pub async fn deployment(
+        options: &DeployOptions<'_>,
+        release_options: &ReleaseOptions,
+        mut stack: Stack,
+        mut source: ReleaseSource,
+        change_log: &ChangeLog<'_>,
+    ) -> Result<Self, DeployError> {
+        let client = options.client;
+        // Read first, so that a release that changes the images that are kept below makes this plan stale.
+        let newest = client.stack_status(&stack.name).await?.newest;
+        prepare(options, &mut stack, change_log).await?;
+        networks::ensure(client, &stack.networks, &mut change_log.warnings_only()).await?;
+        let has_files = limit_source(&mut source);
+        let own_networks = stack
+            .networks
+            .iter()
+            .filter(|it| !it.external && !is_nodes_own(&it.spec.name));
+        let logins = stack.services.iter().zip(&options.logins);
+        let desired = DesiredStack {
+            networks: own_networks.map(networks::body).collect(),
+            secrets: stack.secrets.iter().map(file_entry).collect(),
+            configs: stack.configs.iter().map(file_entry).collect(),
+            registry_auth: logins
+                .filter_map(|(spec, login)| Some((spec.name.clone(), login.clone()?)))
+                .collect(),
+            services: stack.services,
+            selector_services: stack.selector_services,
+            network_policies: stack.network_policies,
+            source,
+        };
+        let request = ReleaseRequest {
+            stack: Some(desired),
+            rollback: false,
+            options: ReleaseOptions {
+                prune: options.prunes,
+                ..release_options.clone()
+            },
+        };
+        let mut plan = Self::request(client, stack.name, request, newest).await?;
+        if !has_files && plan.has_changes() {
+            plan.preview
+                .warnings
+                .push(format!("the release is {WITHOUT_FILES}"));
+        }
+        Ok(plan)
+    }
+
+    /// Plans a rollback. It only reads.
+    pub async fn rollback(
+        client: &Client,
+        stack: &str,
+        options: &ReleaseOptions,
+    ) -> Result<Self, RollbackError> {
+        let newest = client.stack_status(stack).await?.newest;
+        let request = ReleaseRequest {
+            stack: None,
+            rollback: true,
+            options: ReleaseOptions {
+                supersede: true,
+                ..options.clone()
+            },
+        };
+        let plan = Self::request(client, stack.to_owned(), request, newest).await?;
+        if plan.preview.problems.is_empty() {
+            return Ok(plan);
+        }
+        Err(RollbackError::Impossible {
+            stack: plan.stack,
+            release: plan.preview.rollback_to.unwrap_or_default(),
+            problems: plan.preview.problems,
+        })
+    }
+
+    async fn request(
+        client: &Client,
+        stack: String,
+        mut request: ReleaseRequest,
+        newest: Option<StackRelease>,
+    ) -> Result<Self, ClientError> {
+        let preview = client.plan_release(&stack, &request).await?;
+        request.options.after = Some(newest.as_ref().map_or(0, |it| it.release));
+        request.options.plan_digest = Some(preview.digest.clone());
+        Ok(Self {
+            stack,
+            request,
+            preview,
+            newest,
+        })
+    }
+
+    pub fn has_services(&self) -> bool {
+        self.request
+            .stack
+            .as_ref()
+            .is_none_or(|it| !it.services.is_empty())
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.preview.changes.is_empty()
+    }
+
+    /// Returns the release that must finish first. The plan is then made again.
+    pub fn release_ahead(&self) -> Option<&StackRelease> {
+        self.newest
+            .as_ref()
+            .filter(|it| it.blocks_deployments() && !self.request.options.supersede)
+    }
+
+    /// Returns the release that is already deploying the same specs, as after an interrupted command.
+    pub fn identical_release(&self) -> Option<&StackRelease> {
+        let is_same = !self.has_changes() && !self.request.options.always_roll_back;
+        self.newest
+            .as_ref()
+            .filter(|it| is_same && it.in_progress && it.status == ReleaseStatus::Deploying)
+    }
+
+    /// Returns whether there is anything to apply or to wait for. Specs that work although their release has
+    /// not succeeded get a new one, so that a rollback can return to them.
+    pub fn needs_release(&self) -> bool {
+        let is_unproven = |it: &StackRelease| {
+            it.status != ReleaseStatus::Succeeded && it.rollback != Some(RollbackStatus::Completed)
+        };
+        self.has_changes()
+            || !self.preview.unconverged.is_empty()
+            || self.newest.as_ref().is_some_and(is_unproven)
+    }
+
+    pub fn report(&self, change_log: &mut ChangeLog<'_>) -> io::Result<()> {
+        for warning in &self.preview.warnings {
+            change_log.say(&format!("warning: {warning}"));
+        }
+        for change in &self.preview.changes {
+            let verb = match change.action {
+                PlannedAction::Create => Verb::Create,
+                PlannedAction::Update => Verb::Update,
+                PlannedAction::Remove => Verb::Remove,
+            };
+            change_log.begin(
+                verb,
+                &format!("{} {}", change.kind, change.name),
+                &change.detail,
+            )?;
+        }
+        for note in &self.preview.notes {
+            change_log.note(note);
+        }
+        Ok(())
+    }
+
+    /// Begins the release, and returns its number. The error [is stale](ClientError::is_stale) if the plan is.
+    pub async fn apply(&self, client: &Client) -> Result<u64, ClientError> {
+        client.apply_release(&self.stack, &self.request).await
+    }
+}
+
+fn file_entry(file: &StackFile) -> Value {
+    if file.external {
+        json!({"Name": file.name})
+    } else {
+        files::body(file, &file.name)
+    }
+}

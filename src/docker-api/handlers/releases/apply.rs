@@ -1,0 +1,184 @@
+//! The endpoints that preview and begin a release. Both use the same plan.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use hyper::StatusCode;
+use swarmr_api_types::ErrorCode;
+use swarmr_api_types::release as wire;
+use swarmr_api_types::release_plan::{ReleasePlan, StackStatus};
+use swarmr_control::compute;
+use swarmr_control::request::WriteError;
+use swarmr_http_server::error::ApiError;
+use swarmr_http_server::reply;
+use swarmr_http_server::request::BufferedRequest;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::objects::release::{Release, ReleaseStatus};
+use swarmr_state::{ClusterVersion, Reply, State};
+
+use super::plan::{Planned, Planner};
+use super::request::Request;
+use super::{created_response, find, require_services, rollback_problems};
+use crate::HandlerResult;
+use crate::context::Api;
+use crate::handlers::services::mounts;
+
+/// Number of services whose bind mounts are looked up concurrently.
+const CONCURRENCY: usize = 16;
+
+pub(crate) async fn status(api: &Api, stack: &str) -> HandlerResult {
+    let state = api.read().await?;
+    if state
+        .namespace(state.namespace_of(&format!("{stack}_")))
+        .is_none()
+    {
+        require_services(&state, stack)?;
+    }
+    let now = api.control.cluster_time(&state);
+    let newest = state.newest_release(stack);
+    reply::ok(&StackStatus {
+        applies_releases: state.level() >= ClusterVersion::FIFTH,
+        newest: compute::in_place(|| newest.map(|it| wire::summary(&state, it, now))),
+    })
+}
+
+pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
+    let request = Request::parse(&req.body)?;
+    let unrestricted = api.read_unrestricted().await?;
+    let state = api.restrict(unrestricted.clone());
+    if request.stack.is_none() {
+        let target = compute::in_place(|| rollback_target(api, &state, stack, &request))?;
+        let problems = rollback_problems(api, &unrestricted, stack, target).await?;
+        if !problems.is_empty() {
+            let rollback_to = Some(target.number);
+            return reply::ok(&ReleasePlan {
+                rollback_to,
+                problems,
+                ..ReleasePlan::default()
+            });
+        }
+    }
+    let Planned {
+        mut preview,
+        commit,
+    } = compute::run(|| plan(api, &state, stack, &request)).await?;
+    match compute::run(|| api.check_release(&commit, &unrestricted)).await {
+        // Only a caller who is allowed to mount a path may learn whether it exists.
+        Ok(()) => {
+            let mut lookups = Vec::new();
+            for (_, spec) in commit.written_services() {
+                lookups.push(mounts::missing(api, spec));
+            }
+            let missing: Vec<_> = futures::stream::iter(lookups)
+                .buffered(CONCURRENCY)
+                .collect()
+                .await;
+            for ((_, spec), warnings) in commit.written_services().zip(missing) {
+                preview
+                    .warnings
+                    .extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
+            }
+        }
+        // Viewers may preview what they cannot deploy.
+        Err(WriteError::Forbidden(_)) if api.caller.role() < ClientRole::Operator => {}
+        Err(WriteError::Forbidden(why)) => preview
+            .warnings
+            .push(format!("you may not deploy this: {why}")),
+        Err(error) => return Err(error.into()),
+    }
+    reply::ok(&preview)
+}
+
+pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> HandlerResult {
+    api.authorize_stack(stack, &api.control.local_state())?;
+    let request = Request::parse(&req.body)?;
+    let options = &request.options;
+    let unrestricted = api.read_unrestricted().await?;
+    let state = api.restrict(unrestricted.clone());
+    if let Some(newest) = state
+        .newest_release(stack)
+        .filter(|_| request.stack.is_some() && !options.supersede)
+    {
+        let now = api.control.cluster_time(&state);
+        if compute::in_place(|| wire::summary(&state, newest, now)).blocks_deployments() {
+            return Err(stale(format!(
+                "release {} of stack {stack}, by {}, has not finished; wait for it, or supersede it",
+                newest.number, newest.author
+            )));
+        }
+    }
+    let Planned { preview, commit } = compute::run(|| plan(api, &state, stack, &request)).await?;
+    if options
+        .plan_digest
+        .as_ref()
+        .is_some_and(|it| *it != preview.digest)
+    {
+        return Err(changed_since_plan(stack));
+    }
+    let version = match api.propose_release(commit, &unrestricted).await? {
+        Reply::Written { version } => Some(version),
+        _ => None,
+    };
+    created_response(&api.local_state(), stack, version)
+}
+
+fn plan(api: &Api, state: &State, stack: &str, request: &Request) -> Result<Planned, ApiError> {
+    let newest = state.newest_release(stack).map_or(0, |it| it.number);
+    if request.options.after.is_some_and(|it| it != newest) {
+        return Err(changed_since_plan(stack));
+    }
+    let planner = Planner::new(api, state, stack, &request.options);
+    match &request.stack {
+        Some(desired) => planner.deployment(desired),
+        None => planner.rollback(rollback_target(api, state, stack, request)?),
+    }
+}
+
+/// By default it is the last release that succeeded before the newest. If the newest one succeeded, and a
+/// command that records none has changed the stack since, it is the newest.
+fn rollback_target<'a>(
+    api: &Api,
+    state: &'a State,
+    stack: &str,
+    request: &Request,
+) -> Result<&'a Arc<Release>, ApiError> {
+    let not_found = |message| ApiError::new(StatusCode::NOT_FOUND, message);
+    let history = state
+        .stack_history(stack)
+        .and_then(|it| it.releases.split_last());
+    let Some((newest, earlier)) = history else {
+        require_services(state, stack)?;
+        return Err(not_found(format!(
+            "stack {stack} has no releases, because only \"swarmr stack deploy\" and the web UI record them; \
+             \"swarmr service rollback\" rolls back one service"
+        )));
+    };
+    if let Some(to) = request.options.rollback_to {
+        return find(state, stack, &to.to_string());
+    }
+    let now = api.control.cluster_time(state);
+    let has_succeeded =
+        |it: &Release| state.release_outcome(it, now).status == ReleaseStatus::Succeeded;
+    if has_succeeded(newest)
+        && Planner::new(api, state, stack, &request.options).differs_from(newest)
+    {
+        return Ok(newest);
+    }
+    earlier.iter().rfind(|it| has_succeeded(it)).ok_or_else(|| {
+        not_found(format!(
+            "stack {stack} has no earlier release that succeeded; choose one from \"swarmr stack history {stack}\" with --to"
+        ))
+    })
+}
+
+fn changed_since_plan(stack: &str) -> ApiError {
+    stale(format!(
+        "stack {stack} has changed since the release was planned, so nothing was applied; try again"
+    ))
+}
+
+fn stale(message: String) -> ApiError {
+    let mut error = ApiError::new(StatusCode::CONFLICT, message);
+    error.body.code = Some(ErrorCode::Stale);
+    error
+}

@@ -1,0 +1,209 @@
+//! The secrets and configs of a deployment. New content becomes a new object, so that old tasks keep theirs:
+//! `s_key`, then `s_key.2`, and so on. One that is in a config directory gets a new version under its name
+//! instead, which running tasks receive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::Value;
+use swarmr_api_types::release_plan::PlannedAction;
+use swarmr_compose::StackFile;
+use swarmr_compose::references::{FileRef, files_of, followed_files};
+use swarmr_http_server::error::ApiError;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::file::FileKind;
+use swarmr_state::File;
+use swarmr_state::objects::files::payload_digest;
+
+use super::Planner;
+use crate::handlers::files::FileResource;
+
+/// The entry of an object that must exist.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct External {
+    name: String,
+}
+
+/// The objects that one entry of a Compose file has had.
+struct Generations<'a, S: FileResource> {
+    all: BTreeMap<u64, &'a File<S>>,
+    /// The newest one that the stack uses, or else the newest. They differ after a rollback.
+    current: &'a File<S>,
+}
+
+impl Planner<'_> {
+    /// Returns the object that each entry stands for, by the entry's name.
+    pub(super) fn plan_files<S: FileResource>(
+        &mut self,
+        entries: &[Value],
+        services: &[ServiceSpec],
+    ) -> Result<BTreeMap<String, FileRef>, ApiError> {
+        let mut references = BTreeMap::new();
+        if entries.is_empty() {
+            return Ok(references);
+        }
+        let stored = S::newest(self.state);
+        let followed = followed_files(services, S::FILE_KIND);
+        let used = self
+            .state
+            .stack_services(self.stack)
+            .flat_map(|it| files_of(&it.spec))
+            .collect();
+        for entry in entries {
+            if let Ok(External { name }) = External::deserialize(entry) {
+                let generations = self
+                    .generations(&stored, &name, &used)
+                    .ok_or_else(|| missing::<S>(&name))?;
+                references
+                    .entry(name)
+                    .or_insert_with(|| reference(generations.current));
+                continue;
+            }
+            let (spec, warnings) = S::admit_new(entry.to_string().as_bytes())?;
+            let name = spec.name().to_owned();
+            if references.contains_key(&name) {
+                continue;
+            }
+            let effects = self.effects.len();
+            let reference = match self.generations(&stored, &name, &used) {
+                Some(generations) => self.plan_file(spec, &generations, followed.contains(&name)),
+                None => self.create_file(spec),
+            };
+            if self.effects.len() > effects {
+                self.preview
+                    .warnings
+                    .extend(warnings.iter().map(|it| format!("{name}: {it}")));
+            }
+            references.insert(name, reference);
+        }
+        Ok(references)
+    }
+
+    fn generations<'f, S: FileResource>(
+        &self,
+        stored: &'f [Arc<File<S>>],
+        name: &str,
+        used: &BTreeSet<String>,
+    ) -> Option<Generations<'f, S>> {
+        let numbered = stored
+            .iter()
+            .filter_map(|it| Some((StackFile::generation(it.spec.name(), name)?, &**it)));
+        let all: BTreeMap<u64, &File<S>> = numbered.collect();
+        let in_use = all
+            .values()
+            .rfind(|it| self.has_label(it.spec.labels()) && used.contains(it.spec.name()));
+        let current = *in_use.or(all.values().next_back())?;
+        Some(Generations { all, current })
+    }
+
+    fn plan_file<S: FileResource>(
+        &mut self,
+        spec: S,
+        generations: &Generations<'_, S>,
+        is_followed: bool,
+    ) -> FileRef {
+        let current = generations.current;
+        let name = current.spec.name();
+        let kind = S::KIND.word();
+        let relabel = |file: &File<S>| {
+            S::update(
+                file.id,
+                file.meta.version,
+                Box::new(spec.renamed(file.spec.name())),
+            )
+        };
+        if S::FILE_KIND == FileKind::Secret {
+            // The plan would let the caller test guesses of the content. The write is refused instead.
+            if let Some(file) = generations
+                .all
+                .values()
+                .find(|it| self.api.authorize(&relabel(it)).is_err())
+            {
+                self.preview.notes.push(format!(
+                    "secret {name}: your role cannot see whether its content changes"
+                ));
+                self.effects.push(relabel(file));
+                return reference(current);
+            }
+            let digest = payload_digest(spec.payload());
+            if spec.payload() != current.spec.payload()
+                && generations
+                    .all
+                    .values()
+                    .any(|it| it.revoked.contains(&digest))
+            {
+                self.preview.warnings.push(format!(
+                    "secret {name} keeps its rotated value, because the stack's file has an earlier one; put the new \
+                     value into the file, or return to the old one with \"swarmr secret update {name} FILE\""
+                ));
+                return reference(current);
+            }
+        }
+        let (last_number, last) = generations
+            .all
+            .last_key_value()
+            .map_or((1, current), |(number, file)| (*number, *file));
+        let has_content = |file: &&File<S>| {
+            file.spec.payload() == spec.payload()
+                && file
+                    .spec
+                    .relabelled(spec.renamed(file.spec.name()))
+                    .is_some()
+        };
+        if let Some(file) = [current, last].into_iter().find(has_content) {
+            if file.spec.labels() != spec.labels() {
+                self.describe(PlannedAction::Update, kind, file.spec.name(), "labels");
+                self.effects.push(relabel(file));
+            }
+            return reference(file);
+        }
+        if !is_followed {
+            return self.create_file(spec.renamed(&format!(
+                "{}.{}",
+                spec.name(),
+                last_number.saturating_add(1)
+            )));
+        }
+        let id = S::id(self.api.control.fresh_id());
+        self.describe(PlannedAction::Update, kind, name, "content");
+        self.effects.push(S::renew(
+            current.id,
+            current.meta.version,
+            id,
+            Box::new(spec.renamed(name)),
+        ));
+        FileRef {
+            name: name.to_owned(),
+            id: id.to_string(),
+        }
+    }
+
+    fn create_file<S: FileResource>(&mut self, spec: S) -> FileRef {
+        let id = S::id(self.api.control.fresh_id());
+        let name = spec.name().to_owned();
+        self.describe(PlannedAction::Create, S::KIND.word(), &name, "");
+        self.effects.push(S::create(id, Box::new(spec)));
+        FileRef {
+            name,
+            id: id.to_string(),
+        }
+    }
+}
+
+fn reference<S: FileResource>(file: &File<S>) -> FileRef {
+    FileRef {
+        name: file.spec.name().to_owned(),
+        id: file.id.to_string(),
+    }
+}
+
+fn missing<S: FileResource>(name: &str) -> ApiError {
+    let kind = S::KIND.word();
+    let message = format!(
+        "{kind} {name} is declared as external, but the cluster has no such {kind}; create it with \"swarmr {kind} create {name} FILE\""
+    );
+    ApiError::new(StatusCode::NOT_FOUND, message)
+}

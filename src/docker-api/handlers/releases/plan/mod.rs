@@ -1,0 +1,302 @@
+//! Plans a release: compares the desired objects with what the caller can see of the cluster, and returns the
+//! operations together with their description. It writes nothing.
+
+mod files;
+mod prune;
+mod services;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarmr_api_types::NetworkCreate;
+use swarmr_api_types::release::{self as wire, ReleaseSpecs};
+use swarmr_api_types::release_plan::{PlannedAction, PlannedChange, ReleaseOptions, ReleasePlan};
+use swarmr_compose::compare::changed_fields;
+use swarmr_compose::references::resolve_all;
+use swarmr_http_server::error::ApiError;
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::service::{Labels, STACK_LABEL};
+use swarmr_spec::{ConfigSpec, Mode, NetworkId, SecretSpec, Timestamp};
+use swarmr_state::command::ReleaseCommit;
+use swarmr_state::objects::files::payload_digest;
+use swarmr_state::objects::release::{Release, ReleaseOrigin};
+use swarmr_state::objects::release_progress::StackObject;
+use swarmr_state::{Op, State};
+
+use super::request::{RawStack, decode_all};
+use crate::context::Api;
+use crate::handlers::networks;
+use crate::handlers::objects::ObjectSpec as _;
+
+pub(super) struct Planned {
+    pub(super) preview: ReleasePlan,
+    pub(super) commit: ReleaseCommit,
+}
+
+pub(super) struct Planner<'a> {
+    api: &'a Api,
+    state: &'a State,
+    stack: &'a str,
+    options: &'a ReleaseOptions,
+    now: Timestamp,
+    /// The names of the existing networks by ID.
+    network_names: BTreeMap<String, String>,
+    new_networks: BTreeMap<String, NetworkId>,
+    /// Whether services whose specs stay are tried again if they have failed.
+    retries: bool,
+    skips_migrations: bool,
+    preview: ReleasePlan,
+    effects: Vec<Op>,
+    removals: Vec<StackObject>,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(
+        api: &'a Api,
+        state: &'a State,
+        stack: &'a str,
+        options: &'a ReleaseOptions,
+    ) -> Self {
+        let overlays = state.networks().map(|it| (it.id, it.name()));
+        let networks = overlays.chain(state.local_networks().map(|it| (it.id, it.name())));
+        Self {
+            api,
+            state,
+            stack,
+            options,
+            now: api.control.cluster_time(state),
+            network_names: networks
+                .map(|(id, name)| (id.to_string(), name.to_owned()))
+                .collect(),
+            new_networks: BTreeMap::new(),
+            retries: true,
+            skips_migrations: false,
+            preview: ReleasePlan::default(),
+            effects: Vec::new(),
+            removals: Vec::new(),
+        }
+    }
+
+    pub(super) fn deployment(mut self, desired: &RawStack) -> Result<Planned, ApiError> {
+        let mut specs = ReleaseSpecs {
+            services: decode_all(&desired.services)?,
+            selector_services: decode_all(&desired.selector_services)?,
+            network_policies: decode_all(&desired.network_policies)?,
+        };
+        self.check_names(&specs)?;
+        for network in decode_all(&desired.networks)? {
+            self.plan_network(network)?;
+        }
+        let secrets = self.plan_files::<SecretSpec>(&desired.secrets, &specs.services)?;
+        let configs = self.plan_files::<ConfigSpec>(&desired.configs, &specs.services)?;
+        for spec in &mut specs.services {
+            resolve_all(spec, &secrets, &configs);
+        }
+        for route in specs
+            .selector_services
+            .iter_mut()
+            .flat_map(|it| &mut it.routes)
+        {
+            route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
+        }
+        self.plan_specs(&mut specs, &desired.registry_auth)?;
+        if self.options.prune {
+            self.prune_specs(&specs, "");
+            self.prune_files(&specs, &secrets, &configs);
+        }
+        let source = decode_all(desired.source.as_slice())?.pop();
+        Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(source.unwrap_or_default()))))
+    }
+
+    pub(super) fn rollback(mut self, target: &Release) -> Result<Planned, ApiError> {
+        self.skips_migrations = !self.options.run_migrations;
+        self.preview.rollback_to = Some(target.number);
+        self.plan_restore(target)?;
+        Ok(self.finish(ReleaseOrigin::Rollback { to: target.number }))
+    }
+
+    /// Returns whether the stack's specs are no longer those of a release.
+    pub(super) fn differs_from(mut self, release: &Release) -> bool {
+        self.retries = false;
+        self.plan_restore(release).is_err() || !self.preview.changes.is_empty()
+    }
+
+    fn plan_restore(&mut self, target: &Release) -> Result<(), ApiError> {
+        let mut specs = wire::specs(self.state, target);
+        let newest = self.state.newest_release(self.stack).into_iter();
+        for released in newest.flat_map(|it| &it.services) {
+            // A service that was scaled since the newest release keeps its replicas.
+            if let Some(service) = self.state.service(released.id)
+                && let Some(spec) = specs
+                    .services
+                    .iter_mut()
+                    .find(|it| it.name == service.name())
+                && let (Mode::Replicated(current), Mode::Replicated(restored)) =
+                    (&service.spec.mode, &mut spec.mode)
+                && service.spec.mode != released.spec.mode
+            {
+                restored.replicas = current.replicas;
+            }
+        }
+        for spec in &mut specs.services {
+            spec.task_template
+                .networks
+                .sort_by(|left, right| left.target.cmp(&right.target));
+        }
+        self.plan_specs(&mut specs, &BTreeMap::new())?;
+        // A release leaves out a service that has only the stack's label, and not its prefix.
+        self.prune_specs(&specs, &format!("{}_", self.stack));
+        Ok(())
+    }
+
+    fn check_names(&self, specs: &ReleaseSpecs) -> Result<(), ApiError> {
+        let stack = self.stack;
+        let mut names = BTreeSet::new();
+        for spec in &specs.services {
+            if !spec.name.starts_with(&format!("{stack}_"))
+                || !self.has_label(&spec.labels)
+                || !names.insert(&spec.name)
+            {
+                return Err(ApiError::bad_request(format!(
+                    "invalid service {}: it needs a unique name that starts with {stack}_, and the label {STACK_LABEL}={stack}",
+                    spec.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn plan_specs(
+        &mut self,
+        specs: &mut ReleaseSpecs,
+        logins: &BTreeMap<String, String>,
+    ) -> Result<(), ApiError> {
+        for spec in &specs.network_policies {
+            self.plan_policy(spec);
+        }
+        self.plan_services(&mut specs.services, logins)?;
+        specs
+            .selector_services
+            .iter()
+            .try_for_each(|spec| self.plan_selector(spec))
+    }
+
+    fn plan_network(&mut self, create: NetworkCreate) -> Result<(), ApiError> {
+        let name = create.name.clone();
+        if self.network_names.values().any(|it| *it == name)
+            || self.new_networks.contains_key(&name)
+        {
+            return Ok(());
+        }
+        let id = NetworkId::from_bits(self.api.control.fresh_id());
+        // The Compose loader reports the same warnings with their lines.
+        let (op, _) = networks::creation(id, create)?;
+        self.describe(PlannedAction::Create, "network", &name, "");
+        self.effects.push(op);
+        self.new_networks.insert(name, id);
+        Ok(())
+    }
+
+    fn plan_policy(&mut self, spec: &NetworkPolicySpec) {
+        let stored = self
+            .state
+            .network_policy(&spec.name)
+            .filter(|it| self.has_label(&it.spec.labels));
+        if self.describe_write(
+            "network policy",
+            &spec.name,
+            stored.map(|it| &it.spec),
+            spec,
+        ) {
+            self.effects
+                .push(spec.clone().write(stored.map(|it| it.meta.version)));
+        }
+    }
+
+    fn plan_selector(&mut self, spec: &SelectorServiceSpec) -> Result<(), ApiError> {
+        let mut spec = spec.clone();
+        match self.new_networks.get(&spec.network) {
+            Some(id) => spec.network = id.to_string(),
+            // It warns if no task matches yet, which is normal before a release.
+            None => drop(spec.resolve(self.state)?),
+        }
+        let stored = self
+            .state
+            .selector_service(&spec.name)
+            .filter(|it| self.has_label(&it.spec.labels));
+        if self.describe_write(
+            "selector service",
+            &spec.name,
+            stored.map(|it| &it.spec),
+            &spec,
+        ) {
+            self.effects
+                .push(spec.write(stored.map(|it| it.meta.version)));
+        }
+        Ok(())
+    }
+
+    /// Returns whether there is anything to write.
+    fn describe_write<S: PartialEq + serde::Serialize>(
+        &mut self,
+        kind: &str,
+        name: &str,
+        old: Option<&S>,
+        new: &S,
+    ) -> bool {
+        match old {
+            Some(old) if old == new => return false,
+            Some(old) => {
+                self.describe(PlannedAction::Update, kind, name, &changed_fields(old, new))
+            }
+            None => self.describe(PlannedAction::Create, kind, name, ""),
+        }
+        true
+    }
+
+    fn describe(&mut self, action: PlannedAction, kind: &str, name: &str, detail: &str) {
+        self.preview.changes.push(PlannedChange {
+            action,
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            detail: detail.to_owned(),
+        });
+    }
+
+    fn has_label(&self, labels: &Labels) -> bool {
+        labels.get(STACK_LABEL).is_some_and(|it| it == self.stack)
+    }
+
+    fn finish(mut self, origin: ReleaseOrigin) -> Planned {
+        self.plan_running_migrations();
+        // What gives up a name, a port or room in a quota goes before what may need it.
+        self.effects.sort_by_key(|op| match op {
+            Op::DeleteTask { .. } => 0,
+            Op::RemoveService { .. }
+            | Op::RemoveSelectorService { .. }
+            | Op::RemoveNetworkPolicy { .. } => 1,
+            Op::CreateService { .. }
+            | Op::UpdateService { .. }
+            | Op::SteerService { .. }
+            | Op::RunJob { .. } => 3,
+            _ => 2,
+        });
+        let described = serde_json::to_vec(&(&self.preview.changes, self.preview.rollback_to));
+        self.preview.digest = payload_digest(&described.unwrap_or_default()).hex();
+        Planned {
+            preview: self.preview,
+            commit: ReleaseCommit {
+                stack: self.stack.to_owned(),
+                author: self.api.caller.name(),
+                origin,
+                seen: self.state.index(),
+                effects: self.effects,
+                removals: self.removals,
+                skips_migrations: self.skips_migrations,
+                always_rolls_back: self.options.always_roll_back,
+                timeout: self.options.timeout,
+            },
+        }
+    }
+}

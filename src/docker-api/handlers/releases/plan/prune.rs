@@ -1,0 +1,170 @@
+//! The objects that a release removes. They stay until it has succeeded, unless they are in its way.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_api_types::release::ReleaseSpecs;
+use swarmr_api_types::release_plan::PlannedAction;
+use swarmr_compose::references::{FileRef, files_of};
+use swarmr_spec::ServiceSpec;
+use swarmr_state::objects::release_progress::{StackObject, are_exclusive};
+use swarmr_state::{Op, Service};
+
+use super::Planner;
+
+impl Planner<'_> {
+    /// Removes the stack's selector services, network policies and services with `prefix` that `specs` lacks.
+    pub(super) fn prune_specs(&mut self, specs: &ReleaseSpecs, prefix: &str) {
+        let state = self.state;
+        let is_service = |name: &str| {
+            specs
+                .services
+                .iter()
+                .any(|it| it.name.eq_ignore_ascii_case(name))
+        };
+        let obsolete = state.services().filter(|it| {
+            self.has_label(&it.spec.labels)
+                && it.name().starts_with(prefix)
+                && specs.services.iter().all(|spec| spec.name != it.name())
+        });
+        let obsolete: BTreeMap<&str, &Service> = obsolete.map(|it| (it.name(), &**it)).collect();
+        for (name, service) in obsolete {
+            let is_urgent = is_service(name)
+                || (!state.is_migration(service) && self.is_in_the_way(&service.spec));
+            if is_urgent && (service.spec.has_routes() || !service.spec.ports().is_empty()) {
+                self.preview.notes.push(format!("service {name} is removed first, so its routes and ports are unavailable until a successor has started"));
+            }
+            self.remove("service", name, StackObject::Service(service.id), is_urgent);
+        }
+        // A policy must outlast the tasks that it protects, but might otherwise block the new ones.
+        let has_remaining_services = !self.removals.is_empty();
+        for selector in state.selector_services() {
+            let name = selector.name();
+            if self.has_label(&selector.spec.labels)
+                && specs.selector_services.iter().all(|it| it.name != name)
+            {
+                let spec = &selector.spec;
+                let is_urgent = is_service(name)
+                    || spec.address.is_some()
+                    || !spec.routes.is_empty()
+                    || spec.ports.iter().any(|it| it.published.is_some());
+                self.remove(
+                    "selector service",
+                    name,
+                    StackObject::SelectorService(name.to_owned()),
+                    is_urgent,
+                );
+            }
+        }
+        for policy in state.network_policies() {
+            let name = policy.name();
+            if self.has_label(&policy.spec.labels)
+                && specs.network_policies.iter().all(|it| it.name != name)
+            {
+                self.remove(
+                    "network policy",
+                    name,
+                    StackObject::NetworkPolicy(name.to_owned()),
+                    !has_remaining_services,
+                );
+            }
+        }
+    }
+
+    /// Returns whether an obsolete service holds something that the release's other objects may need.
+    fn is_in_the_way(&self, old: &ServiceSpec) -> bool {
+        let namespace = self.state.namespace(self.state.namespace_of(&old.name));
+        let holds_capacity = old.uses_host_network()
+            || old.swarmr.as_ref().is_some_and(|it| !it.devices.is_empty())
+            || old.containers().any(|it| {
+                it.reservations()
+                    .is_some_and(|it| *it != Default::default())
+            })
+            || namespace.is_some_and(|it| it.spec.quota != Default::default());
+        self.effects.iter().any(|op| match op {
+            Op::WriteSelectorService { spec, .. } => {
+                spec.name.eq_ignore_ascii_case(&old.name)
+                    || old.has_routes()
+                    || !old.ports().is_empty()
+            }
+            Op::CreateService { .. } if holds_capacity => true,
+            _ => op
+                .written_service()
+                .is_some_and(|(_, spec)| are_exclusive(old, spec)),
+        })
+    }
+
+    /// Removes the stack's secrets and configs that are not in its files, and that no remaining service uses in
+    /// its current or its previous spec.
+    pub(super) fn prune_files(
+        &mut self,
+        specs: &ReleaseSpecs,
+        secrets: &BTreeMap<String, FileRef>,
+        configs: &BTreeMap<String, FileRef>,
+    ) {
+        let state = self.state;
+        let mut used: BTreeSet<String> = secrets
+            .values()
+            .chain(configs.values())
+            .map(|it| it.name.clone())
+            .collect();
+        used.extend(specs.services.iter().flat_map(files_of));
+        let written: BTreeSet<_> = self
+            .effects
+            .iter()
+            .filter_map(|it| Some(it.written_service()?.0))
+            .collect();
+        for service in state.services() {
+            if self.has_label(&service.spec.labels)
+                && specs.services.iter().all(|it| it.name != service.name())
+            {
+                continue;
+            }
+            used.extend(files_of(&service.spec));
+            let previous = service
+                .previous
+                .iter()
+                .filter(|_| !written.contains(&service.id));
+            used.extend(previous.flat_map(|it| files_of(&it.spec)));
+        }
+        let foreign = state
+            .selector_services()
+            .map(|it| &it.spec)
+            .filter(|it| !self.has_label(&it.labels));
+        let routes = foreign
+            .chain(&specs.selector_services)
+            .flat_map(|it| &it.routes);
+        let dns_secret = state
+            .cluster()
+            .and_then(|it| it.spec.routing().dns_secret());
+        let others = routes
+            .flat_map(|it| it.secrets())
+            .chain(dns_secret)
+            .chain(state.floating_ip_secret());
+        used.extend(others.map(str::to_owned));
+
+        let secrets = state.secrets().filter(|it| {
+            self.has_label(&it.spec.labels) && state.webhooks_using(&it.spec.name).is_empty()
+        });
+        let secrets: BTreeMap<_, _> = secrets
+            .map(|it| (&it.spec.name, StackObject::Secret(it.id)))
+            .collect();
+        let configs = state.configs().filter(|it| self.has_label(&it.spec.labels));
+        let configs: BTreeMap<_, _> = configs
+            .map(|it| (&it.spec.name, StackObject::Config(it.id)))
+            .collect();
+        for (kind, files) in [("secret", secrets), ("config", configs)] {
+            for (name, object) in files.into_iter().filter(|(name, _)| !used.contains(*name)) {
+                self.remove(kind, name, object, false);
+            }
+        }
+    }
+
+    fn remove(&mut self, kind: &str, name: &str, object: StackObject, is_urgent: bool) {
+        self.describe(PlannedAction::Remove, kind, name, "");
+        if is_urgent {
+            self.effects.push(object.removal());
+        } else {
+            self.removals.push(object);
+        }
+    }
+}

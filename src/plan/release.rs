@@ -1,0 +1,271 @@
+//! Decides when a release has succeeded or failed, and whether a failure rolls its stack back.
+
+use swarmr_spec::{FailureAction, Nanos, ServiceSpec, Timestamp};
+use swarmr_state::State;
+use swarmr_state::command::{ReleaseStep, ReleaseVerdict};
+use swarmr_state::objects::convergence::{Convergence, Phase, blocking_service, held_service};
+use swarmr_state::objects::release::ReleaseStatus;
+use swarmr_state::objects::release_progress::{ActiveRelease, ReleaseFailure, ReleaseFailureKind};
+
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile;
+
+/// How long a service may keep crashing after the release's other services have started. Many applications
+/// exit until their database accepts connections, and few databases have a health check.
+const STARTUP_GRACE: Nanos = Nanos::from_secs(45);
+/// How long a rollback keeps the services that the release has created, so that their logs can be read.
+const LOG_GRACE: Nanos = Nanos::from_secs(2);
+
+/// Returns the step that ends a deployment or its rollback, or `None` while it goes on.
+pub fn finish_release(
+    state: &State,
+    active: ActiveRelease<'_>,
+    now: Timestamp,
+) -> Option<ReleaseStep> {
+    let now = now.max(state.clock());
+    let services = state.release_convergence(active, now);
+    let evaluation = Evaluation {
+        state,
+        active,
+        services,
+        now,
+    };
+    Some(ReleaseStep::Finish {
+        stack: active.stack.to_owned(),
+        index: active.progress.index,
+        verdict: evaluation
+            .success()
+            .or_else(|| evaluation.failure())
+            .or_else(|| evaluation.missed_deadline())?,
+    })
+}
+
+struct Evaluation<'a> {
+    state: &'a State,
+    active: ActiveRelease<'a>,
+    services: Vec<Convergence<'a>>,
+    now: Timestamp,
+}
+
+impl Evaluation<'_> {
+    fn success(&self) -> Option<ReleaseVerdict> {
+        let progress = self.active.progress;
+        let keeps_logs = self.active.is_rolling_back()
+            && !progress.removals.is_empty()
+            && self.now < progress.since + LOG_GRACE;
+        let has_converged = self.services.iter().all(Convergence::is_converged)
+            && self.changed().all(|it| self.is_reconciled(it));
+        (has_converged && !keeps_logs).then_some(ReleaseVerdict::Converged)
+    }
+
+    /// The tasks of a service say little until the planner has reacted to its latest change.
+    fn is_reconciled(&self, it: &Convergence<'_>) -> bool {
+        let capacity = &mut CapacityTracker::new(self.state);
+        reconcile(self.state, it.service.id, self.now, capacity)
+            .changes
+            .is_empty()
+    }
+
+    fn failure(&self) -> Option<ReleaseVerdict> {
+        // A service that was broken before must not cut short the changes to the others.
+        let are_changes_done = self
+            .changed()
+            .all(|it| it.is_converged() || it.phase == Phase::AwaitingDependency);
+        let candidates = self
+            .services
+            .iter()
+            .filter(|it| self.is_changed(it) || are_changes_done);
+        let failures = candidates.filter_map(|it| match it.phase {
+            Phase::Failed(ReleaseFailureKind::Task) if !self.is_reconciled(it) => None,
+            Phase::Failed(kind) => Some((it, kind)),
+            Phase::CrashLooping(at) if self.is_past_startup(at) => {
+                Some((it, ReleaseFailureKind::CrashLoop))
+            }
+            _ => None,
+        });
+        // One without a task has only followed its dependency.
+        let (failed, kind) = failures.min_by_key(|(it, _)| it.task.is_none())?;
+        let dependency = self.services.iter().find_map(|it| match it.phase {
+            Phase::Failed(kind)
+                if failed.task.is_none() && it.task.is_some() && self.is_changed(it) =>
+            {
+                Some((it, kind))
+            }
+            _ => None,
+        });
+        let (failed, kind) = dependency.unwrap_or((failed, kind));
+        Some(self.failed(failed, kind, failed.message(), false))
+    }
+
+    /// Returns whether the start of other services can no longer explain an exit at this time.
+    fn is_past_startup(&self, exited_at: Timestamp) -> bool {
+        self.changed().all(|other| match other.phase {
+            Phase::Converged(at) => at + STARTUP_GRACE <= exited_at,
+            Phase::Starting | Phase::Progressing | Phase::Migrating(_) => false,
+            _ => true,
+        })
+    }
+
+    fn missed_deadline(&self) -> Option<ReleaseVerdict> {
+        if held_service(&self.services).is_some() {
+            return None;
+        }
+        let progress = self.active.progress;
+        for it in &self.services {
+            if let Phase::Migrating(since) = it.phase
+                && let Some(allowed) =
+                    migration_deadline(it).filter(|allowed| since + *allowed <= self.now)
+            {
+                let message = format!(
+                    "service {}: the migration was stopped at its progress deadline of {allowed}",
+                    it.service.name()
+                );
+                return Some(self.failed(it, ReleaseFailureKind::Deadline, message, true));
+            }
+        }
+        let blocking = blocking_service(&self.services)?;
+        let timeout = progress
+            .timeout
+            .filter(|it| progress.since + *it <= self.now);
+        let allowed = timeout.or_else(|| {
+            let allowed = blocking.service.spec.update_policy().progress_deadline?;
+            (self.stalled_since()? + allowed <= self.now).then_some(allowed)
+        })?;
+        let kind = if blocking.is_unschedulable() {
+            ReleaseFailureKind::Unschedulable
+        } else {
+            ReleaseFailureKind::Deadline
+        };
+        Some(self.failed(
+            blocking,
+            kind,
+            format!("timed out after {allowed}: {}", blocking.message()),
+            false,
+        ))
+    }
+
+    /// Returns when the release last made progress, or `None` if it still does.
+    fn stalled_since(&self) -> Option<Timestamp> {
+        let mut since = self.active.progress.since;
+        for it in &self.services {
+            if matches!(it.phase, Phase::Progressing | Phase::Migrating(_)) {
+                return None;
+            }
+            // Restarts are no progress, and could postpone the deadline forever.
+            let first_attempts = self
+                .state
+                .tasks_of(it.service.id)
+                .filter(|task| task.restarts.count == 0);
+            let started =
+                first_attempts.filter(|task| task.running_since.is_some() || task.has_ended());
+            let completed_at = it.service.rollout.as_ref().and_then(|it| it.completed_at);
+            if self.is_changed(it) && it.service.spec.schedule().is_none() {
+                let times = started.filter_map(|task| {
+                    if task.has_ended() {
+                        Some(task.status.applied_at)
+                    } else {
+                        task.running_since
+                    }
+                });
+                since = times.chain(completed_at).fold(since, Timestamp::max);
+            }
+        }
+        Some(since)
+    }
+
+    fn failed(
+        &self,
+        it: &Convergence<'_>,
+        kind: ReleaseFailureKind,
+        message: String,
+        stops_task: bool,
+    ) -> ReleaseVerdict {
+        ReleaseVerdict::Failed {
+            failure: ReleaseFailure {
+                kind,
+                service: it.service.name().to_owned(),
+                task: it.task.map(|task| task.id),
+            },
+            message,
+            rolls_back: self.active.progress.always_rolls_back || self.rolls_back_by_default(it),
+            stops_task,
+        }
+    }
+
+    /// A failed change is undone, unless there is nothing to return to or an `update_config` asks otherwise.
+    fn rolls_back_by_default(&self, failed: &Convergence<'_>) -> bool {
+        let progress = self.active.progress;
+        let has_rolled_back = |it: &Convergence<'_>| {
+            it.service.was_rolled_back() && it.service.spec_written > progress.index
+        };
+        if self.changed().any(has_rolled_back) {
+            return true;
+        }
+        let is_written =
+            |it: &Convergence<'_>| progress.undo.services.contains_key(it.service.name());
+        if !self.has_fallback()
+            || self
+                .services
+                .iter()
+                .all(|it| !is_written(it) || it.is_converged())
+        {
+            return false;
+        }
+        let action = |it: &Convergence<'_>| explicit_failure_action(&it.service.spec);
+        if !self.state.runs_once(failed.service) {
+            return action(failed).is_none_or(|it| it == FailureAction::Rollback);
+        }
+        let others = self
+            .changed()
+            .filter(|it| !self.state.runs_once(it.service));
+        let actions: Vec<FailureAction> = others.filter_map(action).collect();
+        actions.is_empty() || actions.contains(&FailureAction::Rollback)
+    }
+
+    /// Returns whether the stack has worked before.
+    fn has_fallback(&self) -> bool {
+        let history = self.state.stack_history(self.active.stack).into_iter();
+        let has_succeeded = history.flat_map(|it| &it.releases).any(|release| {
+            release.was_rolled_back
+                || release
+                    .outcome
+                    .as_ref()
+                    .is_some_and(|it| it.status == ReleaseStatus::Succeeded)
+        });
+        let has_older_services = self.state.stack_services(self.active.stack).any(|service| {
+            !matches!(
+                self.active.progress.undo.services.get(service.name()),
+                Some(None)
+            )
+        }) || self
+            .active
+            .progress
+            .undo
+            .services
+            .values()
+            .any(Option::is_some);
+        // Docker's client deploys without recording releases.
+        has_older_services && (has_succeeded || self.active.release.number == 1)
+    }
+
+    fn is_changed(&self, it: &Convergence<'_>) -> bool {
+        self.active.progress.changed.contains(&it.service.id)
+    }
+
+    fn changed(&self) -> impl Iterator<Item = &Convergence<'_>> {
+        self.services.iter().filter(|it| self.is_changed(it))
+    }
+}
+
+fn explicit_failure_action(spec: &ServiceSpec) -> Option<FailureAction> {
+    spec.update_config
+        .as_ref()
+        .map(|_| spec.update_policy().failure_action)
+}
+
+/// A migration may take as long as it needs, unless it sets a progress deadline itself.
+fn migration_deadline(it: &Convergence<'_>) -> Option<Nanos> {
+    let spec = it.service.spec_at(it.task?.spec_version)?;
+    let deadline = spec.swarmr.as_ref()?.update.as_ref()?.progress_deadline;
+    deadline.filter(|it| *it > Nanos::ZERO)
+}

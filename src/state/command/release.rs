@@ -1,0 +1,105 @@
+//! The steps of a release that the cluster carries out, from format level 5.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec};
+
+use super::{Op, ServiceChange};
+use crate::objects::release::ReleaseOrigin;
+use crate::objects::release_progress::{ReleaseFailure, StackObject};
+
+/// The content of [`Op::AdvanceRelease`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum ReleaseStep {
+    Commit(ReleaseCommit),
+    /// Stores one part of an encoded [`ReleaseCommit`].
+    Stage {
+        id: OperationId,
+        number: u64,
+        part: SecretPayload,
+    },
+    /// Applies the commit whose parts were staged. The other fields are for the audit log.
+    CommitStaged {
+        id: OperationId,
+        stack: String,
+        is_rollback: bool,
+    },
+    /// The leader's verdict on the deployment or rollback that began at log index `index`.
+    Finish {
+        stack: String,
+        index: u64,
+        verdict: ReleaseVerdict,
+    },
+}
+
+/// All changes of a release. They take effect together or not at all, and supersede an unfinished
+/// release.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ReleaseCommit {
+    pub stack: String,
+    pub author: String,
+    pub origin: ReleaseOrigin,
+    /// The log index of the state that it was planned and authorized against. The stack must not have
+    /// changed since.
+    pub seen: u64,
+    pub effects: Vec<Op>,
+    /// What is removed once the release has succeeded.
+    pub removals: Vec<StackObject>,
+    /// Whether migrations get their specs without running.
+    pub skips_migrations: bool,
+    /// Whether any failure rolls the release back, whatever its services' policies are.
+    pub always_rolls_back: bool,
+    pub timeout: Option<Nanos>,
+}
+
+/// The result of a deployment, or of its rollback.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReleaseVerdict {
+    Converged,
+    Failed {
+        failure: ReleaseFailure,
+        message: String,
+        rolls_back: bool,
+        /// Whether the failure's task is stopped, because it is a migration past its deadline.
+        stops_task: bool,
+    },
+}
+
+impl From<ReleaseStep> for Op {
+    fn from(step: ReleaseStep) -> Self {
+        Self::AdvanceRelease(Box::new(step))
+    }
+}
+
+impl StackObject {
+    /// Returns the operation that removes it.
+    pub fn removal(&self) -> Op {
+        match self.clone() {
+            Self::Service(id) => Op::RemoveService { id },
+            Self::SelectorService(name) => Op::RemoveSelectorService { name },
+            Self::NetworkPolicy(name) => Op::RemoveNetworkPolicy { name },
+            Self::Secret(id) => Op::RemoveSecret { id },
+            Self::Config(id) => Op::RemoveConfig { id },
+        }
+    }
+}
+
+impl Op {
+    /// Returns the service that it creates or updates, with the new spec.
+    pub fn written_service(&self) -> Option<(ServiceId, &ServiceSpec)> {
+        match self {
+            Self::CreateService { id, spec, .. } => Some((*id, spec)),
+            Self::UpdateService { id, change, .. } => match &**change {
+                ServiceChange::Spec(spec) => Some((*id, spec)),
+                ServiceChange::RollBack => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+impl ReleaseCommit {
+    pub fn written_services(&self) -> impl Iterator<Item = (ServiceId, &ServiceSpec)> {
+        self.effects.iter().filter_map(Op::written_service)
+    }
+}

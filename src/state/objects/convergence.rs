@@ -1,0 +1,431 @@
+//! How far a service is from running its spec. The leader finishes releases by it, and the API shows it.
+//! `apply` does not use it, so it can change without a new format level.
+
+use std::collections::BTreeMap;
+
+use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Mode, Nanos, Timestamp};
+
+use super::job::{Job, Outcome};
+use super::migration::can_complete;
+use super::release_progress::{ActiveRelease, ReleaseFailureKind, StackObject};
+use super::service::{Hold, Rollout, Service};
+use super::task::{DesiredState, Slot, Task, TaskState, Waiting};
+use crate::State;
+
+/// The number of consecutive early exits that make a crash loop.
+const CRASH_LOOP_EXITS: u64 = 3;
+/// How long the report of a task's exit may take to arrive.
+const REPORT_LATENCY: Nanos = Nanos(500_000_000);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// Its last task started or completed at this time.
+    Converged(Timestamp),
+    /// A rollout or a monitor time, which ends by itself.
+    Progressing,
+    /// A migration has been running since this time.
+    Migrating(Timestamp),
+    /// A task has not started, and no rollout sets a deadline for it.
+    Starting,
+    AwaitingDependency,
+    AwaitingPromotion,
+    PausedByUser,
+    /// Its last exit was at this time.
+    CrashLooping(Timestamp),
+    Failed(ReleaseFailureKind),
+}
+
+/// The phase of a service, with its reason.
+#[derive(Debug, Clone)]
+pub struct Convergence<'a> {
+    pub service: &'a Service,
+    pub phase: Phase,
+    pub detail: String,
+    /// The task that `detail` is about.
+    pub task: Option<&'a Task>,
+}
+
+impl Convergence<'_> {
+    pub const fn is_converged(&self) -> bool {
+        matches!(self.phase, Phase::Converged(_))
+    }
+
+    pub fn is_unschedulable(&self) -> bool {
+        let waiting = self
+            .task
+            .filter(|it| it.is_unplaced())
+            .and_then(|it| it.waiting.as_deref());
+        matches!(
+            waiting,
+            Some(
+                Waiting::NoSuitableNode(_)
+                    | Waiting::AddressesExhausted(_)
+                    | Waiting::Volume(_)
+                    | Waiting::Quota(_)
+            )
+        )
+    }
+
+    pub fn message(&self) -> String {
+        format!("service {}: {}", self.service.name(), self.detail)
+    }
+}
+
+impl State {
+    /// Assesses the services that a release waits for.
+    pub fn release_convergence(
+        &self,
+        active: ActiveRelease<'_>,
+        now: Timestamp,
+    ) -> Vec<Convergence<'_>> {
+        let progress = active.progress;
+        let mut ids = progress.changed.clone();
+        if !active.is_rolling_back() {
+            ids.extend(active.release.services.iter().map(|it| it.id));
+        }
+        ids.retain(|id| !progress.removals.contains(&StackObject::Service(*id)));
+        ids.extend(&progress.obsolete_migrations);
+        let services = ids.into_iter().filter_map(|id| self.service(id));
+        let assess = |service| {
+            let assessor = Assessor {
+                state: self,
+                service,
+                since: progress.since,
+                now,
+            };
+            if service.spec_written > progress.index && service.was_rolled_back() {
+                assessor.failed_update(progress.since)
+            } else {
+                assessor.assess()
+            }
+        };
+        let mut all: Vec<Convergence<'_>> = services.map(|it| assess(&**it)).collect();
+        all.sort_by_key(|it| it.service.name());
+        all
+    }
+
+    pub fn convergence<'a>(&'a self, service: &'a Service, now: Timestamp) -> Convergence<'a> {
+        Assessor {
+            state: self,
+            service,
+            since: now,
+            now,
+        }
+        .assess()
+    }
+}
+
+/// Returns the service for which a user must act, if nothing else is left to do.
+pub fn held_service<'a, 's>(services: &'a [Convergence<'s>]) -> Option<&'a Convergence<'s>> {
+    let is_held =
+        |it: &Convergence<'_>| matches!(it.phase, Phase::AwaitingPromotion | Phase::PausedByUser);
+    let is_idle = |it: &Convergence<'_>| {
+        is_held(it) || it.is_converged() || it.phase == Phase::AwaitingDependency
+    };
+    let held = services.iter().find(|it| is_held(it));
+    held.filter(|_| services.iter().all(is_idle))
+}
+
+/// Returns the unconverged service that holds up the others.
+pub fn blocking_service<'a, 's>(services: &'a [Convergence<'s>]) -> Option<&'a Convergence<'s>> {
+    let pending = services.iter().filter(|it| !it.is_converged());
+    pending.min_by_key(|it| match it.phase {
+        Phase::Migrating(_) => 0,
+        Phase::Progressing => 2,
+        Phase::AwaitingDependency => 3,
+        _ => 1,
+    })
+}
+
+struct Assessor<'a> {
+    state: &'a State,
+    service: &'a Service,
+    /// The start of the release. Earlier crashes say nothing about it.
+    since: Timestamp,
+    now: Timestamp,
+}
+
+impl<'a> Assessor<'a> {
+    fn assess(&self) -> Convergence<'a> {
+        let service = self.service;
+        if let Some(task) = self.state.running_migrations(service).first() {
+            let since = task.running_since.unwrap_or(task.status.applied_at);
+            return self.result(
+                Phase::Migrating(since),
+                "waiting for the migration to finish",
+                Some(task),
+            );
+        }
+        if service.stopped || service.is_skipped() || service.spec.schedule().is_some() {
+            return self.converged(Timestamp::default());
+        }
+        match (&service.job, &service.rollout) {
+            (Some(job), _) => self.job(job),
+            (None, Some(rollout)) if rollout.is_unfinished() => self.rollout(rollout),
+            _ => self.slots(),
+        }
+    }
+
+    fn job(&self, job: &Job) -> Convergence<'a> {
+        let run = job.run(job.iteration);
+        match run.and_then(|run| Some((run, run.end.as_ref()?))) {
+            Some((_, end)) if end.outcome == Outcome::Completed => self.converged(end.at),
+            Some((run, end)) if end.outcome == Outcome::Failed => {
+                let detail = format!("run {} failed: {}", run.number, end.err);
+                self.result(
+                    Phase::Failed(ReleaseFailureKind::Task),
+                    &detail,
+                    self.last_exit(run.started_at),
+                )
+            }
+            _ => match self.tasks().find(|it| it.is_wanted() && !it.has_ended()) {
+                Some(task) => self.pending(task),
+                None => self.result(Phase::Starting, "its run has not completed", None),
+            },
+        }
+    }
+
+    fn rollout(&self, rollout: &Rollout) -> Convergence<'a> {
+        let phase = match rollout.hold {
+            Some(Hold::User) => Phase::PausedByUser,
+            _ if rollout.state.is_paused() => return self.failed_update(rollout.started_at),
+            Some(Hold::Promotion) => Phase::AwaitingPromotion,
+            _ if rollout.awaits_dependency() => Phase::AwaitingDependency,
+            _ => Phase::Progressing,
+        };
+        let mut new = self
+            .tasks()
+            .filter(|it| it.is_wanted() && it.spec_version == rollout.target);
+        let task = new.find(|it| !it.is_serving() && wait_reason(it).is_some());
+        let detail = match task.and_then(wait_reason) {
+            Some(reason) => format!("{}: {reason}", rollout.message),
+            None => rollout.message.clone(),
+        };
+        self.result(phase, &detail, task)
+    }
+
+    fn failed_update(&self, since: Timestamp) -> Convergence<'a> {
+        let rollout = self.service.rollout.as_ref();
+        let mut detail = rollout
+            .map_or("its update has failed", |it| &it.message)
+            .to_owned();
+        let exited = self.last_exit(since);
+        if let Some(task) = exited {
+            detail = format!("{detail}: {}", exit_reason(task));
+        }
+        let overdue = || {
+            let new = self
+                .tasks()
+                .filter(|it| it.meta.created_at >= since && it.running_since.is_none());
+            new.min_by_key(|it| it.meta.created_at)
+        };
+        self.result(
+            Phase::Failed(ReleaseFailureKind::Update),
+            &detail,
+            exited.or_else(overdue),
+        )
+    }
+
+    fn slots(&self) -> Convergence<'a> {
+        let tasks = self.newest_task_by_slot();
+        let mut converged_at = Timestamp::default();
+        let mut pending = Vec::new();
+        for task in tasks.values() {
+            let slot = self.slot(task);
+            match slot.phase {
+                Phase::Converged(at) => converged_at = converged_at.max(at),
+                Phase::Failed(_) | Phase::CrashLooping(_) => return slot,
+                _ => pending.push(slot),
+            }
+        }
+        if let Some(slot) = blocking_service(&pending) {
+            return slot.clone();
+        }
+        match &self.service.spec.mode {
+            Mode::Replicated(mode) if (tasks.len() as u64) < mode.replicas.unwrap_or(1) => {
+                self.result(Phase::Starting, "its tasks are being created", None)
+            }
+            _ => self.converged(converged_at),
+        }
+    }
+
+    /// Assesses a slot by its newest task.
+    fn slot(&self, task: &'a Task) -> Convergence<'a> {
+        let service = self.service;
+        // An update that tolerates failures can complete while old tasks still serve.
+        if let Some(rollout) = service.rollout.as_ref().filter(|it| it.failures > 0)
+            && !rollout.state.is_rollback()
+            && task.spec_version != service.spec_version
+            && service.spec.ordered().is_none()
+        {
+            let detail = "its update has ended with tasks of the earlier spec";
+            return self.result(
+                Phase::Failed(ReleaseFailureKind::Update),
+                detail,
+                self.last_exit(rollout.started_at),
+            );
+        }
+        if task.status.state == TaskState::Complete && can_complete(&service.spec) {
+            return self.converged(task.status.applied_at);
+        }
+        let crashed_after = self.longest_failed_run(task);
+        if self.repeats()
+            && task.restarts.count > 0
+            && crashed_after.is_none()
+            && task.restarts.streak == 0
+        {
+            return self.converged(service.meta.created_at);
+        }
+        if !task.is_wanted() {
+            let detail = format!(
+                "a task has ended, and its restart policy allows no further attempt: {}",
+                exit_reason(task)
+            );
+            return self.result(Phase::Failed(ReleaseFailureKind::Task), &detail, Some(task));
+        }
+        let is_serving = task.is_serving() && self.state.is_on_live_node(task);
+        let Some(since) = task.running_since.filter(|_| is_serving) else {
+            return self.pending(task);
+        };
+        // A completed rollout has monitored its tasks by its own policy.
+        let completed_at = service.rollout.as_ref().and_then(|it| it.completed_at);
+        let was_monitored = task.restarts.streak == 0
+            && crashed_after.is_none()
+            && task.in_rollout
+            && completed_at.is_some_and(|at| at >= since);
+        // A task must outlive its predecessors to show that it does not crash as they did.
+        let monitored_from = since + crashed_after.unwrap_or(Nanos::ZERO);
+        if was_monitored
+            || monitored_from + service.spec.update_policy().monitor + REPORT_LATENCY <= self.now
+        {
+            self.converged(since)
+        } else {
+            self.result(
+                Phase::Progressing,
+                "verifying that its tasks are stable",
+                Some(task),
+            )
+        }
+    }
+
+    /// Returns the longest run among the task's predecessors that have failed during the release.
+    fn longest_failed_run(&self, task: &Task) -> Option<Nanos> {
+        self.tasks()
+            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
+            .filter(|it| it.meta.created_at >= self.since && it.has_failed())
+            .filter_map(|it| Some(it.status.applied_at - it.running_since?))
+            .max()
+    }
+
+    /// Returns whether the service is meant to exit with 0 and run again, as periodic work is done on Docker Swarm.
+    fn repeats(&self) -> bool {
+        let spec = &self.service.spec;
+        let policy = spec.task_template.restart_policy.as_ref();
+        policy.is_some_and(|it| it.delay.is_some())
+            && !can_complete(spec)
+            && !spec.has_routes()
+            && spec.ports().is_empty()
+    }
+
+    fn pending(&self, task: &'a Task) -> Convergence<'a> {
+        // A long run ends the streak.
+        let crashes_slowly = task.restarts.count >= CRASH_LOOP_EXITS
+            && !can_complete(&self.service.spec)
+            && self.longest_failed_run(task).is_some();
+        if task.restarts.streak >= CRASH_LOOP_EXITS || crashes_slowly || self.keeps_completing(task)
+        {
+            let exited = self.last_exit(Timestamp::default());
+            let reason = exited.map(exit_reason).or_else(|| wait_reason(task));
+            let detail = format!("a task keeps failing: {}", reason.unwrap_or_default());
+            // A task is created as soon as its predecessor has exited.
+            return self.result(Phase::CrashLooping(task.meta.created_at), &detail, exited);
+        }
+        let phase = match task.waiting.as_deref() {
+            Some(Waiting::Dependency(_)) => Phase::AwaitingDependency,
+            _ => Phase::Starting,
+        };
+        let reason = wait_reason(task);
+        self.result(
+            phase,
+            reason.as_deref().unwrap_or("its tasks are starting"),
+            Some(task),
+        )
+    }
+
+    /// Exits with 0 make no streak, as when a server puts itself into the background.
+    fn keeps_completing(&self, task: &Task) -> bool {
+        let monitor = self.service.spec.update_policy().monitor;
+        task.restarts.count >= CRASH_LOOP_EXITS
+            && task.restarts.streak == 0
+            && self.last_exit(Timestamp::default()).is_some_and(|it| {
+                it.running_since
+                    .is_none_or(|since| it.status.applied_at - since <= monitor)
+            })
+    }
+
+    /// Leaves out the slots that were given up, such as those of a global service on lost nodes.
+    fn newest_task_by_slot(&self) -> BTreeMap<Slot, &'a Task> {
+        let mut newest = self.state.newest_tasks(self.service.id);
+        let policy = self.service.spec.task_template.restart_policy.as_ref();
+        let never_restarts = policy.is_some_and(|it| it.condition() == RestartCondition::None);
+        newest.retain(|slot, task| {
+            // Such a task gets no successor when it loses its node.
+            let is_final = never_restarts
+                && slot.node().is_none()
+                && task.spec_version == self.service.spec_version;
+            let is_expected = slot.node().is_none()
+                || task.node.is_none()
+                || (self.state.is_on_live_node(task)
+                    && (task.is_wanted() || task.spec_version == self.service.spec_version));
+            is_expected
+                && task.desired != DesiredState::Remove
+                && (task.is_wanted() || task.ended_by_itself() || is_final)
+        });
+        newest
+    }
+
+    /// Returns the newest task from `since` on that has ended unexpectedly.
+    fn last_exit(&self, since: Timestamp) -> Option<&'a Task> {
+        let must_run = !can_complete(&self.service.spec);
+        self.tasks()
+            .filter(|it| it.meta.created_at >= since)
+            .filter(|it| it.has_failed() || (must_run && it.ended_by_itself()))
+            .max_by_key(|it| it.meta.created_at)
+    }
+
+    fn tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.state.tasks_of(self.service.id).map(|task| &**task)
+    }
+
+    fn converged(&self, at: Timestamp) -> Convergence<'a> {
+        self.result(Phase::Converged(at), "", None)
+    }
+
+    fn result(&self, phase: Phase, detail: &str, task: Option<&'a Task>) -> Convergence<'a> {
+        Convergence {
+            service: self.service,
+            phase,
+            detail: detail.to_owned(),
+            task,
+        }
+    }
+}
+
+fn wait_reason(task: &Task) -> Option<String> {
+    let waiting = task.waiting.as_ref().map(ToString::to_string);
+    let unready = task
+        .detail()
+        .filter(|it| !it.ready)
+        .map(|it| it.reason.clone());
+    let reasons = [waiting, Some(task.status.err.to_string()), unready];
+    reasons.into_iter().flatten().find(|it| !it.is_empty())
+}
+
+fn exit_reason(task: &Task) -> String {
+    match task.status.state {
+        TaskState::Complete => "it exited with code 0".to_owned(),
+        _ if !task.has_failed() => "it was stopped, or its node was lost".to_owned(),
+        _ => task.status.err.to_string(),
+    }
+}

@@ -1,0 +1,162 @@
+//! What the cluster stores in order to finish a release without its client.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::network_policy::NetworkPolicySpec;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::selector::SelectorServiceSpec;
+use swarmr_spec::{ConfigId, Nanos, SecretId, ServiceId, ServiceSpec, TaskId, Timestamp};
+
+use super::files::{Config, Secret};
+use super::registry_auth::RegistryAuths;
+use super::release::Release;
+use super::service::Previous;
+use crate::State;
+
+/// The remaining work of a release that is deploying, or is being rolled back after its failure.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReleaseProgress {
+    pub stack: String,
+    /// When the deployment or its rollback began.
+    pub since: Timestamp,
+    /// The log index of that beginning. An object that was written later is not removed.
+    pub index: u64,
+    /// Whether any failure rolls the release back, whatever its services' policies are.
+    pub always_rolls_back: bool,
+    /// How long the deployment may take before it fails.
+    pub timeout: Option<Nanos>,
+    /// The services that it has created, updated or retried.
+    pub changed: BTreeSet<ServiceId>,
+    /// The migrations that no service waits for any more, because they are in `removals`.
+    pub obsolete_migrations: BTreeSet<ServiceId>,
+    /// What is removed once all services have converged, in this order.
+    pub removals: Vec<StackObject>,
+    pub undo: UndoLog,
+}
+
+/// An object that a release removes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StackObject {
+    Service(ServiceId),
+    SelectorService(String),
+    NetworkPolicy(String),
+    Secret(SecretId),
+    Config(ConfigId),
+}
+
+/// The objects that a release has changed, as they were before it, by name. `None` stands for one that
+/// it has created.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UndoLog {
+    pub services: BTreeMap<String, Option<SavedService>>,
+    pub selector_services: BTreeMap<String, Option<SelectorServiceSpec>>,
+    pub network_policies: BTreeMap<String, Option<NetworkPolicySpec>>,
+    /// The versions that it has replaced in place, by the ID of their replacement.
+    pub secrets: BTreeMap<SecretId, Arc<Secret>>,
+    pub configs: BTreeMap<ConfigId, Arc<Config>>,
+}
+
+/// What it takes to restore a service, even after its removal.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SavedService {
+    pub id: ServiceId,
+    pub target: Previous,
+    pub logins: RegistryAuths,
+}
+
+/// The cause of a release's failure.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ReleaseFailure {
+    pub kind: ReleaseFailureKind,
+    /// The name of the service.
+    pub service: String,
+    /// The task whose log is most likely to explain it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<TaskId>,
+}
+
+/// The way in which a service has failed its release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReleaseFailureKind {
+    /// Its update was rolled back or paused.
+    Update,
+    /// A task has failed, and is not restarted.
+    Task,
+    CrashLoop,
+    /// No node could run a task by the deadline.
+    Unschedulable,
+    Deadline,
+}
+
+/// The encoded parts of a commit that is too large for one log entry.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StagedCommit {
+    pub since: Timestamp,
+    pub parts: BTreeMap<u64, SecretPayload>,
+}
+
+/// A release that the cluster has not finished.
+#[derive(Debug, Clone, Copy)]
+pub struct ActiveRelease<'a> {
+    pub stack: &'a str,
+    pub release: &'a Release,
+    pub progress: &'a ReleaseProgress,
+}
+
+impl ActiveRelease<'_> {
+    pub const fn is_rolling_back(&self) -> bool {
+        self.release.outcome.is_some()
+    }
+}
+
+impl State {
+    pub fn as_active(&self, release: &Release) -> Option<ActiveRelease<'_>> {
+        self.active_release(&release.progress.as_ref()?.stack)
+    }
+
+    pub fn active_release(&self, stack: &str) -> Option<ActiveRelease<'_>> {
+        let history = self.stack_history(stack)?;
+        let release = history.releases.last()?;
+        Some(ActiveRelease {
+            stack: &history.stack,
+            release,
+            progress: release.progress.as_deref()?,
+        })
+    }
+}
+
+/// Returns whether two services should not exist together, as after a rename: they have a published port or
+/// a route's host in common, or write to the same volume or path.
+pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let ports = |spec: &ServiceSpec| -> BTreeSet<_> {
+        let fixed = spec.ports().iter().filter(|it| it.published_port != 0);
+        fixed.map(|it| (it.protocol, it.published_port)).collect()
+    };
+    let hosts =
+        |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
+    let written = |spec: &ServiceSpec| -> BTreeSet<_> {
+        let mounts = spec
+            .mounts()
+            .filter(|it| !it.read_only && !it.source.is_empty());
+        mounts.map(|it| it.source.clone()).collect()
+    };
+    // Routes take the proxy's ports, which a stack's own reverse proxy may have published.
+    let replaces_proxy = |routed: &ServiceSpec, proxy: &ServiceSpec| {
+        routed.has_routes()
+            && ports(proxy)
+                .iter()
+                .any(|(_, port)| matches!(port, 80 | 443))
+    };
+    !ports(one).is_disjoint(&ports(other))
+        || !hosts(one).is_disjoint(&hosts(other))
+        || !written(one).is_disjoint(&written(other))
+        || replaces_proxy(one, other)
+        || replaces_proxy(other, one)
+}
