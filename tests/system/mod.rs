@@ -8,6 +8,7 @@ mod idle;
 mod invariants;
 mod model;
 mod network;
+mod overlap;
 mod protection;
 mod release;
 mod run;
@@ -67,6 +68,18 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
             scope.spawn(move || assert!(harness.passes(script, &parse_script(script).unwrap())));
         }
     });
+}
+
+#[test]
+fn overlapping_and_interrupted_commands_leave_one_release() {
+    check_overlaps(Engine::Fake);
+}
+
+fn check_overlaps(engine: Engine) {
+    let harness = Harness::new(engine);
+    let script = "ShipWithoutBuild; ShipTogether; ShipInterrupted; ShipAndSupersede; ShipAndRollBack; \
+                  ShipBothStacks; ShipInterrupted";
+    assert!(harness.passes("the script", &parse_script(script).unwrap()));
 }
 
 #[test]
@@ -166,6 +179,11 @@ mod real {
         assert!(harness.passes("the script", &parse_script(script).unwrap()));
         let successes = harness.successes.into_inner().unwrap();
         assert!(successes.contains_key(&Action::Freeze));
+    }
+
+    #[test]
+    fn extended_overlapping_commands_leave_one_release() {
+        super::check_overlaps(Engine::Docker);
     }
 
     #[test]

@@ -32,6 +32,13 @@ pub(super) enum Violation {
     FalseHistory,
     /// Deploying an unchanged source restarted a task or recorded a release.
     NeedlessChange,
+    /// A deployment changed other objects than its preview listed.
+    FalsePreview,
+    /// A stack whose releases have finished does not run exactly the last one that succeeded.
+    MixedReleases,
+    KilledMigration,
+    /// A stack runs an image that was built for another.
+    ForeignBuild,
     Panicked,
 }
 

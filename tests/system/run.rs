@@ -12,6 +12,7 @@ use super::builds::{BuildModel, Source};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
 use super::model::{Desired, Model, Violation};
+use super::overlap::{OverlapModel, Rival};
 use super::protection::{BackupChoice, FinishedBackup};
 use super::release::ReleaseKind;
 use super::step::{Action, Step};
@@ -34,6 +35,7 @@ pub(super) struct Run {
     pub(super) last_row: u32,
     pub(super) last_release: u32,
     pub(super) builds: BuildModel,
+    pub(super) overlap: OverlapModel,
     /// The workload whose task is paused when it is idle.
     pub(super) idle: Option<Workload>,
     /// Whether the service of [`Action::Serve`] exists.
@@ -81,6 +83,7 @@ impl Run {
             last_row: 0,
             last_release: 0,
             builds: BuildModel::default(),
+            overlap: OverlapModel::default(),
             idle: None,
             has_front: false,
             slow_backups: Vec::new(),
@@ -251,6 +254,12 @@ impl Run {
                 self.deploy_releases(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage])
             }
 
+            ShipTogether => self.deploy_at_once(Rival::Deploy),
+            ShipAndSupersede => self.deploy_at_once(Rival::Supersede),
+            ShipAndRollBack => self.deploy_at_once(Rival::RollBack),
+            ShipBothStacks => self.deploy_at_once(Rival::OtherStack),
+            ShipInterrupted => self.deploy_interrupted(),
+            ShipWithoutBuild => self.deploy_without_build(),
             BuildGood => self.deploy_source(Source::Good),
             BuildTwice => self.deploy_source_twice(),
             BuildFailing => self.deploy_source(Source::Unbuildable),

@@ -85,6 +85,14 @@ actions! {
     ShipFailingMigration: Cluster, 1;
     /// A release on the wrong port, and one with a missing image before the first has failed.
     ShipTwoBad: Cluster, 1;
+    /// These deploy two stacks from one file; see [`Rival`](super::overlap::Rival).
+    ShipTogether: Cluster, 6;
+    ShipAndSupersede: Cluster, 6;
+    ShipAndRollBack: Cluster, 6;
+    ShipBothStacks: Cluster, 4;
+    /// Kills the client at a random step.
+    ShipInterrupted: Cluster, 8;
+    ShipWithoutBuild: Cluster, 4;
 
     /// These deploy another routed stack from its source; see [`Source`](super::builds::Source).
     BuildGood: Cluster, 10;
@@ -213,6 +221,7 @@ impl Action {
     /// Returns whether a seed's sequence may have this action. Half of the seeds have replicas. Every
     /// fifth has scheduled backups, which take restic several seconds each. Every third has builds.
     /// Every fourth has faults of the network, and on real engines, which have a data path, all do.
+    /// Every sixth has overlapping deployments.
     const fn is_allowed(self, seed: u64, engine: Engine) -> bool {
         use Action::*;
         match self {
@@ -227,6 +236,8 @@ impl Action {
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
+            ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks
+            | ShipInterrupted | ShipWithoutBuild => seed % 6 == 5,
             Serve | Cut | CutOneWay | CutBack | CutAll | Narrow => {
                 matches!(engine, Engine::Docker) || seed.is_multiple_of(4)
             }
