@@ -544,6 +544,14 @@ fn old_tasks_keep_the_port_of_their_route() -> Result<()> {
     deploy(node, &file("web:1", 7002))?.ok()?;
     assert_ne!(task()?, first, "no task was checked for the new port");
     assert_eq!(deploy(node, &file("web:1", 7002))?.ok()?, "");
+    for port in [7001, 7002] {
+        let before = task()?;
+        run(
+            node,
+            &format!("service update -q --route-add shop.test={port},tls=off shop_web"),
+        );
+        assert_ne!(task()?, before);
+    }
 
     stack(node, "deploy -d", &file("closed:2", 7003))?.ok()?;
     let routes = node.api().get("/swarmr/v1/routes")?.to_string();
@@ -609,5 +617,22 @@ fn a_rotation_is_refused_while_a_rollback_could_undo_it() -> Result<()> {
     );
     run(node, "stack rollback shop");
     rotate()?.ok()?;
+    Ok(())
+}
+
+#[test]
+fn a_rotation_that_was_rolled_back_does_not_override_the_file() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut web = quick("web:1");
+    web["secrets"] = json!(["key"]);
+    let file = json!({"services": {"web": web}, "secrets": {"key": {"content": "good"}}});
+    deploy(node, &file)?.ok()?;
+    let path = node.state_dir().with_file_name("value");
+    fs::write(&path, "bad")?;
+    run(node, &format!("secret update shop_key {}", path.display()));
+    run(node, "service rollback -q shop_web");
+    let output = deploy(node, &file)?.ok()?;
+    assert!(output.contains("Creating secret shop_key.2"), "{output}");
     Ok(())
 }

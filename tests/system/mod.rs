@@ -61,6 +61,7 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
         "ShipMissingImage; ShipSlowPull; ShipTwoBad",
         "ShipSlowStart; ShipWrongPort; ShipFailingMigration",
         "ShipCrash; ShipGood",
+        "ShipMoved; ShipCrashingWorker",
     ];
     thread::scope(|scope| {
         for script in scripts {
@@ -78,7 +79,7 @@ fn overlapping_and_interrupted_commands_leave_one_release() {
 fn check_overlaps(engine: Engine) {
     let harness = Harness::new(engine);
     let script = "ShipWithoutBuild; ShipTogether; ShipInterrupted; ShipAndSupersede; ShipAndRollBack; \
-                  ShipBothStacks; ShipInterrupted";
+                  ShipBothStacks; ShipAndRotate; ShipInterrupted";
     assert!(harness.passes("the script", &parse_script(script).unwrap()));
 }
 
@@ -179,6 +180,12 @@ mod real {
         assert!(harness.passes("the script", &parse_script(script).unwrap()));
         let successes = harness.successes.into_inner().unwrap();
         assert!(successes.contains_key(&Action::Freeze));
+    }
+
+    #[test]
+    fn extended_a_route_answers_while_its_network_and_port_change() {
+        let steps = parse_script("ShipMoved").unwrap();
+        assert!(Harness::new(Engine::Docker).passes("the script", &steps));
     }
 
     #[test]

@@ -82,6 +82,35 @@ impl Run {
         self.check_stacks()
     }
 
+    /// Rotates the secret while a broken release is deployed. If that succeeds, the rollback must not undo it.
+    pub(super) fn rotate_during_release(&mut self) -> Result<()> {
+        let mut random = self.prepare_stacks()?;
+        let deployment = self.write_deployment(STACKS[0], false)?;
+        let api = self.cluster.hosts[0].swarmr_api()?;
+        let mounted = |field: &str| {
+            let web = api.get(&format!("/services/{}_web", STACKS[0]))?;
+            anyhow::Ok(text(
+                &web,
+                &format!("/Spec/TaskTemplate/ContainerSpec/Secrets/0/{field}"),
+            ))
+        };
+        let rotate = format!(
+            "echo rotated{} | swarmr secret update {} -",
+            deployment.number,
+            mounted("SecretName")?
+        );
+        self.cluster
+            .run(&deployment.script("deploy --detach"), WAIT_LIMIT)?
+            .ok()?;
+        thread::sleep(self.random_delay(&mut random));
+        let rotation = self.cluster.run(&rotate, WAIT_LIMIT)?;
+        eventually("the stack settles", 2 * WAIT_LIMIT, || self.check_stacks())?;
+        if rotation.succeeded() && mounted("SecretID")? != rotation.stdout.trim() {
+            return Err(Violation::FalseSuccess).context("the rotation was undone");
+        }
+        Ok(())
+    }
+
     pub(super) fn deploy_interrupted(&mut self) -> Result<()> {
         let mut random = self.prepare_stacks()?;
         let deployment = self.write_deployment(STACKS[0], random.below(2) == 0)?;

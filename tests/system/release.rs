@@ -30,11 +30,18 @@ pub(super) enum ReleaseKind {
     /// It accepts connections, and exits a few seconds later.
     Crash,
     FailingMigration,
+    /// It has another network and port, and a slow migration.
+    Moved,
+    /// A new worker keeps crashing after its monitor time, while a slow migration runs.
+    CrashingWorker,
 }
 
 impl ReleaseKind {
     const fn works(self) -> bool {
-        matches!(self, Self::Good | Self::SlowPull | Self::SlowStart)
+        matches!(
+            self,
+            Self::Good | Self::SlowPull | Self::SlowStart | Self::Moved
+        )
     }
 
     fn services(self, engine: Engine, number: u32) -> Value {
@@ -42,7 +49,8 @@ impl ReleaseKind {
             format!("mkdir -p /www; echo {number} >/www/index.html; httpd -f -p {port} -h /www")
         };
         let (image, script) = match self {
-            Self::Good | Self::FailingMigration => ("site", serve(80)),
+            Self::Good | Self::FailingMigration | Self::CrashingWorker => ("site", serve(80)),
+            Self::Moved => ("site", serve(81)),
             Self::MissingImage => ("missing", serve(80)),
             Self::SlowPull => ("pulls-for-2", serve(80)),
             Self::SlowStart => ("listens-after-2", format!("sleep 2; {}", serve(80))),
@@ -51,6 +59,8 @@ impl ReleaseKind {
         };
         let (migration, migrate) = match self {
             Self::FailingMigration => ("fleeting", "sleep 3; exit 1"),
+            Self::Moved => ("completes-after-3", "sleep 3"),
+            Self::CrashingWorker => ("completes-after-20", "sleep 20"),
             _ => ("once", "true"),
         };
         let service = |image: &str, script: &str| {
@@ -64,11 +74,25 @@ impl ReleaseKind {
         };
         let mut web = service(image, &script);
         let deadline = if self == Self::WrongPort { "4s" } else { "1m" };
-        web["x-swarmr"] = json!({"routes": [format!("{HOST}=80,tls=off")], "update": {"progress_deadline": deadline}});
+        let (network, port) = if self == Self::Moved {
+            ("other", 81)
+        } else {
+            ("default", 80)
+        };
+        web["networks"] = json!([network]);
+        web["x-swarmr"] = json!({"routes": [format!("{HOST}={port},tls=off")], "update": {"progress_deadline": deadline}});
         web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
         let mut migration = service(migration, migrate);
         migration["deploy"] = json!({"update_config": {"monitor": "100ms"}});
-        json!({"services": {"web": web, "migrate": migration}})
+        let mut file =
+            json!({"services": {"web": web, "migrate": migration}, "networks": {network: {}}});
+        if self == Self::CrashingWorker {
+            let mut worker = service("fleeting", "sleep 3; exit 1");
+            worker["deploy"] =
+                json!({"restart_policy": {"delay": "100ms"}, "update_config": {"monitor": "2s"}});
+            file["services"]["worker"] = worker;
+        }
+        file
     }
 }
 
@@ -135,7 +159,7 @@ impl Run {
             .services(self.cluster.engine, self.last_release)
             .to_string();
         format!(
-            "echo {} | swarmr stack deploy -q {options} --resolve-image never -c - site",
+            "echo {} | swarmr stack deploy -q --prune {options} --resolve-image never -c - site",
             quote(&file)
         )
     }

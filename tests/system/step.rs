@@ -83,6 +83,8 @@ actions! {
     ShipWrongPort: Cluster, 1;
     ShipCrash: Cluster, 1;
     ShipFailingMigration: Cluster, 1;
+    ShipMoved: Cluster, 1;
+    ShipCrashingWorker: Cluster, 1;
     /// A release on the wrong port, and one with a missing image before the first has failed.
     ShipTwoBad: Cluster, 1;
     /// These deploy two stacks from one file; see [`Rival`](super::overlap::Rival).
@@ -90,6 +92,7 @@ actions! {
     ShipAndSupersede: Cluster, 6;
     ShipAndRollBack: Cluster, 6;
     ShipBothStacks: Cluster, 4;
+    ShipAndRotate: Cluster, 4;
     /// Kills the client at a random step.
     ShipInterrupted: Cluster, 8;
     ShipWithoutBuild: Cluster, 4;
@@ -236,7 +239,7 @@ impl Action {
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
             Idle | ExpectService => false,
-            ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks
+            ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks | ShipAndRotate
             | ShipInterrupted | ShipWithoutBuild => seed % 6 == 5,
             Serve | Cut | CutOneWay | CutBack | CutAll | Narrow => {
                 matches!(engine, Engine::Docker) || seed.is_multiple_of(4)

@@ -3,6 +3,7 @@
 
 mod conflicts;
 mod entry_point;
+mod outgoing;
 mod ports;
 mod prefix_set;
 pub(crate) mod routes;
@@ -146,9 +147,10 @@ impl State {
                 });
             }
         }
+        let outgoing_networks = self.outgoing_networks(service, spec);
         let mut virtual_addresses = previous.virtual_addresses.clone();
         for (id, address) in &previous.virtual_addresses {
-            if !desired.contains(id) {
+            if !desired.contains(id) && !outgoing_networks.contains(id) {
                 virtual_addresses.remove(id);
                 self.change_network(*id, |network| network.release(*address));
             }
@@ -166,6 +168,7 @@ impl State {
         Ok(Endpoint {
             ports,
             virtual_addresses,
+            outgoing_networks,
         })
     }
 
@@ -301,7 +304,8 @@ impl State {
     pub(crate) fn mesh_networks(&self) -> BTreeSet<NetworkId> {
         self.services
             .values()
-            .filter_map(|service| self.mesh_network(service))
+            .flat_map(|service| self.mesh_networks_of(service))
+            .flatten()
             .chain(self.selector_index.meshed_networks())
             .collect()
     }

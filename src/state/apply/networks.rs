@@ -108,7 +108,10 @@ impl State {
     /// Names a service, selector service, task or container that prevents the removal of a network.
     pub fn network_user(&self, id: NetworkId) -> Option<String> {
         let mut services = self.services.values();
-        let service = services.find(|service| self.all_networks_of(&service.spec).contains(&id));
+        let service = services.find(|service| {
+            self.all_networks_of(&service.spec).contains(&id)
+                || service.endpoint.outgoing_networks.contains(&id)
+        });
         let selector = || self.selector_services().find(|it| it.network == id);
         let task = || self.tasks_on_network(id).into_iter().next();
         service

@@ -339,6 +339,7 @@ impl State {
             self.record_health(&mut service, at);
             self.note_release_progress(&service, at);
             self.services.insert(id, Arc::new(service));
+            self.leave_outgoing_networks(index, id);
         }
         self.touched.service(id, index);
         true

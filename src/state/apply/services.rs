@@ -220,8 +220,7 @@ impl State {
                 self.change_task(index, at, task, |task| task.desired = DesiredState::Remove);
             }
         }
-        let mut networks: BTreeSet<NetworkId> =
-            self.networks_of(&service.spec).into_iter().collect();
+        let mut networks = self.service_networks(&service);
         networks.extend(self.host_pod_network(&service.spec));
         self.settle_gateways(&networks);
         self.touch_waiting(index);
@@ -260,19 +259,12 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    pub(super) fn put_service(&mut self, index: u64, service: Service) {
+    pub(crate) fn put_service(&mut self, index: u64, service: Service) {
         let id = service.id;
-        let mut networks: BTreeSet<NetworkId> = self
-            .networks_of(&service.spec)
-            .into_iter()
-            .chain(
-                self.services
-                    .get(&id)
-                    .map(|previous| self.networks_of(&previous.spec))
-                    .into_iter()
-                    .flatten(),
-            )
-            .collect();
+        let mut networks = self.service_networks(&service);
+        if let Some(previous) = self.services.get(&id) {
+            networks.extend(self.service_networks(previous));
+        }
         if service.keeps_apart() {
             self.anti_affinity_services.insert(id);
         } else {

@@ -286,5 +286,5 @@ fn held_by(state: &State, tasks: &BTreeSet<TaskId>) -> BTreeSet<(NetworkId, Ipv4
 
 fn networks_of(state: &State, service: ServiceId) -> BTreeSet<NetworkId> {
     let service = state.service(service).into_iter();
-    service.flat_map(|it| state.networks_of(&it.spec)).collect()
+    service.flat_map(|it| state.service_networks(it)).collect()
 }

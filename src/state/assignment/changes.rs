@@ -43,7 +43,8 @@ impl Changes {
             let affected = new.services().filter(|service| {
                 let mut used = [old, new]
                     .into_iter()
-                    .flat_map(|it| it.all_networks_of(&service.spec));
+                    .flat_map(|it| it.all_networks_of(&service.spec))
+                    .chain(service.endpoint.outgoing_networks.iter().copied());
                 used.any(|id| networks.contains(&id))
             });
             services.extend(affected.map(|it| it.id));

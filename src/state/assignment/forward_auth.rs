@@ -143,7 +143,7 @@ impl State {
         let selector_is_reached = selector
             .is_some_and(|it| it.network == protected.network || !it.spec.routes.is_empty());
         let service_is_reached = service.is_some_and(|it| {
-            self.networks_of(&it.spec).contains(&protected.network)
+            self.service_networks(it).contains(&protected.network)
                 || !self.route_index.routes_of(it.id).is_empty()
         });
         (!selector_is_reached && !service_is_reached).then(|| {

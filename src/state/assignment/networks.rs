@@ -305,7 +305,7 @@ impl State {
             }
         }
         self.services()
-            .filter(|service| self.networks_of(&service.spec).contains(&network.id))
+            .filter(|service| self.service_networks(service).contains(&network.id))
             .map(|service| {
                 let tasks = tasks.remove(&service.id).unwrap_or_default();
                 self.network_service(network, service, &tasks)
@@ -404,8 +404,11 @@ fn service_port(port: &PortConfig) -> ServicePort {
 
 fn aliases(service: &Service, network: &Network) -> Vec<String> {
     let id = network.id.to_string();
-    service
-        .spec
+    // On a network that the service is leaving, it keeps the aliases that it last had there.
+    std::iter::once(&service.spec)
+        .chain(service.specs.values().rev())
+        .find(|spec| spec.networks().iter().any(|it| it.target == id))
+        .unwrap_or(&service.spec)
         .networks()
         .iter()
         .filter(|attached| attached.target == id)

@@ -53,6 +53,7 @@ impl State {
         let Some(network) = self.mesh_network(service) else {
             return published;
         };
+        let network = self.backend_network(service, network);
         let has_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
         let serving = self
             .tasks_of(service.id)

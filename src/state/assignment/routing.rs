@@ -194,7 +194,7 @@ impl State {
 
     pub(super) fn routed_service(&self, service: &Service) -> Option<RoutedService> {
         let routes = self.route_index.routes.get(&service.id)?;
-        let network = self.route_network(&service.spec)?;
+        let network = self.backend_network(service, self.route_network(&service.spec)?);
         Some(RoutedService {
             service: service.id,
             name: service.name().to_owned(),

@@ -90,7 +90,7 @@ pub(crate) struct ServiceIndex {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Entry {
     footprint: Footprint,
-    mesh_network: Option<NetworkId>,
+    mesh_networks: [Option<NetworkId>; 2],
     priority: i32,
 }
 
@@ -145,7 +145,7 @@ impl State {
         let service = self.services.get(&id).cloned();
         let new = service.as_deref().map(|service| Entry {
             footprint: Footprint::of(&service.spec),
-            mesh_network: self.mesh_network(service),
+            mesh_networks: self.mesh_networks_of(service),
             priority: service.spec.priority(),
         });
         let index = &mut self.service_index;
@@ -162,10 +162,10 @@ impl State {
         if new.priority != 0 {
             index.priorities.insert((new.priority, id));
         }
-        if let Some(network) = old.mesh_network {
+        for network in old.mesh_networks.into_iter().flatten() {
             index.meshed.remove(&(network, id));
         }
-        if let Some(network) = new.mesh_network {
+        for network in new.mesh_networks.into_iter().flatten() {
             index.meshed.insert((network, id));
         }
         for port in previous.iter().flat_map(|it| &it.endpoint.ports) {

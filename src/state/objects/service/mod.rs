@@ -151,6 +151,10 @@ pub struct Endpoint {
     /// The spec's ports, with the dynamically allocated published ports filled in.
     pub ports: Vec<PortConfig>,
     pub virtual_addresses: BTreeMap<NetworkId, Ipv4Addr>,
+    /// The overlays of the tasks that a rollout is moving to other networks. The service keeps its
+    /// names and virtual IPs there, and the routing mesh can still use the first one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outgoing_networks: Vec<NetworkId>,
 }
 
 /// An update or rollback in progress, or the outcome of the last one. All of its state is here, so

@@ -3,7 +3,9 @@
 use super::super::level::older_managers;
 use super::super::rules::create_network;
 use super::*;
-use crate::command::Recovery;
+use crate::command::{Change, Recovery};
+use crate::objects::service::RolloutState;
+use crate::objects::task::TaskState;
 use crate::store::check::check;
 
 const ROUTE: &[&str] = &["a.test=80"];
@@ -134,4 +136,61 @@ fn a_route_label_waits_for_an_ingress_network() {
     };
     accepted(rules::create_spec(&mut log, 2, spec));
     assert!(replaces_tasks(&log) && log.state.has_routes());
+}
+
+#[test]
+fn old_tasks_serve_on_their_network_and_port_until_the_rollout_completes() {
+    let mut log = Log::started();
+    log.worker(2);
+    create_network(&mut log, 2, "old", "");
+    create_network(&mut log, 3, "new", "");
+    let spec = |network: u128, target: u16| {
+        let web = on_network(routed("web", ROUTE), network);
+        let mut web = publishing(web, 8080, PublishMode::Ingress);
+        web.endpoint_spec.as_mut().unwrap().ports[0].target_port = target;
+        web.task_template.networks[0].aliases = vec!["site".to_owned()];
+        web
+    };
+    let assert_served = |log: &Log, on: u128, target: u16| {
+        let route = &routing(log, 2).routes[0];
+        assert_eq!((route.network, route.backends.len()), (network(on), 1));
+        let port = &log.state.published_ports()[0];
+        assert_eq!(
+            (port.network, port.target, port.backends.len()),
+            (network(on), target, 1)
+        );
+        assert_eq!(gateways(log, on), 2);
+        assert_eq!(check(&log.state), []);
+    };
+    let old_names = |log: &Log| {
+        let services = log
+            .state
+            .services_on(log.state.network(network(2)).unwrap());
+        Vec::from_iter(
+            services
+                .into_iter()
+                .map(|it| (it.aliases, it.virtual_address)),
+        )
+    };
+    log.create(1, spec(2, 80));
+    log.running(1, 1, 1);
+    let names = old_names(&log);
+    accepted(update_spec(&mut log, 1, spec(3, 81)));
+    assert_served(&log, 2, 80);
+    assert_eq!(old_names(&log), names);
+
+    log.running(2, 1, 2);
+    assert_served(&log, 3, 81);
+    log.report(task(1), TaskState::Shutdown);
+    let web = log.state.service(service(1)).unwrap().clone();
+    let mut rollout = Box::new(web.rollout.clone().unwrap());
+    rollout.state = RolloutState::Completed;
+    log.plan(vec![Change::SetRollout {
+        service: web.id,
+        spec_version: web.spec_version,
+        rollout,
+    }]);
+    assert_served(&log, 3, 81);
+    assert_eq!((old_names(&log), gateways(&log, 2)), (vec![], 0));
+    accepted(log.apply(Op::RemoveNetwork { id: network(2) }));
 }

@@ -337,7 +337,12 @@ impl UpdateArgs {
             spec.task_template.force_update += 1;
         }
         self.lists.apply(spec, resolved);
+        let before = spec.clone();
         routes::merge(spec, &self.lists.route_rm, &self.lists.route_add)?;
+        // Only a starting task is checked for listening on the ports of its routes.
+        if !self.force && !spec.moved_route_ports(&before).is_empty() {
+            spec.task_template.force_update += 1;
+        }
         let container = &mut spec.task_template.container_spec;
         self.lists
             .container

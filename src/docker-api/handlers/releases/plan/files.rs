@@ -13,9 +13,9 @@ use swarmr_compose::StackFile;
 use swarmr_compose::references::{FileRef, files_of, followed_files};
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::ServiceSpec;
-use swarmr_spec::file::FileKind;
+use swarmr_spec::file::{FileId, FileKind};
 use swarmr_state::File;
-use swarmr_state::objects::files::payload_digest;
+use swarmr_state::objects::files::{FileSpec as _, payload_digest};
 
 use super::Planner;
 use crate::handlers::files::FileResource;
@@ -35,7 +35,7 @@ struct Generations<'a, S: FileResource> {
 }
 
 impl Planner<'_> {
-    /// Returns the object that each entry stands for, by the entry's name.
+    /// Returns the object of each entry, by the entry's name.
     pub(super) fn plan_files<S: FileResource>(
         &mut self,
         entries: &[Value],
@@ -134,6 +134,7 @@ impl Planner<'_> {
                     .all
                     .values()
                     .any(|it| it.revoked.contains(&digest))
+                && !self.has_rolled_back_to(name, spec.payload())
             {
                 self.preview.warnings.push(format!(
                     "secret {name} keeps its rotated value, because the stack's file has an earlier one; put the new \
@@ -179,6 +180,27 @@ impl Planner<'_> {
             name: name.to_owned(),
             id: id.to_string(),
         }
+    }
+
+    /// Returns whether all services that mount a secret have this content, because its rotation was rolled back.
+    fn has_rolled_back_to(&self, name: &str, payload: &[u8]) -> bool {
+        let services = self
+            .state
+            .stack_services(self.stack)
+            .filter(|it| !self.state.runs_once(it));
+        let mut mounted = services
+            .flat_map(|service| service.spec.files())
+            .filter(|file| file.kind == FileKind::Secret && file.name == name)
+            .peekable();
+        mounted.peek().is_some()
+            && mounted.all(|file| {
+                let FileId::Secret(id) = file.id else {
+                    return false;
+                };
+                self.state
+                    .secret(id)
+                    .is_some_and(|secret| secret.spec.payload() == payload)
+            })
     }
 
     fn create_file<S: FileResource>(&mut self, spec: S) -> FileRef {

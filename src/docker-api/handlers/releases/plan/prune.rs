@@ -32,6 +32,8 @@ impl Planner<'_> {
                 || (!state.is_migration(service) && self.is_in_the_way(&service.spec));
             if is_urgent && (service.spec.has_routes() || !service.spec.ports().is_empty()) {
                 self.preview.notes.push(format!("service {name} is removed first, so its routes and ports are unavailable until a successor has started"));
+            } else if is_urgent {
+                self.preview.notes.push(format!("service {name} is removed first, because a new service needs its name, volumes or capacity"));
             }
             self.remove("service", name, StackObject::Service(service.id), is_urgent);
         }

@@ -123,9 +123,6 @@ impl Planner<'_> {
                 "service {name} gets new tasks, which must listen on the new port of its route"
             ));
         }
-        if changes_mesh_network(&service.spec, &admitted) {
-            self.preview.warnings.push(format!("service {name} will be unreachable until a new task is ready, because its present tasks are not on its new first network"));
-        }
         // An order that admission has filled in is not the user's setting.
         let as_written = ServiceSpec {
             update_config: new.update_config,
@@ -272,15 +269,4 @@ fn update(service: &Service, spec: ServiceSpec, login: Option<RegistryAuth>) -> 
         change: Box::new(ServiceChange::Spec(spec)),
         login,
     }
-}
-
-/// Routes and published ports reach a service through its first network.
-fn changes_mesh_network(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let is_meshed = |spec: &ServiceSpec| spec.has_routes() || spec.publishes_in_mesh();
-    is_meshed(old)
-        && is_meshed(new)
-        && new
-            .networks()
-            .first()
-            .is_some_and(|first| old.networks().iter().all(|it| it.target != first.target))
 }
