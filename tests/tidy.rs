@@ -49,7 +49,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "plan",
-        "clock nodes reconcile protection autopilot autoscale convergence error_rate release explain work_queue",
+        "clock nodes reconcile autopilot autoscale convergence error_rate release explain protection work_queue",
     ),
     (
         "agent",

@@ -130,6 +130,7 @@ mod tests {
         Node {
             id: NodeId::from_bits(1),
             engine_down_since: None,
+            has_unreported_volumes: false,
             meta: Meta::default(),
             spec: NodeSpec::default(),
             spec_written: 0,

@@ -106,6 +106,8 @@ impl Protected {
                 error: error.map(str::to_owned),
                 bytes_sent: 3 << 20,
                 pause: Nanos(40_000_000),
+                is_holder_at_fault: false,
+                missing_images: None,
             },
         });
         snapshot_at

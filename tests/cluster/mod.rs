@@ -28,6 +28,7 @@ mod leaving;
 mod limits;
 mod loads;
 mod locking;
+mod lost_volumes;
 mod machines;
 mod namespaces;
 mod operations;

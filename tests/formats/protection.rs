@@ -57,6 +57,8 @@ pub(super) fn replica_report() -> ProtectionReport {
         bytes_sent: 100,
         pause: Nanos::from_millis(50),
         sync_request: 8,
+        is_holder_at_fault: false,
+        missing_images: None,
     }
 }
 
@@ -93,7 +95,10 @@ fn planned() -> Vec<PlannedProtection> {
             destination: destination(),
             verify: true,
         },
-        PlannedProtection::Failover { volume: volume() },
+        PlannedProtection::Failover {
+            volume: volume(),
+            node: None,
+        },
     ]
 }
 
@@ -233,6 +238,7 @@ fn assigned() -> AssignedProtection {
             every: Nanos::from_secs(60),
             sync_request: 8,
             recorded_snapshot: Some(SNAPSHOT_AT),
+            images: Vec::new(),
         }],
         replicas: vec![AssignedReplica {
             volume: volume(),

@@ -48,6 +48,7 @@ pub(super) fn operations() -> Vec<Op> {
             to: "n3".to_owned(),
         },
         remedy: None,
+        loss_advice: None,
     });
     let waits = |waiting| Change::SetWaiting {
         task: task(1),

@@ -23,6 +23,19 @@ pub(crate) struct ImageFetcher {
 }
 
 impl ImageFetcher {
+    /// Like [`Self::fetch`], but asks nobody for a newer version of an image that this node has.
+    pub(crate) async fn fetch_if_absent(&self, image: &AssignedImage) -> Result<(), RuntimeError> {
+        let reference = &image.reference;
+        let is_present = match &self.images {
+            Some(images) => images.find_local(reference).await?.is_some(),
+            None => self.runtime.inspect_image(reference).await?.is_some(),
+        };
+        if is_present {
+            return Ok(());
+        }
+        self.fetch(image).await
+    }
+
     pub(crate) async fn fetch(&self, image: &AssignedImage) -> Result<(), RuntimeError> {
         let assignment = self.assignment.borrow().clone();
         let registry = image::registry(&image.reference);

@@ -24,8 +24,7 @@ pub(crate) enum CopyError {
     #[error("waiting for a backup or restore of volume {0}")]
     Held(String),
     #[error(
-        "volume {0} has disappeared from this node: restore it with `swarmr volume restore {0}`, or give up \
-         the data with `swarmr volume release {0}`"
+        "volume {0} has disappeared from this node: the alert volume-lost shows how to recover it"
     )]
     Missing(String),
     #[error(

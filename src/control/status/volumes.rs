@@ -146,11 +146,9 @@ fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {
         _ => return,
     };
     let wait = state.volume_wait(name, binding.node, problem);
-    let mut advice = wait.advice();
-    if state.deleted_volumes().any(|(_, it)| it.name == *name) {
-        advice =
-            format!("bring deleted data back with `swarmr volume undelete {name}`, or {advice}");
-    }
+    let mut options = vec![wait.advice()];
+    options.extend(state.salvage_advice(name));
+    let advice = options.join(", or ");
     report.problem(VOLUME_LOST, (name, None), wait.summary(), advice);
 }
 

@@ -295,7 +295,9 @@ impl Liveness {
         if let Some((addr, description)) = known.updates.take() {
             observation.addr = addr.filter(|addr| *addr != node.addr);
             let description = with_engine_facts(description, &node.description);
-            observation.description = (description != node.description).then_some(description);
+            // After a restore, tasks also wait for a list of volumes that has not changed.
+            let is_news = description != node.description || node.has_unreported_volumes;
+            observation.description = is_news.then_some(description);
         }
         known.missed_since = absence.and(known.missed_since.or_else(|| Some(Instant::now())));
         let missed_for = known.missed_since.map(|since| since.elapsed());

@@ -27,6 +27,8 @@ const PASS_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 /// Maximum length in bytes of a report's text in the replicated state.
 const TEXT_BYTES_MAX: usize = 1 << 10;
+/// Maximum number of missing images that are recorded for a replica.
+const MISSING_IMAGES_MAX: usize = 16;
 
 /// Plans whenever the state changes or a timer expires. Ends when the store is closed.
 pub(super) async fn plan(store: Store, failures: Failures) {
@@ -55,7 +57,7 @@ pub(super) async fn plan(store: Store, failures: Failures) {
 
 async fn propose_plan(store: &Store, changes: Vec<PlannedProtection>, failures: &Failures) {
     for change in &changes {
-        if let PlannedProtection::Failover { volume } = change {
+        if let PlannedProtection::Failover { volume, .. } = change {
             tracing::warn!(
                 volume,
                 "failing over to a replica, because the volume's node is gone"
@@ -113,7 +115,15 @@ impl ProtectionReporter {
             return;
         }
         let (subject, text) = match &mut report {
-            ProtectionReport::Replica { volumes, error, .. } => {
+            ProtectionReport::Replica {
+                volumes,
+                error,
+                missing_images,
+                ..
+            } => {
+                if let Some(images) = missing_images {
+                    limit_missing_images(images);
+                }
                 (Subject::Replica(volumes.clone()), error.as_mut())
             }
             ProtectionReport::Backup {
@@ -132,6 +142,16 @@ impl ProtectionReporter {
         self.pending.send_modify(|pending| {
             pending.insert((node, subject), report);
         });
+    }
+}
+
+fn limit_missing_images(images: &mut BTreeMap<String, String>) {
+    images.retain(|reference, _| reference.len() <= TEXT_BYTES_MAX);
+    while images.len() > MISSING_IMAGES_MAX {
+        images.pop_last();
+    }
+    for reason in images.values_mut() {
+        reason.truncate(reason.floor_char_boundary(TEXT_BYTES_MAX));
     }
 }
 

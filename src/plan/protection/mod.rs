@@ -94,10 +94,11 @@ fn fail_over(
     if source.is_some_and(|node| !node.responds() && node.is_expected_back(now)) {
         plan.wake(now + RECHECK_INTERVAL);
     }
-    let reason = match state.automatic_failover(name, now)? {
-        Ok(_) => {
+    let reason = match replicas::failover_target(state, name, now)? {
+        Ok(node) => {
             let volume = name.to_owned();
-            plan.changes.push(PlannedProtection::Failover { volume });
+            plan.changes
+                .push(PlannedProtection::Failover { volume, node });
             return None;
         }
         Err(Rejected::Volume { problem, .. }) => problem,

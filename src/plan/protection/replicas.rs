@@ -1,17 +1,22 @@
-//! Chooses the nodes that hold the replicas of a group.
+//! Chooses the nodes that hold the replicas of a group, and the one that it fails over to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
-use swarmr_state::{ClusterVersion, Node, State, Usage};
+use swarmr_state::{ClusterVersion, Node, Rejected, State, Usage};
 
 use super::groups::Users;
 use super::{ProtectionPlan, RECHECK_INTERVAL};
+use crate::explain::volume_move::check_failover;
 use crate::nodes::filters::Requirements;
 
 /// How long a holder may be down before another node is sent a complete copy.
 const REPLACE_AFTER: Nanos = Nanos::from_secs(5 * 60);
+/// A holder that keeps failing is replaced after this many intervals, or after [`REPLACE_AFTER`].
+const FAILING_INTERVALS: i64 = 3;
+/// Once this many successors have failed too, the cause is unlikely to be the holder.
+const FAILED_SUCCESSORS_MAX: usize = 3;
 
 /// Chooses the holders of one group after another, and spreads them over the nodes.
 #[derive(Debug)]
@@ -44,7 +49,8 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    /// Plans the holders of the group of `first`. Returns a description of a shortage of nodes.
+    /// Plans the holders of the group of `first`. Describes a shortage of nodes, or an image that a
+    /// holder lacks.
     pub(super) fn choose(
         &mut self,
         first: &VolumeProtection,
@@ -78,16 +84,19 @@ impl<'a> Chooser<'a> {
             }
         }
         let found = holders.active.len();
-        (found < copies).then(|| {
-            let shortage = match found {
-                0 => "no other node can hold a replica".to_owned(),
-                _ => format!("only {found} of its {copies} replicas can be placed"),
-            };
-            format!(
-                "{shortage}. A replica needs a node that is ready and active, runs a current swarmr, \
-                 could run the volume's tasks, and has no other volume of this name"
-            )
-        })
+        if found == copies {
+            let mut active = holders.active.iter();
+            return active.find_map(|node| state.missing_image(&first.name, *node));
+        }
+
+        let shortage = match found {
+            0 => "no other node can hold a replica".to_owned(),
+            _ => format!("only {found} of its {copies} replicas can be placed"),
+        };
+        Some(format!(
+            "{shortage}. A replica needs a node that is ready and active, runs a current swarmr, \
+             could run the volume's tasks, and has no other volume of this name"
+        ))
     }
 
     fn holders(
@@ -116,7 +125,13 @@ impl<'a> Chooser<'a> {
                     .any(|it| state.has_unrelated_volume(&it.name, node.id))
         };
         let has_snapshot = |node: NodeId| members.iter().any(|it| it.snapshot_on(node).is_some());
-        let is_complete = |node: NodeId| members.iter().all(|it| it.snapshot_on(node).is_some());
+        let is_healthy = |node: NodeId| {
+            members.iter().all(|member| {
+                member.replicas.get(&node).is_some_and(|it| {
+                    it.snapshot_at.is_some() && it.error.is_none() && it.failing_since.is_none()
+                })
+            })
+        };
         let is_retiring = |node: NodeId| {
             let mut replicas = members.iter().filter_map(|it| it.replicas.get(&node));
             replicas.any(|it| it.is_retiring)
@@ -133,8 +148,15 @@ impl<'a> Chooser<'a> {
             (!has_snapshot(node.id), is_retiring(node.id), is_near)
         });
         let mut holders = Holders::default();
+        // These stay until a successor works, so that no node is tried twice.
+        let mut failed = Vec::new();
         for node in present {
-            let is_awaited = has_snapshot(node.id) && self.may_return(node);
+            let has_failed = members.iter().any(|it| self.has_failed(it, node.id, plan));
+            if has_failed && is_eligible(node) {
+                failed.push(node.id);
+                continue;
+            }
+            let is_awaited = !has_failed && has_snapshot(node.id) && self.may_return(node);
             if is_awaited {
                 plan.wake(self.now + RECHECK_INTERVAL);
             }
@@ -145,12 +167,13 @@ impl<'a> Chooser<'a> {
             }
         }
 
-        while holders.active.len() < copies {
+        while holders.active.len() < copies && failed.len() < copies + FAILED_SUCCESSORS_MAX {
             let used = holders.active.iter().chain([&source]);
             let zones: Vec<&str> = used.filter_map(|id| Some(zone(state.node(*id)?))).collect();
             let candidates = state
                 .nodes()
-                .filter(|it| !holders.active.contains(&it.id) && is_eligible(it));
+                .filter(|it| !holders.active.contains(&it.id) && !failed.contains(&it.id))
+                .filter(|it| is_eligible(it));
             let best = candidates.min_by_key(|node| {
                 let in_zone = zones.iter().filter(|it| **it == zone(node)).count();
                 (in_zone, self.replica_counts.get(&node.id).copied())
@@ -161,10 +184,36 @@ impl<'a> Chooser<'a> {
             holders.active.insert(node);
             *self.replica_counts.entry(node).or_default() += members.len();
         }
-        if holders.active.iter().filter(|it| is_complete(**it)).count() == copies {
+        for node in failed {
+            if holders.active.len() < copies {
+                holders.active.insert(node);
+            } else {
+                holders.retiring.insert(node);
+            }
+        }
+        if holders.active.iter().filter(|it| is_healthy(**it)).count() == copies {
             holders.retiring.clear();
         }
         holders
+    }
+
+    /// Returns whether a holder has been failing for so long that another should be tried.
+    fn has_failed(
+        &self,
+        record: &VolumeProtection,
+        node: NodeId,
+        plan: &mut ProtectionPlan,
+    ) -> bool {
+        let since = record.replicas.get(&node).and_then(|it| it.failing_since);
+        let Some((since, policy)) = since.zip(self.state.replication_policy(&record.name)) else {
+            return false;
+        };
+        let patience = Nanos(policy.every.0.saturating_mul(FAILING_INTERVALS));
+        let deadline = since + patience.min(REPLACE_AFTER);
+        if deadline > self.now {
+            plan.wake(deadline);
+        }
+        deadline <= self.now
     }
 
     /// Returns whether a holder has only just failed, or is being rebooted.
@@ -174,6 +223,28 @@ impl<'a> Chooser<'a> {
             && !node.takes_tasks()
             && (is_recent || node.is_expected_back(self.now))
     }
+}
+
+/// Returns the holder with the newest snapshot on which the scheduler would run a group's tasks, if an
+/// automatic failover is due. Below format level 5, the choice is left to `apply`.
+pub(super) fn failover_target(
+    state: &State,
+    name: &str,
+    now: Timestamp,
+) -> Option<Result<Option<NodeId>, Rejected>> {
+    let newest = state.automatic_failover(name, now)?;
+    if state.level() < ClusterVersion::FIFTH {
+        return Some(newest.map(|_| None));
+    }
+    let mut first_refusal = newest.err();
+    for node in state.protection(name)?.holders() {
+        let failover = state.automatic_failover_to(name, Some(node), now)?;
+        match failover.and_then(|it| check_failover(state, &it, now)) {
+            Ok(()) => return Some(Ok(Some(node))),
+            Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
+        }
+    }
+    first_refusal.map(Err)
 }
 
 fn zone(node: &Node) -> &str {

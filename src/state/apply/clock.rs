@@ -106,6 +106,7 @@ impl State {
             for replica in protection.replicas.values_mut() {
                 jump.timer(&mut replica.since);
                 jump.timers(&mut replica.reported_at);
+                jump.timers(&mut replica.failing_since);
             }
             if let Some(failover) = &mut protection.last_failover {
                 jump.record(u64::MAX, &mut failover.at);

@@ -53,6 +53,7 @@ impl State {
             shutdown: None,
             blocked_networks: BTreeMap::new(),
             engine_down_since: None,
+            has_unreported_volumes: false,
         };
         let mut advertised = node.advertised_addresses().into_iter();
         if let Some(address) = advertised.find(|it| self.floating_ips().contains(it)) {
@@ -209,6 +210,7 @@ impl State {
                 };
             }
             if let Some(mut description) = observation.description {
+                node.has_unreported_volumes &= description.volumes.is_none();
                 // A daemon that has not reached its engine yet reports no volume list. Keep the
                 // previous list, because the node still has those volumes.
                 if description.volumes.is_none() && follows_addresses {

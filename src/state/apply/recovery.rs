@@ -65,6 +65,9 @@ impl State {
             self.recover_volumes(index, at, raft_id);
             self.end_suspensions(index, |_| true);
         }
+        if self.level() >= ClusterVersion::FIFTH {
+            self.await_volume_reports(own_id);
+        }
         self.activate_routes(index, at);
         // Sign-outs and password changes may be among the lost entries.
         self.sessions.clear();

@@ -10,6 +10,7 @@ use swarmr_spec::{NodeId, ServiceId, ServiceSpec};
 
 use super::spec_counts::SpecCounts;
 use crate::State;
+use crate::objects::protection::ProtectionIndex;
 use crate::objects::registry::Credential;
 use crate::objects::registry_auth::registries;
 use crate::objects::service::Service;
@@ -28,8 +29,13 @@ pub struct AssignedLogin {
 
 impl State {
     /// Returns the credentials for tasks that have no container yet or may create more, or that
-    /// are moving to `node` with a volume: the service's own, or else the cluster's.
-    pub(super) fn assigned_logins(&self, node: NodeId, specs: &SpecCounts) -> Vec<AssignedLogin> {
+    /// may come to `node` with a volume: the service's own, or else the cluster's.
+    pub(super) fn assigned_logins(
+        &self,
+        node: NodeId,
+        specs: &SpecCounts,
+        protection: &ProtectionIndex,
+    ) -> Vec<AssignedLogin> {
         let debugged = self.specs_with_ephemeral(node);
         let mut logins = BTreeMap::new();
         let waiting = specs.waiting();
@@ -41,6 +47,7 @@ impl State {
             let volumes = volume_move.volumes.keys();
             volumes.flat_map(move |volume| self.incoming_specs(volume_move, volume, node))
         });
+        let incoming = incoming.chain(self.standby_specs(node, protection));
         let debugged = debugged.iter().map(|(service, spec)| (*service, &**spec));
         for (service, spec) in waiting.chain(pods).chain(incoming).chain(debugged) {
             let Some(service) = self.services.get(&service) else {

@@ -356,7 +356,7 @@ impl State {
                 kubernetes: cluster.spec.kubernetes_api().map(|it| it.port),
             },
             node_addresses6: Vec::new(),
-            logins: self.assigned_logins(node, specs),
+            logins: self.assigned_logins(node, specs, &shared.protection),
             former_networks: Vec::new(),
             kubernetes_api: if self.is_on_pod_network(node) {
                 shared.kubernetes_api.clone()

@@ -65,6 +65,10 @@ pub struct Node {
     /// When the node reported the current outage of its engine. Set only at format level 4 or higher.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine_down_since: Option<Timestamp>,
+    /// Whether it has yet to list its volumes after a restore or a recovery of the cluster. Set only
+    /// at format level 5 or higher.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_unreported_volumes: bool,
 }
 
 /// A graceful shutdown or reboot of a host.

@@ -16,7 +16,9 @@ use crate::objects::protection::{
     AssignedProtection, BackupOutcome, BackupStatus, PlannedProtection, ProtectionChange,
     ProtectionReport, SettingChange,
 };
-use crate::objects::volume::{BindProgress, CopyRecord, NodeVolume, VolumeAction};
+use crate::objects::volume::{
+    Affinity, BindProgress, CopyRecord, NodeVolume, VolumeAction, VolumeUse,
+};
 
 const SNAPSHOT_AT: Timestamp = Timestamp(500);
 
@@ -106,6 +108,8 @@ impl Log {
             bytes_sent: 1,
             pause: Nanos::ZERO,
             sync_request: 0,
+            is_holder_at_fault: false,
+            missing_images: None,
         };
         self.protect(ProtectionChange::Report {
             node: node(id),
@@ -209,11 +213,7 @@ fn a_replica_report_changes_only_the_assignments_of_its_two_nodes() {
 
 #[test]
 fn replaced_content_supersedes_replicas() {
-    for action in [
-        VolumeAction::Restore { node: node(1) },
-        VolumeAction::Bind { node: node(3) },
-        VolumeAction::Release,
-    ] {
+    for action in [VolumeAction::Bind { node: node(3) }, VolumeAction::Release] {
         let mut log = Log::protected();
         let epoch = log.epoch();
         log.act_on_rows(action);
@@ -243,6 +243,72 @@ fn an_undelete_supersedes_replicas_only_once_it_has_succeeded() {
     log.report_replica(2, epoch, SNAPSHOT_AT);
     assert_eq!(log.newest_snapshot(), None);
     assert!(log.state.failover_plan("rows", None, true).is_err());
+}
+
+#[test]
+fn a_restore_supersedes_replicas_only_once_it_has_succeeded() {
+    let mut log = Log::protected();
+    let epoch = log.epoch();
+    log.act_on_rows(VolumeAction::Restore { node: node(1) });
+    log.observe(1, NodeState::Down);
+    assert!(log.state.failover_plan("rows", None, false).is_ok());
+    log.protect(ProtectionChange::ContentReplaced {
+        name: "rows".to_owned(),
+        node: node(1),
+    });
+    log.report_replica(2, epoch, SNAPSHOT_AT);
+    assert_eq!(log.newest_snapshot(), None);
+    assert!(log.state.failover_plan("rows", None, true).is_err());
+}
+
+#[test]
+fn an_unbound_volume_waits_for_every_node_after_a_recovery() {
+    let mut log = Log::started();
+    log.worker(2);
+    log.worker(3);
+    let recovery = crate::command::Recovery {
+        node: add_node(1, Role::Manager),
+        raft_id: 9,
+    };
+    log.apply(Op::Recover(Box::new(recovery)));
+    let used = VolumeUse {
+        name: "rows".to_owned(),
+        writable: true,
+        affinity: Affinity::Binds,
+        nodes: None,
+    };
+    let awaited = |log: &Log| log.state.unreported_volume(&used).map(|it| it.node);
+    log.list_rows(1, None);
+    log.now += Nanos::from_secs(86_400).0;
+    log.observe(2, NodeState::Down);
+    log.ready(2);
+    assert_eq!(awaited(&log), Some(node(2)), "it has listed no volumes");
+    log.list_rows(2, None);
+    assert_eq!(awaited(&log), Some(node(3)));
+    log.list_rows(2, Some(CopyRecord::Current { bound_at: 50 }));
+    assert_eq!(awaited(&log), None, "the data was found");
+    log.list_rows(2, None);
+    log.apply(Op::RemoveNode {
+        id: node(3),
+        force: true,
+    });
+    assert_eq!(awaited(&log), None);
+}
+
+#[test]
+fn loss_advice_names_only_a_usable_replica_and_a_finished_backup() {
+    let mut log = Log::protected();
+    let run = log.request_backup();
+    assert_eq!(log.state.loss_advice("rows"), None);
+    let suggests =
+        |log: &Log, command: &str| log.state.loss_advice("rows").unwrap().contains(command);
+    log.observe(1, NodeState::Down);
+    assert!(suggests(&log, "volume failover rows --yes`"));
+    log.observe(2, NodeState::Down);
+    assert!(!suggests(&log, "volume failover"));
+    assert!(!suggests(&log, "volume restore"));
+    log.report_backup(1, run, success());
+    assert!(suggests(&log, "restore rows --from offsite --time 0s`"));
 }
 
 #[test]

@@ -2,8 +2,10 @@
 //!
 //! `pull` on the holder receives each snapshot from `serve` on the volumes' node into a `spare` tree,
 //! and adds it to the `store` as a generation. After a failover, `promote` turns a generation into the volumes.
-//! `retention` retires the generations that are no longer needed.
+//! `retention` retires the generations that are no longer needed, and `images` fetches what the tasks
+//! would need here.
 
+mod images;
 mod promote;
 mod pull;
 mod retention;
@@ -79,6 +81,20 @@ enum ReplicaError {
     Copy(#[from] CopyError),
     #[error(transparent)]
     Engine(#[from] RuntimeError),
+}
+
+impl ReplicaError {
+    /// Returns whether a round might have succeeded on another holder.
+    const fn is_holder_at_fault(&self) -> bool {
+        // A busy holder is making progress, and replacing it would only add transfers.
+        !matches!(
+            self,
+            Self::Refused(_)
+                | Self::WrongVolumes
+                | Self::Busy
+                | Self::Transfer(swarmr_volume::Error::Peer { .. })
+        )
+    }
 }
 
 /// This node's part in replicas.

@@ -15,10 +15,11 @@ use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, Re
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{AssignedReplication, ProtectionReport};
-use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::images::ImageCheck;
 use super::spare::{Spare, is_out_of_space};
 use super::store::{Generation, Manifest, SpareTree, Store, promotable};
 use super::{DesiredReplicas, ReplicaError, Volumes};
@@ -36,6 +37,10 @@ const RETRY_MAX: Duration = Duration::from_secs(900);
 /// How long the next round waits for the state to record a snapshot. Until then the previous
 /// generation is kept, so a round needs space for a third tree.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the report of a round waits for the images, so that a `volume sync` usually covers them.
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(20);
+/// Interval at which missing images are retried, and removed ones are noticed.
+const IMAGES_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Holder {
@@ -104,6 +109,7 @@ struct Receiver {
 struct RoundResult {
     sync_request: u64,
     error: Option<String>,
+    is_holder_at_fault: bool,
     bytes_sent: u64,
     pause: Nanos,
 }
@@ -120,7 +126,13 @@ impl Volumes {
                 let key = PullKey::of(replication);
                 if started.insert(key.clone()) {
                     let volumes = self.clone();
-                    pullers.spawn(Puller { volumes, key }.run());
+                    let puller = Puller {
+                        volumes,
+                        key,
+                        last_round: Mutex::default(),
+                        images: watch::Sender::default(),
+                    };
+                    pullers.spawn(puller.run());
                 }
             }
             tokio::select! {
@@ -138,6 +150,9 @@ impl Volumes {
 struct Puller {
     volumes: Arc<Volumes>,
     key: PullKey,
+    /// Locked while a report is made, so that an older snapshot is never reported after a newer one.
+    last_round: Mutex<RoundResult>,
+    images: watch::Sender<Option<ImageCheck>>,
 }
 
 impl Puller {
@@ -152,6 +167,7 @@ impl Puller {
             biased;
             () = withdrawn => {}
             () = self.repeat_rounds() => {}
+            () = self.keep_images() => {}
         }
         self.key
     }
@@ -159,6 +175,42 @@ impl Puller {
     fn assigned(&self) -> Option<AssignedReplication> {
         let desired = self.volumes.replicas.desired();
         self.key.find(desired.as_deref()).cloned()
+    }
+
+    /// Keeps the assigned images on this node, and reports when others are missing than before.
+    async fn keep_images(&self) {
+        while let Some(replication) = self.assigned() {
+            let check = tokio::select! {
+                check = self.volumes.fetch_replica_images(&replication) => check,
+                () = self.wait_for_assignment(|it| it.images != replication.images) => continue,
+            };
+            let previous = self.images.send_replace(Some(check.clone()));
+            let previous = previous.map(|it| it.missing).unwrap_or_default();
+            if !previous.keys().eq(check.missing.keys()) {
+                let last_round = self.last_round.lock().await;
+                self.send_report(&last_round).await;
+            }
+            let outdated = self.wait_for_assignment(|it| !check.is_current(it));
+            let _ = timeout(IMAGES_INTERVAL, outdated).await;
+        }
+    }
+
+    /// Waits until the replication meets `condition`, or is withdrawn.
+    async fn wait_for_assignment(&self, condition: impl Fn(&AssignedReplication) -> bool) {
+        let mut changes = self.volumes.replicas.desired.subscribe();
+        let met = changes.wait_for(|it| self.key.find(it.as_deref()).is_none_or(&condition));
+        drop(met.await);
+    }
+
+    async fn wait_for_images(&self) {
+        let mut checks = self.images.subscribe();
+        let checked = checks.wait_for(|check| {
+            check
+                .as_ref()
+                .zip(self.assigned())
+                .is_some_and(|(check, assigned)| check.is_current(&assigned))
+        });
+        let _ = timeout(IMAGES_TIMEOUT, checked).await;
     }
 
     async fn repeat_rounds(&self) {
@@ -175,6 +227,7 @@ impl Puller {
             match self.round(&replication).await {
                 Ok(result) => {
                     backoff.reset();
+                    self.wait_for_images().await;
                     let reported = self.report(result).await;
                     self.wait_until_recorded(reported).await;
                     self.wait_for_next_round(&replication, began, Duration::MAX)
@@ -188,6 +241,7 @@ impl Puller {
                     self.report(RoundResult {
                         sync_request: replication.sync_request,
                         error: Some(error.to_string()),
+                        is_holder_at_fault: error.is_holder_at_fault(),
                         ..RoundResult::default()
                     })
                     .await;
@@ -199,11 +253,7 @@ impl Puller {
     }
 
     async fn wait_until_recorded(&self, snapshot_at: Option<Timestamp>) {
-        let mut changes = self.volumes.replicas.desired.subscribe();
-        let recorded = changes.wait_for(|desired| {
-            let assigned = self.key.find(desired.as_deref());
-            assigned.is_none_or(|it| it.recorded_snapshot == snapshot_at)
-        });
+        let recorded = self.wait_for_assignment(|it| it.recorded_snapshot == snapshot_at);
         let _ = timeout(RECORD_TIMEOUT, recorded).await;
     }
 
@@ -237,15 +287,24 @@ impl Puller {
 
     /// Reports a round together with the stored snapshot, and returns the time of that.
     async fn report(&self, result: RoundResult) -> Option<Timestamp> {
+        let mut last_round = self.last_round.lock().await;
+        *last_round = result;
+        self.send_report(&last_round).await
+    }
+
+    async fn send_report(&self, result: &RoundResult) -> Option<Timestamp> {
         let snapshot_at = self.stored_snapshot(&self.assigned()?).await;
+        let missing_images = self.images.borrow().as_ref().map(|it| it.missing.clone());
         self.volumes.report_protection(ProtectionReport::Replica {
             volumes: self.key.volumes.clone(),
             epoch: self.key.epoch,
             snapshot_at,
-            error: result.error,
+            error: result.error.clone(),
             bytes_sent: result.bytes_sent,
             pause: result.pause,
             sync_request: result.sync_request,
+            is_holder_at_fault: result.is_holder_at_fault,
+            missing_images,
         });
         snapshot_at
     }
@@ -319,6 +378,7 @@ impl Puller {
         Ok(RoundResult {
             sync_request: replication.sync_request,
             error: None,
+            is_holder_at_fault: false,
             bytes_sent,
             pause: offered.pause,
         })

@@ -72,6 +72,7 @@ fn replication(source: NodeId, target: NodeId) -> AssignedReplication {
         every: Nanos::from_secs(3_600),
         sync_request: 0,
         recorded_snapshot: None,
+        images: Vec::new(),
     }
 }
 

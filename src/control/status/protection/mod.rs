@@ -123,9 +123,9 @@ fn describe_replica(
     let age = report.at - replica.snapshot_at.unwrap_or(replica.since);
     if let Some(error) = &replica.error {
         let what = format!("{} cannot be updated: {error}", title());
-        let next = format!(
-            "fix the cause; it is retried automatically, or at once by swarmr volume sync {name}"
-        );
+        let next = state.loss_advice(name).unwrap_or_else(|| {
+            format!("fix the cause; it is retried automatically, or at once by swarmr volume sync {name}")
+        });
         report.problem(REPLICA_FAILING, (name, None), what, next);
     }
     if age <= Nanos(policy.every.0.saturating_mul(OVERDUE_INTERVALS.into())) {
@@ -140,12 +140,9 @@ fn describe_replica(
         ),
         None => format!("{} has no complete copy after {age}", title()),
     };
-    let source = state.volume_node(name).and_then(|id| state.node(id));
-    let next = if replica.snapshot_at.is_some() && source.is_none_or(|it| it.is_down()) {
-        format!("bring the volume's node back, or run swarmr volume failover {name}")
-    } else {
-        format!("swarmr volume sync {name} shows what it waits for")
-    };
+    let next = state
+        .loss_advice(name)
+        .unwrap_or_else(|| format!("swarmr volume sync {name} shows what it waits for"));
     report.problem(REPLICA_OVERDUE, (name, None), what, next);
 }
 

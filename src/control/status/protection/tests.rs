@@ -69,6 +69,8 @@ fn report_replica(state: &mut State, error: Option<&str>) {
         bytes_sent: 4096,
         pause: Nanos::from_millis(250),
         sync_request: 0,
+        is_holder_at_fault: false,
+        missing_images: None,
     };
     change(
         state,

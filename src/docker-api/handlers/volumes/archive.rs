@@ -25,7 +25,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
-use swarmr_state::objects::volume::{CopyRecord, VolumeAction};
+use swarmr_state::objects::volume::{BindCause, Binding, CopyRecord, VolumeAction};
 use swarmr_state::{ClusterVersion, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
@@ -212,6 +212,8 @@ pub(super) struct ArchiveTransfer {
     suspending_manager: Option<NodeId>,
     /// Another node that the volume is bound to, and on which it is lost. A restore takes the binding over.
     pub(super) lost_node: Option<NodeId>,
+    /// The volume's binding when the request began.
+    binding: Option<Binding>,
 }
 
 /// A piece of an archive, or `None` at its successful end.
@@ -240,6 +242,7 @@ impl ArchiveTransfer {
                 .here()
                 .filter(|_| state.level() >= ClusterVersion::FOURTH),
             lost_node: None,
+            binding: state.volume_binding(name).cloned(),
         })
     }
 
@@ -323,6 +326,7 @@ impl ArchiveTransfer {
     pub(super) async fn commit_restore(&mut self, stop: bool) -> Result<(), ApiError> {
         let node = self.node;
         self.record(VolumeAction::Restore { node }).await?;
+        self.check_no_failover()?;
         if stop {
             self.stop_services().await?;
         }
@@ -331,6 +335,7 @@ impl ArchiveTransfer {
             return Err(out_of_order());
         }
         supersede_replicas(&self.api, &self.name, node).await?;
+        self.check_no_failover()?;
         // If the volume is still lost, or this copy was marked as outdated when the volume was released,
         // bind the volume to it. Otherwise tasks would avoid the restored data.
         let state = self.api.control.local_state();
@@ -342,6 +347,24 @@ impl ArchiveTransfer {
             // After a timeout, binding an incomplete copy is refused with the reason.
             self.wait_until_listed().await;
             self.record(VolumeAction::Bind { node }).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the restore was meant for the volume's tasks, and these have failed over since it began.
+    fn check_no_failover(&self) -> Result<(), ApiError> {
+        let state = self.api.control.local_state();
+        let name = &self.name;
+        if let Some((before, now)) = self.binding.as_ref().zip(state.volume_binding(name))
+            && (before.node == self.node || self.lost_node.is_some())
+            && now.cause == BindCause::Failover
+            && now.since != before.since
+        {
+            return Err(conflict(format!(
+                "volume {name} failed over to node {} during the restore, so its tasks do not use the \
+                 restored data; restore it again",
+                now.hostname
+            )));
         }
         Ok(())
     }
@@ -462,14 +485,20 @@ impl ArchiveTransfer {
         let mut states = self.api.control.watch_state();
         let name = &self.name;
         let node = self.node;
+        // A failed node reports no stop, and the services must be free to start after a failover.
+        let has_failed = |state: &State| state.node(node).is_none_or(|it| !it.responds());
         let stopped = states.wait_for(|state| {
-            state.volume_tasks(name).all(|(task, _)| {
-                let is_pod = state.spec_of(task).is_some_and(|it| it.is_workload());
-                let is_successor = is_pod && !pods.contains(&task.id);
-                task.node != Some(node) || task.has_ended() || is_successor
-            })
+            has_failed(state)
+                || state.volume_tasks(name).all(|(task, _)| {
+                    let is_pod = state.spec_of(task).is_some_and(|it| it.is_workload());
+                    let is_successor = is_pod && !pods.contains(&task.id);
+                    task.node != Some(node) || task.has_ended() || is_successor
+                })
         });
         match timeout(STOP_TIMEOUT, stopped).await {
+            Ok(Ok(state)) if has_failed(&state) => {
+                Err(node_unreachable(&self.hostname, "it stopped responding"))
+            }
             Ok(Ok(_)) => Ok(()),
             _ => Err(conflict(format!(
                 "the tasks that use volume {name} did not stop within {} s",

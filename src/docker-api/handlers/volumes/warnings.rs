@@ -43,6 +43,9 @@ pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<
 }
 
 fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {
+    if let Some(wait) = state.unreported_volume(used) {
+        return Some(format!("new tasks will wait: {wait}"));
+    }
     let name = &used.name;
     match used.affinity {
         Affinity::Binds if state.volume_node(name).is_none() => {

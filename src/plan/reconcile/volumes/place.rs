@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use swarmr_spec::extension::ReplaceAfter;
-use swarmr_spec::{Nanos, NodeId, TaskId};
+use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
 use swarmr_state::{ClusterVersion, State, Task};
@@ -14,9 +14,6 @@ use crate::reconcile::node_loss;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::scheduler::filters::Filters;
 use crate::reconcile::scheduler::{place as general, surge};
-
-/// How long after a restore the nodes may take to reconnect and to report their volumes.
-const VOLUME_REPORT_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// A volume that restricts a task's placement: the task must run on one of `nodes`, which have the
 /// volume. `nodes` is never empty.
@@ -119,7 +116,11 @@ fn choose(
 ) -> Result<Option<NodeId>, Waiting> {
     let state = reconciler.state;
     let uses = super::of(reconciler, task);
-    if let Some(required) = required(state, &uses)? {
+    let required = required(state, &uses)?;
+    if let Some(wait) = uses.iter().find_map(|used| state.unreported_volume(used)) {
+        return Err(Waiting::Volume(Box::new(wait)));
+    }
+    if let Some(required) = required {
         let node = filters
             .best_among(state, capacity, &required)
             .or_else(|waiting| {
@@ -145,30 +146,21 @@ fn choose(
             return outcome.map(Some);
         }
     }
-    if let Some(waiting) = wait_for_reports(reconciler, &uses) {
-        return Err(waiting);
-    }
     match filters.without_other_copy(state, capacity, &uses)? {
         None => Ok(filters.unused_node_with_copy(state, capacity, &uses)),
         node => Ok(node),
     }
 }
 
-/// Keeps a task from creating an empty volume just after a restore. The volume may have been created on
-/// another node after the backup.
-fn wait_for_reports(reconciler: &mut ServiceReconciler<'_>, uses: &[VolumeUse]) -> Option<Waiting> {
-    let state = reconciler.state;
-    let until =
-        Some(state.recovered_at()? + VOLUME_REPORT_TIMEOUT).filter(|it| *it > reconciler.now)?;
-    let unbound = uses
-        .iter()
-        .find(|it| it.affinity == VolumeAffinity::Binds)?;
-    let other = state
-        .nodes()
-        .find(|node| node.member.is_none() && !node.status.has_left())?;
-    reconciler.wake(until);
-    let wait = state.volume_wait(&unbound.name, other.id, VolumeProblem::Unreported);
-    Some(Waiting::Volume(Box::new(wait)))
+/// Returns the nodes whose copy an unbound volume may be bound to. After a restore, those that were
+/// bound in lost log entries exclude the others.
+fn bindable_copies(state: &State, name: &str) -> Vec<NodeId> {
+    let mut holders = state.volume_holders(name);
+    let was_bound = |node: &NodeId| state.copy_record(name, *node).is_some();
+    if state.recovered_at().is_some() && holders.iter().any(was_bound) {
+        holders.retain(was_bound);
+    }
+    holders
 }
 
 /// Returns the nodes to which a task's volumes restrict it, or why it cannot run anywhere now.
@@ -202,7 +194,7 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<RequiredNodes>, 
             // name is already bound, this service keeps its data separately, and the existing
             // copies belong to other services.
             (VolumeAffinity::Binds, None) if state.volume_node(name).is_none() => {
-                state.volume_holders(name)
+                bindable_copies(state, name)
             }
             (VolumeAffinity::Binds | VolumeAffinity::Preferred | VolumeAffinity::None, None) => {
                 continue;

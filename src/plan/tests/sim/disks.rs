@@ -25,6 +25,8 @@ pub(crate) struct Disks {
     pub(crate) losses: Vec<String>,
     /// Transfers fail permanently with this error.
     pub(crate) transfer_error: Option<String>,
+    /// What goes wrong with the replicas on each node, by its name.
+    pub(crate) replica_faults: BTreeMap<String, crate::protection::Fault>,
 }
 
 impl Disks {

@@ -11,6 +11,7 @@ mod clock_jumps;
 mod disks;
 mod goldens;
 mod history;
+mod holders;
 mod jobs;
 mod loads;
 mod managers;

@@ -21,6 +21,13 @@ use crate::world::World;
 /// Number of passes within which the planning of replicas and backups must converge.
 const MAX_PASSES: usize = 6;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Holder,
+    Source,
+    Image,
+}
+
 impl World {
     fn protect(&mut self, change: ProtectionChange) -> Reply {
         self.propose(Op::ChangeProtection(Box::new(change)))
@@ -104,14 +111,31 @@ impl World {
                 .recorded_snapshot
                 .is_none_or(|at| now - at >= replication.every);
             if replication.target == node && up.contains(&replication.source) && is_due {
+                let fault = self
+                    .disks
+                    .replica_faults
+                    .get(&self.node_name(node))
+                    .copied();
+                let fails = matches!(fault, Some(Fault::Holder | Fault::Source));
+                let missing = replication
+                    .images
+                    .into_iter()
+                    .filter(|_| fault == Some(Fault::Image))
+                    .map(|it| (it.reference, "not found".to_owned()));
                 reports.push(ProtectionReport::Replica {
                     volumes: replication.group.volumes,
                     epoch: replication.epoch,
-                    snapshot_at: Some(now),
-                    error: None,
+                    snapshot_at: if fails {
+                        replication.recorded_snapshot
+                    } else {
+                        Some(now)
+                    },
+                    error: fails.then(|| "no space left".to_owned()),
                     bytes_sent: 1,
                     pause: Nanos::ZERO,
                     sync_request: replication.sync_request,
+                    is_holder_at_fault: fault == Some(Fault::Holder),
+                    missing_images: Some(missing.collect()),
                 });
             }
         }
@@ -147,6 +171,16 @@ impl World {
                     name: name.to_owned(),
                     spec: DestinationSpec::new(location, SecretPayload::new("password")),
                 }
+            }
+            ["fault", node, kind] => {
+                let fault = match kind {
+                    "holder" => Fault::Holder,
+                    "source" => Fault::Source,
+                    "image" => Fault::Image,
+                    _ => panic!("no such fault: {kind}"),
+                };
+                self.disks.replica_faults.insert(node.to_owned(), fault);
+                return Reply::Done;
             }
             ["cluster", policy] => return self.set_cluster_policy(policy),
             ["volume", name, ref settings @ ..] => {

@@ -36,6 +36,7 @@
 //! transfers fail|work
 //! protect destination NAME · protect cluster POLICY · protect failover NAME [force] · protection
 //! protect volume NAME [replicate=TEXT] [backup=TEXT]
+//! protect fault NODE holder|source|image     what goes wrong with the replicas on that node
 //! node unreachable NAME              its daemon stops, and its containers keep running
 //! leader crash                       another manager takes over
 //! managers N                         enables the autopilot with N managers

@@ -152,8 +152,8 @@ impl State {
                 // The only error is that the destination was removed meanwhile.
                 let _ = self.start_cluster_backup(index, at, &destination, verify);
             }
-            PlannedProtection::Failover { volume } => {
-                if let Some(Ok(plan)) = self.automatic_failover(&volume, at) {
+            PlannedProtection::Failover { volume, node } => {
+                if let Some(Ok(plan)) = self.automatic_failover_to(&volume, node, at) {
                     self.fail_over(index, at, &plan, true);
                 }
             }

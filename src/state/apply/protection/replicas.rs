@@ -99,6 +99,8 @@ impl State {
             bytes_sent,
             pause,
             sync_request,
+            is_holder_at_fault,
+            missing_images,
             ..
         } = report
         else {
@@ -108,8 +110,11 @@ impl State {
         // After a volume has joined the group or was restored, the holder has no snapshot of the whole
         // group, but it still has that of the other volumes.
         let has_grown = BTreeSet::from_iter(volumes.iter().map(recorded)).len() > 1;
+        let tracks_failures = self.level() >= ClusterVersion::FIFTH;
+        let advice =
+            |state: &Self, name: &str| (state.volume_remedy(name), state.loss_advice(name));
+        let earlier_advice: Vec<_> = volumes.iter().map(|name| advice(self, name)).collect();
         for name in volumes {
-            let remedy = self.volume_remedy(name);
             self.edit_protection(name, |record| {
                 let Some(replica) = record.replicas.get_mut(&node) else {
                     return;
@@ -119,6 +124,9 @@ impl State {
                 }
                 replica.error.clone_from(error);
                 replica.reported_at = Some(at);
+                if tracks_failures && let Some(missing) = missing_images {
+                    replica.missing_images.clone_from(missing);
+                }
                 if error.is_some() {
                     replica.failed_sync = replica.failed_sync.max(*sync_request);
                 } else {
@@ -127,12 +135,35 @@ impl State {
                     replica.pause = *pause;
                 }
             });
-            if self.volume_remedy(name) != remedy {
+            if tracks_failures {
+                self.track_holder_failure(at, name, node, *is_holder_at_fault);
+            }
+        }
+        for (name, earlier) in volumes.iter().zip(earlier_advice) {
+            if advice(self, name) != earlier {
                 self.touch_volume_users(index, name);
             }
             self.mark_source_assignment(index, name);
         }
         self.touched.mark_assignment(node, index);
+    }
+
+    /// Updates [`Replica::failing_since`] after a report has been recorded.
+    fn track_holder_failure(&mut self, at: Timestamp, name: &str, node: NodeId, is_at_fault: bool) {
+        // A holder cannot tell a failed source from a failure of its own network.
+        let is_failing = self.is_volume_available(name)
+            && (is_at_fault || self.missing_image(name, node).is_some());
+        self.edit_protection(name, |record| {
+            let Some(replica) = record.replicas.get_mut(&node) else {
+                return;
+            };
+            if is_failing {
+                replica.failing_since.get_or_insert(at);
+            } else if replica.error.is_none() || !replica.is_retiring {
+                // Only a success reinstates a holder that is being replaced.
+                replica.failing_since = None;
+            }
+        });
     }
 
     /// Begins a new epoch if a volume was bound again or released. `before` is its previous binding.

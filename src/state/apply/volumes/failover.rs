@@ -15,8 +15,8 @@ use crate::objects::volume::{BindCause, BindProgress, CopyRecord};
 
 impl State {
     /// Returns what a failover to `node`, or to the usable replica with the newest snapshot, would
-    /// do. With `force`, the volume's own node may be working, and volumes of the group that the
-    /// snapshot does not cover are left behind.
+    /// do. With `force`, the volume's own node may be working, the holder may lack an image, and
+    /// volumes of the group that the snapshot does not cover are left behind.
     pub fn failover_plan(
         &self,
         volume: &str,
@@ -36,7 +36,9 @@ impl State {
         };
         self.check_failover_source(volume, from, force)?;
         let mut first_refusal = None;
-        for to in node.map_or_else(|| record.holders(), |node| vec![node]) {
+        let mut holders = node.map_or_else(|| record.holders(), |node| vec![node]);
+        holders.sort_by_key(|holder| self.missing_image(volume, *holder).is_some());
+        for to in holders {
             match self.failover_to(record, from, to, force) {
                 Ok(plan) => return Ok(plan),
                 Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
@@ -126,6 +128,11 @@ impl State {
             }
         }
         self.check_can_take(volume, &volumes, target)?;
+        if !force && let Some(problem) = self.missing_image(volume, to) {
+            let problem =
+                format!("{problem}. Provide the image, or add --force to fail over without it");
+            return Err(volume_error(volume, problem));
+        }
         let mut names = volumes.iter();
         if let Some(name) = names.find(|name| self.has_unrelated_volume(name, to)) {
             let problem = format!(
@@ -171,6 +178,16 @@ impl State {
         volume: &str,
         now: Timestamp,
     ) -> Option<Result<FailoverPlan, Rejected>> {
+        self.automatic_failover_to(volume, None, now)
+    }
+
+    /// Like [`Self::automatic_failover`], but only to `node` if that is given.
+    pub fn automatic_failover_to(
+        &self,
+        volume: &str,
+        node: Option<NodeId>,
+        now: Timestamp,
+    ) -> Option<Result<FailoverPlan, Rejected>> {
         let max_age = self.replication_policy(volume)?.auto_failover?;
         let from = self.volume_node(volume)?;
         // A node can be removed only after it has stopped its strict tasks.
@@ -199,7 +216,7 @@ impl State {
             );
             return Some(Err(volume_error(volume, problem)));
         }
-        let plan = self.failover_plan(volume, None, false).and_then(|plan| {
+        let plan = self.failover_plan(volume, node, false).and_then(|plan| {
             let hostname = self.volume_host(volume, plan.to);
             let has_capacity = |target: &Node| self.has_capacity(&group, target);
             let problem = if self.lost_time(&plan, now) > max_age {

@@ -1,6 +1,7 @@
 //! Volume bindings, which tie a volume name to the node that has its data. They are created when
 //! tasks are placed, and updated as nodes report their volumes.
 
+mod advice;
 mod budgets;
 mod failover;
 mod fallback;
@@ -52,10 +53,12 @@ impl State {
                 self.check_not_moving(name)?;
                 if self.volume_node(name) == Some(node) {
                     self.check_not_promoting(name)?;
-                    // The node may yet refuse an undelete, so only its success supersedes replicas.
                     if matches!(action, VolumeAction::Restore { .. }) {
                         self.check_replicas_renewable(name, node)?;
-                        self.supersede_replicas(index, at, name);
+                        // The request may yet fail, so later levels leave this to `ContentReplaced`.
+                        if self.level() < ClusterVersion::FIFTH {
+                            self.supersede_replicas(index, at, name);
+                        }
                     }
                 }
                 Ok(Reply::Done)
@@ -156,7 +159,11 @@ impl State {
         }
         let is_in_use = |node: &NodeId| {
             let stays = self.node(*node).is_some_and(|it| it.takes_tasks());
-            stays && self.is_volume_mounted_on(name, *node)
+            // A task may be waiting on the node for a volume that has disappeared.
+            let is_missing = self.level() >= ClusterVersion::FIFTH
+                && self.volume_node(name) == Some(*node)
+                && self.is_volume_missing(name);
+            stays && !is_missing && self.is_volume_mounted_on(name, *node)
         };
         let (used, lost): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(is_in_use);
         if let Some(node) = used.first().filter(|_| lost.is_empty()) {

@@ -1,10 +1,15 @@
 //! How bindings follow the nodes' records, above all after `restore` or `recover`, when the disks may
 //! be ahead of the state.
 
+use std::sync::Arc;
+
 use swarmr_spec::{NodeId, Timestamp};
 
 use crate::State;
-use crate::objects::volume::{BindCause, BindProgress, CopyRecord, NodeVolume};
+use crate::objects::level::ClusterVersion;
+use crate::objects::volume::{
+    Affinity, BindCause, BindProgress, CopyRecord, NodeVolume, VolumeProblem, VolumeUse, VolumeWait,
+};
 
 impl State {
     /// Marks every binding as restored, and ends the moves in progress. They may have finished in
@@ -26,6 +31,52 @@ impl State {
                 }
             });
         }
+    }
+
+    /// Marks the nodes whose lists of volumes may be as old as the state.
+    pub(in crate::apply) fn await_volume_reports(&mut self, recovering: NodeId) {
+        let ids: Vec<NodeId> = self.nodes().map(|node| node.id).collect();
+        for id in ids {
+            if let Some(node) = self.nodes.get_mut(&id).map(Arc::make_mut) {
+                let is_current = id == recovering && node.description.volumes.is_some();
+                // Older releases never list their volumes.
+                node.has_unreported_volumes =
+                    !is_current && node.description.level() >= ClusterVersion::THIRD;
+            }
+        }
+    }
+
+    /// Returns the wait of a task that would get an empty volume, although a node that has not reported
+    /// since a restore or a recovery may have the data.
+    pub fn unreported_volume(&self, used: &VolumeUse) -> Option<VolumeWait> {
+        self.recovered_at?;
+        let name = used.name.as_str();
+        // Neither a PersistentVolume nor a name that depends on the node can turn up elsewhere.
+        if used.nodes.is_some() || name.contains("{{") {
+            return None;
+        }
+        let awaited = self.nodes().find(|node| {
+            node.has_unreported_volumes
+                && !node.status.has_left()
+                && !self.is_outdated_copy(name, node.id)
+        })?;
+        let mut holders = self.volume_holders(name);
+        holders.retain(|id| self.node(*id).is_some_and(|it| !it.has_unreported_volumes));
+        let is_located = match used.affinity {
+            Affinity::None => true,
+            Affinity::Preferred => !holders.is_empty(),
+            // A copy that was never bound may be an empty one that a global service has just created.
+            Affinity::Binds => holders
+                .iter()
+                .any(|id| self.copy_record(name, *id).is_some()),
+            // The node itself refuses to create a volume that it has listed, or has to promote.
+            Affinity::Bound(_) => self.volume_binding(name).is_none_or(|it| {
+                it.recovery.is_none()
+                    || it.progress == BindProgress::Listed
+                    || it.promoted_snapshot.is_some()
+            }),
+        };
+        (!is_located).then(|| self.volume_wait(name, awaited.id, VolumeProblem::Unreported))
     }
 
     /// Returns when the cluster was last restored or recovered.

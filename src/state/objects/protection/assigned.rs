@@ -6,10 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::protection::{Retention, SnapshotCommand};
-use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{BackupRun, RepositoryAccess, VolumeProtection};
 use crate::State;
+use crate::objects::volume::{AssignedImage, images_of};
 
 /// One node's part in replicas and backups. Empty below format level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ pub struct AssignedReplication {
     pub sync_request: u64,
     /// The snapshot that the state has recorded, which the target must keep.
     pub recorded_snapshot: Option<Timestamp>,
+    /// The images that the target needs after a failover. Only the target gets them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub images: Vec<AssignedImage>,
 }
 
 /// A replica that a node keeps.
@@ -80,6 +84,8 @@ pub(crate) struct ProtectionIndex {
     volumes: BTreeMap<NodeId, Vec<String>>,
     /// The services that have a snapshot command.
     services: Vec<ServiceId>,
+    /// The services that would follow each replicated volume in a failover.
+    followers: BTreeMap<String, BTreeSet<ServiceId>>,
 }
 
 impl State {
@@ -101,7 +107,33 @@ impl State {
         let services = self.services();
         let with_command = services.filter(|it| it.spec.snapshot_command().is_some());
         index.services = with_command.map(|it| it.id).collect();
+        index.followers = self.replica_followers();
         index
+    }
+
+    /// Returns the current specs of the services that could fail over to `node`.
+    pub(crate) fn standby_specs(
+        &self,
+        node: NodeId,
+        index: &ProtectionIndex,
+    ) -> Vec<(ServiceId, &ServiceSpec)> {
+        let names = index.volumes.get(&node).into_iter().flatten();
+        self.follower_specs(
+            names.filter(|name| self.volume_node(name) != Some(node)),
+            index,
+        )
+    }
+
+    fn follower_specs<'n>(
+        &self,
+        volumes: impl Iterator<Item = &'n String>,
+        index: &ProtectionIndex,
+    ) -> Vec<(ServiceId, &ServiceSpec)> {
+        let followers = volumes.filter_map(|name| index.followers.get(name));
+        followers
+            .flatten()
+            .filter_map(|id| Some((*id, &*self.service(*id)?.spec)))
+            .collect()
     }
 
     pub(crate) fn assigned_protection(
@@ -134,7 +166,7 @@ impl State {
                     commands,
                 }
             };
-            self.assign_replications(node, record, &group, &mut assigned.replications);
+            self.assign_replications(node, record, index, &group, &mut assigned.replications);
             if source == node {
                 self.assign_backup(record, &group, &mut assigned.backups);
             }
@@ -161,6 +193,7 @@ impl State {
         &self,
         node: NodeId,
         record: &VolumeProtection,
+        index: &ProtectionIndex,
         group: &dyn Fn(Nanos) -> SnapshotGroup,
         assigned: &mut Vec<AssignedReplication>,
     ) -> Option<()> {
@@ -191,6 +224,11 @@ impl State {
                 every: policy.every,
                 sync_request: latest(|it| it.sync_request),
                 recorded_snapshot: snapshots.min(),
+                images: if node == target {
+                    images_of(self.follower_specs(record.group().iter(), index))
+                } else {
+                    Vec::new()
+                },
             });
         }
         Some(())

@@ -1,6 +1,6 @@
 //! The operations on destinations, replicas and backups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::nullable::is_default;
@@ -121,6 +121,13 @@ pub enum ProtectionReport {
         pause: Nanos,
         /// The assigned `sync_request` when the round began, or 0 if no round has ended.
         sync_request: u64,
+        /// Whether another holder might not have had the `error`.
+        #[serde(default, skip_serializing_if = "is_default")]
+        is_holder_at_fault: bool,
+        /// The assigned images that the holder cannot get, each with the reason. `None` until it has
+        /// tried them all.
+        #[serde(default, skip_serializing_if = "is_default")]
+        missing_images: Option<BTreeMap<String, String>>,
     },
     Backup {
         volume: String,
@@ -182,6 +189,9 @@ pub enum PlannedProtection {
     /// Skipped unless [`crate::State::automatic_failover`] allows it.
     Failover {
         volume: String,
+        /// The holder. `None` below format level 5, where it is the one with the newest snapshot.
+        #[serde(default, skip_serializing_if = "is_default")]
+        node: Option<NodeId>,
     },
 }
 

@@ -1,11 +1,13 @@
 //! The choice of the replica that a failover promotes, and of the volumes that need a backup instead.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_spec::{Nanos, NodeId, Timestamp};
+use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
 
 use super::VolumeProtection;
 use crate::State;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::NodeState;
 
 /// What a failover would do.
@@ -25,7 +27,7 @@ impl VolumeProtection {
     }
 
     /// Returns the nodes that could promote a snapshot, the one with the newest first.
-    pub(crate) fn holders(&self) -> Vec<NodeId> {
+    pub fn holders(&self) -> Vec<NodeId> {
         let nodes = self.replicas.keys().copied();
         let mut holders: Vec<NodeId> = nodes.filter(|it| self.snapshot_on(*it).is_some()).collect();
         holders.sort_by_key(|node| Reverse(self.snapshot_on(*node)));
@@ -34,6 +36,56 @@ impl VolumeProtection {
 }
 
 impl State {
+    /// Returns the services that would follow each replicated volume in a failover.
+    pub(super) fn replica_followers(&self) -> BTreeMap<String, BTreeSet<ServiceId>> {
+        let mut followers: BTreeMap<String, BTreeSet<ServiceId>> = BTreeMap::new();
+        if self.level() < ClusterVersion::FIFTH
+            || self.protections().all(|it| it.replicas.is_empty())
+        {
+            return followers;
+        }
+        for service in self.services().filter(|it| it.spec.has_named_volumes()) {
+            for used in self
+                .slot_volumes(service.id, &service.spec)
+                .into_iter()
+                .flatten()
+            {
+                let record = self.protection(&used.name);
+                if record.is_some_and(|it| !it.replicas.is_empty())
+                    && used.bound_node() == self.volume_node(&used.name)
+                {
+                    followers.entry(used.name).or_default().insert(service.id);
+                }
+            }
+        }
+        followers
+    }
+
+    /// Describes an image that the tasks of a volume's group need, and that the holder `node` cannot get.
+    pub fn missing_image(&self, name: &str, node: NodeId) -> Option<String> {
+        let replica = self.protection(name)?.replicas.get(&node)?;
+        let (image, reason) = replica.missing_images.iter().find(|(image, _)| {
+            self.group_members(name)
+                .any(|member| self.is_image_in_use(&member.name, image))
+        })?;
+        let hostname = self.volume_host(name, node);
+        Some(format!(
+            "node {hostname} cannot get image {image}, which the volume's tasks need: {reason}"
+        ))
+    }
+
+    /// Returns whether a service has run an image on a volume, and still specifies it. An image that has
+    /// never run does not count, so that a broken service cannot block the failover of the others.
+    fn is_image_in_use(&self, volume: &str, image: &str) -> bool {
+        self.volume_tasks(volume).any(|(task, _)| {
+            let current = self.service(task.service).map(|it| &it.spec);
+            task.running_since.is_some()
+                && [current, self.spec_of(task)]
+                    .iter()
+                    .all(|spec| spec.is_some_and(|spec| spec.images().any(|it| it == image)))
+        })
+    }
+
     /// Returns whether a volume's node is working and has its data, so that a move loses nothing.
     pub(crate) fn is_volume_available(&self, name: &str) -> bool {
         let node = self.volume_node(name).and_then(|id| self.node(id));

@@ -107,6 +107,12 @@ pub struct Replica {
     pub failed_sync: u64,
     /// Whether it is kept only until its successor has a snapshot.
     pub is_retiring: bool,
+    /// Since when its node has been failing to update it or to get an image. Set from format level 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub failing_since: Option<Timestamp>,
+    /// The images that its node cannot get, each with the reason. Set from format level 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub missing_images: BTreeMap<String, String>,
 }
 
 /// The progress of the backups of a volume or of the cluster's state.

@@ -22,6 +22,7 @@ use crate::State;
 pub use deleted::{DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity};
 pub use persistent::{ClaimSources, PersistentVolume, Storage, VolumeSource};
 pub use record::{AssignedVolume, CopyRecord, StoredRecord};
+pub(crate) use transfer::images_of;
 pub use transfer::{
     AssignedImage, AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };

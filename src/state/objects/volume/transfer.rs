@@ -173,7 +173,7 @@ impl State {
     }
 }
 
-fn images_of(specs: Vec<(ServiceId, &ServiceSpec)>) -> Vec<AssignedImage> {
+pub(crate) fn images_of(specs: Vec<(ServiceId, &ServiceSpec)>) -> Vec<AssignedImage> {
     let mut images: Vec<AssignedImage> = Vec::new();
     for (service, spec) in specs {
         for reference in spec.images() {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::{Availability, NodeId};
 
 use crate::State;
+use crate::objects::level::ClusterVersion;
 use crate::objects::task::NodeRejection;
 
 /// The start of [`VolumeWait::volume`] for a PersistentVolume. No local volume's name has a slash.
@@ -21,6 +22,9 @@ pub struct VolumeWait {
     /// Always `None` below format level 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<VolumeRemedy>,
+    /// See [`State::loss_advice`]. Always `None` below format level 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss_advice: Option<String>,
 }
 
 /// Where the data of a volume can be recovered from without its node.
@@ -57,7 +61,7 @@ pub enum VolumeProblem {
     Diverged {
         hostname: String,
     },
-    /// The cluster was just restored, and the nodes may not have reported their volumes yet.
+    /// The node has not reported its volumes since the cluster was restored or recovered.
     Unreported,
     /// No node can mount the PersistentVolume. The wait's node has no meaning.
     NoNode,
@@ -66,12 +70,23 @@ pub enum VolumeProblem {
 impl State {
     pub fn volume_wait(&self, name: &str, node: NodeId, problem: VolumeProblem) -> VolumeWait {
         let persistent = self.claim_of(name).and_then(|it| it.claimed_volume());
+        let is_loss = self.level() >= ClusterVersion::FIFTH
+            && persistent.is_none()
+            && self.volume_node(name) == Some(node)
+            && matches!(
+                problem,
+                VolumeProblem::Down
+                    | VolumeProblem::Removed
+                    | VolumeProblem::Missing
+                    | VolumeProblem::Recreated
+            );
         VolumeWait {
             volume: persistent.map_or_else(|| name.to_owned(), |it| format!("{PERSISTENT}{it}")),
             node,
             hostname: self.volume_host(name, node),
             problem,
             remedy: self.volume_remedy(name),
+            loss_advice: is_loss.then(|| self.loss_advice(name)).flatten(),
         }
     }
 
@@ -154,11 +169,14 @@ impl VolumeWait {
 
     /// Suggests the commands that resolve the problem.
     pub fn advice(&self) -> String {
-        self.recovery_advice()
+        self.loss_advice
+            .clone()
+            .or_else(|| self.recovery_advice())
             .unwrap_or_else(|| self.general_advice())
     }
 
     /// Suggests a replica or a backup, if the volume has one and its node has failed or lost it.
+    /// `apply` stores these texts at format level 4, so they cannot change.
     fn recovery_advice(&self) -> Option<String> {
         let Self {
             volume, hostname, ..
@@ -233,9 +251,12 @@ impl VolumeWait {
                 "run `swarmr volume bind {volume} {later}` to use the later copy, or name {hostname} to \
                  keep the earlier one"
             ),
-            VolumeProblem::Unreported => {
-                "wait until the nodes have reported their volumes".to_owned()
-            }
+            // A new host often has the name of the one that it replaces, so this gives the ID.
+            VolumeProblem::Unreported => format!(
+                "bring that node and its engine back, or run `swarmr node rm --force {}` if it is gone. \
+                 If the volume is new, choose its node with `swarmr volume bind --force {volume} NODE`",
+                self.node
+            ),
             VolumeProblem::Rejected(_) => format!("change the service or the node, or {moving}"),
         }
     }

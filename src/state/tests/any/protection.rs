@@ -186,6 +186,8 @@ fn replica_report(state: &State, volume: &str, epoch: u64, seed: u8) -> Protecti
         bytes_sent: seed.into(),
         pause: Nanos::ZERO,
         sync_request: state.protection(volume).map_or(0, |it| it.sync_request),
+        is_holder_at_fault: seed.is_multiple_of(8),
+        missing_images: None,
     }
 }
 
@@ -267,7 +269,7 @@ fn some_planned(state: &State, [a, b, c, d, e, f]: [u8; 6]) -> PlannedProtection
             destination: pick(&DESTINATIONS, b).to_owned(),
             verify,
         },
-        _ => PlannedProtection::Failover { volume },
+        _ => PlannedProtection::Failover { volume, node: None },
     }
 }
 
