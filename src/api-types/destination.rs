@@ -1,5 +1,6 @@
 //! Backup destinations and their contents: `/swarmr/v1/backup-destinations`.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -23,6 +24,9 @@ pub struct Destination {
     /// The backups of the cluster's state.
     pub cluster_backup: BackupState,
     pub created_at: Timestamp,
+    /// Whether it has another cluster's backups, which can only be restored.
+    #[serde(skip_serializing_if = "is_default")]
+    pub read_only: bool,
 }
 
 /// The credentials of a destination. In an update, a field that is absent keeps its value.
@@ -74,6 +78,9 @@ pub struct DestinationCreate {
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct DestinationUpdate {
     pub credentials: DestinationCredentials,
+    /// Makes a read-only destination writable.
+    #[serde(skip_serializing_if = "is_default")]
+    pub take_over: bool,
 }
 
 /// A backup at a destination.
@@ -89,6 +96,12 @@ pub struct StoredBackup {
     /// The size of its files in bytes, if restic has recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
+    /// The same for the backups that one cluster has made of one volume, or of its state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lineage: String,
+    /// The node that made it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node: String,
 }
 
 /// The body of `POST /swarmr/v1/restore-backup`.
@@ -102,6 +115,9 @@ pub struct ClusterRestore {
     /// or a duration before now such as 10m. By default, the newest.
     #[serde(skip_serializing_if = "is_default")]
     pub time: String,
+    /// The ID of the backup, or its beginning, instead of `Time`.
+    #[serde(rename = "ID", skip_serializing_if = "is_default")]
+    pub id: String,
     #[serde(skip_serializing_if = "is_default")]
     pub listen_addr: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -118,7 +134,11 @@ pub fn render(destination: &protection::Destination, state: &State) -> Destinati
         let policy = state.backup_policy(volume);
         policy.is_some_and(|it| it.destination == destination.name)
     };
-    let volumes = state.volumes().map(|it| it.name.as_str());
+    let unbound = state
+        .protections()
+        .filter_map(|it| state.unbound_protection(&it.name));
+    let bound = state.volumes().map(|it| it.name.as_str());
+    let volumes = BTreeSet::from_iter(bound.chain(unbound.map(|it| it.name.as_str()))).into_iter();
     Destination {
         name: destination.name.clone(),
         location: destination.spec.location.to_string(),
@@ -126,7 +146,11 @@ pub fn render(destination: &protection::Destination, state: &State) -> Destinati
             .filter(uses_destination)
             .map(str::to_owned)
             .collect(),
-        cluster_backup: BackupState::from(&destination.cluster_backup),
+        cluster_backup: BackupState {
+            problem: destination.why_read_only().unwrap_or_default(),
+            ..BackupState::from(&destination.cluster_backup)
+        },
+        read_only: destination.access == protection::DestinationAccess::ReadOnly,
         created_at: destination.meta.created_at,
     }
 }

@@ -16,6 +16,7 @@ pub mod build;
 pub mod certificate;
 pub mod client;
 pub mod cluster;
+pub mod coverage;
 pub mod destination;
 pub mod doctor;
 pub mod error;

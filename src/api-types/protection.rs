@@ -336,13 +336,16 @@ pub(crate) fn render_replication(name: &str, state: &State) -> Option<VolumeRepl
     })
 }
 
-pub(crate) fn render_backups(name: &str, state: &State) -> Option<VolumeBackups> {
+pub fn render_backups(name: &str, state: &State) -> Option<VolumeBackups> {
     let policy = state.backup_policy(name)?;
     let status = state
         .protection(name)
         .map(|it| BackupState::from(&it.backup));
     let problem = match state.destination(&policy.destination) {
-        Some(_) => source_problem(name, state).unwrap_or_default(),
+        Some(destination) => destination
+            .why_read_only()
+            .or_else(|| backup_problem(name, state))
+            .unwrap_or_default(),
         None => format!("there is no destination {}", policy.destination),
     };
     Some(VolumeBackups {
@@ -353,6 +356,18 @@ pub(crate) fn render_backups(name: &str, state: &State) -> Option<VolumeBackups>
             ..status.unwrap_or_default()
         },
     })
+}
+
+fn backup_problem(name: &str, state: &State) -> Option<String> {
+    let Some(record) = state.unbound_protection(name) else {
+        return source_problem(name, state);
+    };
+    let mut nodes = record.copies.keys().filter_map(|id| state.node(*id));
+    let silent = nodes.find(|node| !node.responds())?;
+    Some(format!(
+        "node {}, which has a copy, does not respond",
+        silent.description.hostname
+    ))
 }
 
 /// Returns why no snapshot of the volume can be taken now.

@@ -39,6 +39,9 @@ pub struct StatusReport {
     /// The bound volumes that have neither a backup nor a replica. They do not make the cluster unhealthy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unprotected_volumes: Vec<UnprotectedVolume>,
+    /// The other data on nodes that has no backup: unbound and anonymous volumes, and bind mounts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unprotected_mounts: Vec<crate::coverage::Coverage>,
     /// The firing alerts, most severe first.
     #[serde(default)]
     pub alerts: Vec<Alert>,

@@ -253,7 +253,10 @@ impl Command {
             | Self::Secret { .. } => true,
             Self::Top(args) => !args.nodes,
             Self::Backup { command } => {
-                matches!(command, BackupCommand::Run(_) | BackupCommand::Ls(_))
+                matches!(
+                    command,
+                    BackupCommand::Coverage(_) | BackupCommand::Run(_) | BackupCommand::Ls(_)
+                )
             }
             Self::Node { command } => matches!(command, NodeCommand::Ps(_) | NodeCommand::Stats(_)),
             Self::Route { command } => !matches!(command, RouteCommand::Ca),

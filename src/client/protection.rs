@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::{Method, StatusCode};
 use swarmr_api_types::backup::Restored;
+use swarmr_api_types::coverage::Coverage;
 use swarmr_api_types::destination::{
     ClusterRestore, Destination, DestinationCreate, DestinationUpdate, StoredBackup,
 };
@@ -23,6 +24,16 @@ const DESTINATIONS: &str = "/swarmr/v1/backup-destinations";
 const RESTIC_DEADLINE: Duration = Duration::from_secs(900);
 
 impl Client {
+    /// Lists the places that tasks write to and the built images, with their last backups and replicas.
+    pub async fn coverage(&self) -> Result<Vec<Coverage>, ClientError> {
+        self.get("/swarmr/v1/coverage?images=true").await
+    }
+
+    /// Like [`Self::coverage`] without the images, so no node is asked.
+    pub async fn mount_coverage(&self) -> Result<Vec<Coverage>, ClientError> {
+        self.get("/swarmr/v1/coverage").await
+    }
+
     pub async fn destinations(&self) -> Result<Vec<Destination>, ClientError> {
         self.get(DESTINATIONS).await
     }

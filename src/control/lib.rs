@@ -14,6 +14,7 @@ mod background;
 pub mod backups;
 pub mod certificates;
 pub mod compute;
+pub mod coverage;
 pub mod daemon;
 pub mod events;
 pub mod metrics;

@@ -94,12 +94,13 @@ impl fmt::Display for Failure {
                  removed after 30 minutes, or at once by `restic unlock --remove-all`"
             }
             ErrorKind::Full => {
-                "no space is left; free some at the destination, or keep fewer backups"
+                "no space is left; free some at the destination, or keep fewer backups and run \
+                 `swarmr backup run`"
             }
             ErrorKind::Incomplete => "some files could not be read; check this node's disk",
             ErrorKind::Damaged => {
-                "the repository is damaged; run `restic check --read-data` on it, and follow its \
-                 advice"
+                "the repository is damaged, so no old backup is removed; run `restic check --read-data` \
+                 on it, follow its advice, and then run `swarmr backup run --verify`"
             }
             ErrorKind::Cancelled => "cancelled",
         };

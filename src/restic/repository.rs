@@ -6,7 +6,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::path::Path;
 
 use serde::Deserialize;
-use swarmr_spec::protection::{DestinationSpec, Location, Retention};
+use swarmr_spec::protection::{DestinationSpec, Location};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -14,10 +14,14 @@ use crate::command::Invocation;
 use crate::error::{Error, ErrorKind, Failure};
 use crate::holes;
 use crate::process::{Call, Exit, Workload};
-use crate::stored::{BackupLabel, StoredBackup, identity_tag};
+use crate::retention::Expiry;
+use crate::stored::{BackupLabel, StoredBackup};
 
 /// The first version whose `restore` has `--sparse`.
 const SPARSE_VERSION: [u32; 2] = [0, 15];
+
+/// Limits the length of a command line. The next run removes the rest.
+const REMOVALS_MAX: usize = 1000;
 
 /// What a backup stores.
 #[derive(Debug, Clone, Copy)]
@@ -104,7 +108,7 @@ impl Repository {
         added.map(drop).map_err(|it| self.error("add a key to", it))
     }
 
-    /// Returns all backups, oldest first.
+    /// Returns all backups by lineage, oldest first.
     pub async fn list(&self) -> Result<Vec<StoredBackup>, Error> {
         let listed = async {
             let arguments = ["snapshots", "--json", "--no-lock"];
@@ -117,21 +121,34 @@ impl Repository {
         listed.await.map_err(|it| self.error("open", it))
     }
 
-    /// Stores a backup. If the destination is full, `retention` is applied before the error is
-    /// returned, because a shorter one could otherwise never free any space.
-    pub async fn back_up(
+    pub async fn back_up(&self, content: Content<'_>, label: &BackupLabel) -> Result<(), Error> {
+        let stored = self.store(content, label).await;
+        stored.map_err(|it| self.error("back up to", it))
+    }
+
+    /// Stores a backup that a user has requested. If the destination is full, applies the retention
+    /// policy and tries again, because a shorter policy could otherwise never free any space.
+    pub async fn back_up_making_room(
         &self,
         content: Content<'_>,
-        label: &BackupLabel,
-        retention: Retention,
+        expiry: Expiry<'_>,
     ) -> Result<(), Error> {
-        let Err(failure) = self.store(content, label).await else {
-            return Ok(());
-        };
-        if failure.kind == ErrorKind::Full {
-            let _ = self.remove_old(&label.identity, retention).await;
+        let stored = self.back_up(content, expiry.label).await;
+        if !stored
+            .as_ref()
+            .is_err_and(|it| it.kind() == ErrorKind::Full)
+        {
+            return stored;
         }
-        Err(self.error("back up to", failure))
+        let expired = expiry.expired(false);
+        // A backup that is kept must be intact before an older one makes way for it.
+        if expired.is_empty()
+            || self.check(true).await.is_err()
+            || self.remove(&expired).await.is_err()
+        {
+            return stored;
+        }
+        self.back_up(content, expiry.label).await
     }
 
     async fn store(&self, content: Content<'_>, label: &BackupLabel) -> Result<(), Failure> {
@@ -180,43 +197,76 @@ impl Repository {
         Ok(call)
     }
 
-    /// Removes the backups of `identity` that `retention` does not keep, and with `verify` reads and
-    /// checks all data. Returns a warning if a lock has postponed the removal to the next run.
+    /// Checks the repository after a backup, and only then applies the retention policy. Returns a
+    /// warning if old backups could not be removed.
     pub async fn maintain(
         &self,
-        identity: &str,
-        retention: Retention,
+        expiry: Expiry<'_>,
         verify: bool,
     ) -> Result<Option<String>, Error> {
-        let removed = self.remove_old(identity, retention).await;
-        let warning = match removed.map_err(|it| self.error("remove old backups from", it)) {
-            Ok(()) => None,
-            Err(error) if error.kind() == ErrorKind::Locked => Some(error.to_string()),
-            Err(error) => return Err(error),
-        };
-        if verify {
-            let arguments = ["check", "--read-data", "--no-lock"];
-            let checked = self.run(Workload::Background, &arguments).await;
-            checked.map_err(|it| self.error("verify", it))?;
-        }
-        Ok(warning)
+        // restic does not upload what its index lists, so a new backup can depend on a lost file.
+        self.check(verify).await?;
+        self.apply_retention(expiry, verify).await
     }
 
-    async fn remove_old(&self, identity: &str, retention: Retention) -> Result<(), Failure> {
-        if retention.rules().next().is_none() {
+    /// The second half of [`Self::maintain`], for a repository that has passed its check.
+    pub async fn apply_retention(
+        &self,
+        mut expiry: Expiry<'_>,
+        is_verified: bool,
+    ) -> Result<Option<String>, Error> {
+        if is_verified {
+            expiry.verified = Some(expiry.label.time);
+        }
+        match self.remove(&expiry.expired(true)).await {
+            Err(error) if matches!(error.kind(), ErrorKind::Damaged | ErrorKind::Cancelled) => {
+                Err(error)
+            }
+            removed => Ok(removed.err().map(|error| error.to_string())),
+        }
+    }
+
+    /// Checks that every file exists which a backup needs, and with `read_data` that its content is intact.
+    pub async fn check(&self, read_data: bool) -> Result<(), Error> {
+        let mut arguments = vec!["check", "--no-lock"];
+        arguments.extend(read_data.then_some("--read-data"));
+        let checked = self.run(Workload::Background, &arguments).await;
+        checked.map(drop).map_err(|it| self.error("verify", it))
+    }
+
+    /// Removes backups and their data. Before 0.19, restic exits with 0 if it cannot delete a backup,
+    /// and `forget --prune` then destroys its data. A separate `prune` spares whatever is still listed.
+    pub async fn remove(&self, ids: &[impl AsRef<str> + Sync]) -> Result<(), Error> {
+        let ids: Vec<&str> = ids.iter().take(REMOVALS_MAX).map(AsRef::as_ref).collect();
+        if ids.is_empty() {
             return Ok(());
         }
-        let tag = identity_tag(identity);
-        let removed = self.run_locking(|| {
-            // By default, each path would keep its own set, and nodes differ in their paths.
-            let arguments = ["forget", "--prune", "--group-by", "", "--tag", &tag];
-            let mut call = self.call(Workload::Background, &arguments)?;
-            for (rule, count) in retention.rules() {
-                call.invocation.command.arg(format!("--{rule}={count}"));
-            }
-            Ok(call)
-        });
-        removed.await.and_then(Exit::success).map(drop)
+        let error = |failure| self.error("remove old backups from", failure);
+        let arguments = [&["forget", "--"], &ids[..]].concat();
+        let forgotten = self
+            .run_locking(|| self.call(Workload::Background, &arguments))
+            .await;
+        let failure = forgotten.and_then(Exit::success).err();
+        if let Some(failure) = failure.filter(|it| {
+            matches!(
+                it.kind,
+                ErrorKind::Locked | ErrorKind::Full | ErrorKind::Cancelled
+            )
+        }) {
+            return Err(error(failure));
+        }
+        let mut remaining = self.list().await?;
+        remaining.retain(|backup| ids.contains(&backup.id.as_str()));
+        if remaining.len() < ids.len() {
+            let pruned = self
+                .run_locking(|| self.call(Workload::Background, &["prune"]))
+                .await;
+            pruned.and_then(Exit::success).map_err(error)?;
+        }
+        remaining.first().map_or(Ok(()), |backup| {
+let detail = format!("the destination did not delete backup {:.8}; check its permissions and object locks", backup.id);
+Err(error(Failure::new(ErrorKind::Other, detail)))
+})
     }
 
     /// Extracts a backup into `target`, an empty directory that no other process may change.

@@ -27,7 +27,7 @@ use swarmr_runtime::traffic::TrafficWatch;
 use swarmr_runtime::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
     ListedContainer, ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
-    StandaloneContainer, VolumeUsers,
+    StandaloneContainer, VolumeUsers, WritableMount,
 };
 use swarmr_spec::ClusterId;
 use swarmr_spec::extension::MetricsEndpoint;
@@ -424,6 +424,10 @@ impl Runtime for Docker {
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         volumes::users(&*self.client().await?, name).await
+    }
+
+    async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
+        volumes::writable_mounts(&*self.client().await?).await
     }
 
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {

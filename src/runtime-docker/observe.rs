@@ -158,6 +158,7 @@ pub(crate) fn description(info: SystemInfo) -> NodeDescription {
         engine_dns: Vec::new(),
         volumes: None,
         deleted_volumes: Default::default(),
+        anonymous_volumes: Vec::new(),
         devices: Vec::new(),
         hostname: String::new(),
         architecture: info.architecture.unwrap_or_default(),

@@ -11,7 +11,7 @@ use bollard::query_parameters::{
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use swarmr_protocol::volume::VolumeUser;
-use swarmr_runtime::{EngineVolume, RuntimeError, VolumeUsers};
+use swarmr_runtime::{EngineVolume, RuntimeError, VolumeUsers, WritableMount};
 
 use crate::error::{Call, runtime_error};
 use crate::{Client, observe};
@@ -97,12 +97,39 @@ pub(crate) async fn users(
     Ok(users)
 }
 
+pub(crate) async fn writable_mounts(client: &Client) -> Result<Vec<WritableMount>, RuntimeError> {
+    let options = ListContainersOptionsBuilder::default().build();
+    let listed = client.bollard.list_containers(Some(options)).await;
+    let mut all = Vec::new();
+    for mut summary in listed.map_err(|error| runtime_error(Call::Other, error))? {
+        let mounts = summary.mounts.take().into_iter().flatten();
+        let container = observe::listed(summary);
+        let user = VolumeUser {
+            id: container.id,
+            name: container.name,
+            task: container.task,
+            running: true,
+        };
+        all.extend(
+            mounts
+                .filter(|mount| mount.rw == Some(true))
+                .map(|mount| WritableMount {
+                    user: user.clone(),
+                    volume: mount.name,
+                    source: mount.source.unwrap_or_default().into(),
+                    target: mount.destination.unwrap_or_default(),
+                }),
+        );
+    }
+    Ok(all)
+}
+
 pub(crate) fn watch(client: &Client) -> BoxStream<'static, ()> {
     // The request is sent when the stream is first polled; `since` covers the time until then.
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let filters = HashMap::from([
         ("type", vec!["volume"]),
-        ("event", vec!["create", "destroy", "prune"]),
+        ("event", vec!["create", "destroy", "prune", "mount"]),
     ]);
     let options = EventsOptionsBuilder::default()
         .since(&since.unwrap_or_default().as_secs().to_string())

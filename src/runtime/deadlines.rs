@@ -27,7 +27,7 @@ use crate::traffic::TrafficWatch;
 use crate::{
     ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
     ListenedPorts, LogStream, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
-    VolumeUsers,
+    VolumeUsers, WritableMount,
 };
 
 /// Deadline for scraping a container's metrics. It is short because other scrapes are waiting.
@@ -365,6 +365,11 @@ impl Runtime for Bounded {
 
     async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         let call = self.inner.volume_users(name);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
+        let call = self.inner.writable_mounts();
         within("list containers", self.deadlines.list, call).await
     }
 

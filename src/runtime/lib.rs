@@ -47,7 +47,7 @@ use self::disruption::{Disruption, RunningContainer};
 use self::images::ImageConfig;
 use self::probe::{Exec, ExecOutcome, NetworkProbe};
 use self::traffic::TrafficWatch;
-pub use self::volume::{EngineVolume, VolumeUsers};
+pub use self::volume::{EngineVolume, VolumeUsers, WritableMount};
 
 /// Label that identifies the cluster that owns a container or an engine network. swarmr never
 /// touches objects without it.
@@ -303,6 +303,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// `name` is given, the result may omit the other volumes.
     async fn volume_users(&self, _name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
         Ok(VolumeUsers::new())
+    }
+
+    /// Lists the writable mounts of all running containers.
+    async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
+        Ok(Vec::new())
     }
 
     /// Yields whenever a volume may have been created or removed. Ends when the engine goes away.

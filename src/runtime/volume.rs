@@ -14,6 +14,16 @@ const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
 /// The containers that mount each volume, by volume name.
 pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
 
+/// A volume or a host path to which a running container can write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WritableMount {
+    pub user: VolumeUser,
+    /// `None` for a bind mount.
+    pub volume: Option<String>,
+    pub source: PathBuf,
+    pub target: String,
+}
+
 /// A volume of an engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineVolume {

@@ -1,6 +1,7 @@
 //! Scheduled backups to a directory, with the fake engine and the real restic. Each start of restic
 //! derives a key, which takes about half a second of CPU, so most of these tests are extended ones.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -445,6 +446,23 @@ fn extended_a_client_of_a_namespace_reaches_only_its_own_backups() {
     refused(&as_client("backup destination rm offsite"), 5, &[]).unwrap();
     refused(&as_client("backup ls"), 2, &["namespace team"]).unwrap();
 
+    fs::rename(offsite.path("backups"), offsite.path("away")).unwrap();
+    for words in [
+        "backup run",
+        "backup ls db",
+        "volume restore db --from offsite",
+        "volume inspect db",
+    ] {
+        let output = as_client(words);
+        let shown = output.stdout + &output.stderr;
+        assert!(
+            shown.contains("[offsite]") && !shown.contains(&offsite.path("")),
+            "{words}: {shown}"
+        );
+    }
+    fs::rename(offsite.path("away"), offsite.path("backups")).unwrap();
+    as_client("backup run").ok().unwrap();
+
     // A new namespace of the same name may belong to another team.
     run(manager, "client rm ci");
     run(manager, "service rm team_db");
@@ -548,4 +566,143 @@ fn extended_the_password_is_changed_as_the_manual_describes() {
     run(manager, &update);
     let second = back_up(&local, "db");
     assert_eq!(backup_times(manager, "db"), [first, second]);
+}
+
+#[test]
+fn data_without_a_backup_is_listed_until_it_is_marked_as_disposable() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    run(
+        manager,
+        "service create -d --name web --replicas 2 --mount src=uploads,dst=/uploads --mount dst=/cache \
+         --mount type=bind,src=/tmp,dst=/media --mount type=bind,src=/etc,dst=/settings,ro web:1",
+    );
+    converged(manager, "web", 2).unwrap();
+    let coverage = || run(manager, "backup coverage --format {{.Name}}={{.Backup}}");
+    assert_eq!(
+        coverage(),
+        "uploads=not covered\n/cache=not covered\n/media=not covered"
+    );
+    let status = run(manager, "status");
+    for data in [
+        "unbound volume uploads",
+        "anonymous volume /cache",
+        "bind mount /media",
+    ] {
+        assert!(status.contains(data), "{status}");
+    }
+    run(
+        manager,
+        "service update -d --volume-backup uploads:off --volume-backup /cache:off --volume-backup /tmp:off web",
+    );
+    assert_eq!(
+        coverage(),
+        "uploads=disposable\n/cache=disposable\n/media=disposable"
+    );
+    assert!(!run(manager, "status").contains("Single points of failure"));
+    let anonymous = swarmr(
+        manager,
+        "service update -d --volume-backup /cache:to=offsite web",
+    );
+    refused(&anonymous, 1, &["named volume"]).unwrap();
+}
+
+#[test]
+fn extended_each_copy_of_an_unbound_volume_and_a_bind_mount_is_backed_up() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let offsite = Offsite::create(manager);
+    let media = offsite.path("media");
+    fs::create_dir(&media).unwrap();
+    fs::write(offsite.path("media/row"), "picture").unwrap();
+    run(
+        manager,
+        "service create -d --name web --mode global --mount src=uploads,dst=/uploads web:1",
+    );
+    run(
+        manager,
+        &format!(
+            "service create -d --name files --mount type=bind,src={media},dst=/media --volume-backup /media:{ON_REQUEST} web:1"
+        ),
+    );
+    converged(manager, "web", 2).unwrap();
+    for node in local.iter() {
+        fs::write(row(node, "uploads"), node.name()).unwrap();
+    }
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "uploads");
+    let output = run(manager, "backup run");
+    assert!(
+        output.contains("uploads") && output.contains("files.bind.media"),
+        "{output}"
+    );
+    let ages = run(manager, "backup coverage --format {{.Backup}}");
+    assert_eq!(ages.matches(" ago").count(), 3, "{ages}");
+
+    let restore = "volume restore copy --from offsite --node self --force --source";
+    let refusal = swarmr(manager, &format!("{restore} uploads")).stderr;
+    let mut rows = Vec::from_iter(refusal.split("--id ").skip(1).map(|rest| {
+        run(manager, &format!("{restore} uploads --id {}", &rest[..8]));
+        read_row(manager, "copy")
+    }));
+    rows.sort();
+    assert_eq!(rows, [local[0].name(), local[1].name()], "{refusal}");
+    run(manager, &format!("{restore} files.bind.media"));
+    assert_eq!(read_row(manager, "copy"), "picture");
+}
+
+#[test]
+fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_after_its_takeover() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let offsite = Offsite::create(manager);
+    run(
+        manager,
+        "service create -d --name app --mount src=db,dst=/db --mount src=queue,dst=/queue db:1",
+    );
+    converged(manager, "app", 1).unwrap();
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "queue");
+    fs::write(row(manager, "queue"), "mail").unwrap();
+    back_up(&local, "queue");
+    fs::remove_file(row(manager, "queue")).unwrap();
+    fs::write(row(manager, "db"), "newest").unwrap();
+    let output = swarmr(manager, "backup run");
+    assert!(
+        !output.succeeded()
+            && output.stderr.contains("volume queue is empty")
+            && output.stdout.contains("backed up volume db"),
+        "{output}"
+    );
+    manager.kill().unwrap();
+
+    let spare = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
+    let new = &spare[0];
+    run(
+        new,
+        &format!(
+            "restore --listen-addr {0} --advertise-addr {0} --from {1}",
+            new.address(),
+            offsite.arguments()
+        ),
+    );
+    let own = id(new).unwrap();
+    for old in run(new, "node ls -q").lines().filter(|it| *it != own) {
+        run(new, &format!("node rm --force {old}"));
+    }
+    super::helpers::settled(&[new], 1).unwrap();
+    run(new, "volume restore --lost");
+    assert_eq!(
+        [read_row(new, "db"), read_row(new, "queue")],
+        ["newest", "mail"]
+    );
+    let lineages =
+        || BTreeSet::from_iter(run(new, "backup ls --format {{.Lineage}}").lines()).len();
+    assert_eq!(lineages(), 1);
+    assert!(run(new, "status").contains("nothing is backed up to offsite"));
+    fs::write(row(new, "db"), "later").unwrap();
+    run(new, "backup run");
+    assert_eq!(lineages(), 2);
+    run(new, "volume restore db --from offsite --stop --force");
+    assert_eq!(read_row(new, "db"), "later");
 }

@@ -6,9 +6,10 @@ use swarmr_spec::protection::{DestinationSpec, ProtectionSpec, Retention, Snapsh
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::protection::{
-    AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupOutcome,
-    BackupRun, BackupStatus, Destination, Failover, PlannedProtection, ProtectionChange,
-    ProtectionReport, Replica, RepositoryAccess, SettingChange, SnapshotGroup, VolumeProtection,
+    AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupContext,
+    BackupOutcome, BackupRun, BackupStatus, CopyBackup, Destination, DestinationAccess, Failover,
+    PlannedProtection, ProtectionChange, ProtectionReport, Replica, RepositoryAccess,
+    SettingChange, SnapshotGroup, Timeline, VolumeProtection,
 };
 use swarmr_state::objects::volume::NamespaceIdentity;
 use swarmr_state::{Meta, Op};
@@ -99,6 +100,11 @@ fn planned() -> Vec<PlannedProtection> {
             volume: volume(),
             node: None,
         },
+        PlannedProtection::SetCopies {
+            volume: volume(),
+            nodes: [node(1)].into(),
+            host_path: Some("/srv".to_owned()),
+        },
     ]
 }
 
@@ -165,6 +171,14 @@ fn changes() -> Vec<ProtectionChange> {
             node: node(1),
         },
         ProtectionChange::Plan(Vec::new()),
+        ProtectionChange::CreateReadOnlyDestination {
+            name: destination(),
+            spec: destination_spec(),
+        },
+        ProtectionChange::TakeOverDestination {
+            name: destination(),
+        },
+        ProtectionChange::BackupRestored { name: volume() },
     ]
 }
 
@@ -202,6 +216,7 @@ fn protection() -> VolumeProtection {
             at: Timestamp(2_000),
             is_automatic: true,
         }),
+        ..VolumeProtection::default()
     }
 }
 
@@ -226,6 +241,7 @@ fn assigned() -> AssignedProtection {
         volumes: vec![volume()],
         max_pause: Nanos::from_secs(2),
         commands: [(WEB, command)].into(),
+        ..SnapshotGroup::default()
     };
     AssignedProtection {
         replications: vec![AssignedReplication {
@@ -249,6 +265,7 @@ fn assigned() -> AssignedProtection {
             run: RUN,
             retention: Retention::DEFAULT,
             repositories: vec![repository()],
+            contexts: [].into(),
         }],
     }
 }
@@ -263,6 +280,7 @@ fn protection_formats_are_compatible_with_releases() {
         meta: Meta::new(3, Timestamp(1_000)),
         spec: destination_spec(),
         cluster_backup: status(),
+        access: DestinationAccess::Writable,
     };
     check_sample(&mut group, "destination", &stored);
     check_sample(&mut group, "volume", &protection());
@@ -291,5 +309,33 @@ fn protection_formats_are_compatible_with_releases() {
         ("protocol/replica.rs", "ReplicaReply"),
         &replies,
     );
+    let from = Timeline {
+        cluster: "c1".to_owned(),
+        recovered_at: Some(SNAPSHOT_AT),
+    };
+    let context = BackupContext {
+        timeline: Some(from.clone()),
+        ..BackupContext::default()
+    };
+    check_sample(&mut group, "context", &context);
+    let access = DestinationAccess::Restored { from };
+    check_sample(
+        &mut group,
+        "restored-destination",
+        &Destination { access, ..stored },
+    );
+    let unbound = VolumeProtection {
+        restored_epoch: Some(6),
+        copies: [(node(1), CopyBackup::default())].into(),
+        host_path: Some("/srv".to_owned()),
+        awaits_restore: true,
+        backup: BackupStatus {
+            verified_snapshot: Some(SNAPSHOT_AT),
+            is_scheduled: true,
+            ..status()
+        },
+        ..protection()
+    };
+    check_sample(&mut group, "unbound", &unbound);
     group.finish();
 }

@@ -75,6 +75,7 @@ pub(super) fn description(hostname: &str) -> NodeDescription {
         engine_dns: Vec::new(),
         volumes: None,
         deleted_volumes: Default::default(),
+        anonymous_volumes: Vec::new(),
     }
 }
 

@@ -6,6 +6,7 @@ mod cluster;
 mod engine;
 mod idle;
 mod invariants;
+mod lineage;
 mod model;
 mod network;
 mod overlap;
@@ -91,6 +92,17 @@ fn extended_promoted_replicas_hold_the_rows_before_their_time() {
 #[test]
 fn extended_restored_backups_hold_the_rows_before_their_time() {
     check_restores(Engine::Fake);
+}
+
+#[test]
+fn extended_restores_follow_the_lineage_and_retention_spares_good_backups() {
+    let harness = Harness::new(Engine::Fake);
+    thread::scope(|scope| {
+        for script in ["WrongClock; SecondCluster", "ReusedName; DamagedRepository"] {
+            let harness = &harness;
+            scope.spawn(move || assert!(harness.passes(script, &parse_script(script).unwrap())));
+        }
+    });
 }
 
 #[test]

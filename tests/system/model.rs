@@ -19,6 +19,8 @@ pub(super) enum Violation {
     FalseSuccess,
     /// A backup exited with 0, but lacks acknowledged writes.
     IncompleteBackup,
+    /// A restore did not give the newest acknowledged backup of the data that was meant.
+    WrongBackup,
     /// A valid command was refused in a sound cluster.
     Refused,
     /// The status is healthy although a workload does not run, or a node's fault is not reported.

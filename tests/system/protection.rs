@@ -82,12 +82,18 @@ impl Run {
         Ok(())
     }
 
+    pub(super) fn create_destination(&mut self) -> Result<()> {
+        // All hosts see this directory under the same path. It is read-only at first if a restore of the
+        // cluster has undone its creation.
+        let create = "swarmr backup destination ls | grep offsite || { mkdir -p offsite && echo secret >password && \
+                      swarmr backup destination create offsite $PWD/offsite --password-file password && \
+                      swarmr backup destination update offsite --take-over; }";
+        self.command_within(0, create, WAIT_LIMIT).map(drop)
+    }
+
     /// Gives the volume a backup policy. Its first run overlaps the following steps.
     pub(super) fn schedule_backups(&mut self, workload: Workload) -> Result<()> {
-        // All hosts see this directory under the same path.
-        let create = "swarmr backup destination ls | grep offsite || { mkdir -p offsite && echo secret >password && \
-                      swarmr backup destination create offsite $PWD/offsite --password-file password; }";
-        self.command_within(0, create, WAIT_LIMIT)?;
+        self.create_destination()?;
         let flags = format!("--backup 'to=offsite,schedule=* * * * *,keep-last=100,{MAX_PAUSE}'");
         self.update_volume(workload, &flags)
     }

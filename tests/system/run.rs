@@ -11,6 +11,7 @@ use testhosts::{Output, eventually};
 use super::builds::{BuildModel, Source};
 use super::cluster::{Cluster, Fault, HOSTS, KILLED};
 use super::engine::{Engine, FIND_ROWS, Rows, parse_rows};
+use super::lineage::Hazard;
 use super::model::{Desired, Model, Violation};
 use super::overlap::{OverlapModel, Rival};
 use super::protection::{BackupChoice, FinishedBackup};
@@ -34,6 +35,7 @@ pub(super) struct Run {
     pub(super) can_undelete: bool,
     pub(super) last_row: u32,
     pub(super) last_release: u32,
+    pub(super) last_ledger: u32,
     pub(super) builds: BuildModel,
     pub(super) overlap: OverlapModel,
     /// The workload whose task is paused when it is idle.
@@ -82,6 +84,7 @@ impl Run {
             is_undisturbed: true,
             last_row: 0,
             last_release: 0,
+            last_ledger: 0,
             builds: BuildModel::default(),
             overlap: OverlapModel::default(),
             idle: None,
@@ -239,6 +242,10 @@ impl Run {
             FailOverForced => self.fail_over(workload, "--force"),
 
             ScheduleBackups => self.schedule_backups(workload),
+            WrongClock => self.back_up_despite(Hazard::WrongClock),
+            ReusedName => self.back_up_despite(Hazard::ReusedName),
+            DamagedRepository => self.back_up_despite(Hazard::DamagedRepository),
+            SecondCluster => self.back_up_despite(Hazard::SecondCluster),
             RunBackup => self.run_backup(workload),
             RestoreBackup => self.restore_backup(workload, BackupChoice::Newest),
             RestoreFirstBackup => self.restore_backup(workload, BackupChoice::First),

@@ -74,6 +74,11 @@ actions! {
     RestoreBackup: Workload, 10;
     /// Restores a backup by its time.
     RestoreFirstBackup: Workload, 6;
+    /// These back up and restore a volume of their own; see [`Hazard`](super::lineage::Hazard).
+    WrongClock: Cluster, 2;
+    ReusedName: Cluster, 2;
+    DamagedRepository: Cluster, 2;
+    SecondCluster: Cluster, 2;
 
     /// These deploy a routed stack with a migration; see [`ReleaseKind`](super::release::ReleaseKind).
     ShipGood: Cluster, 1;
@@ -231,9 +236,8 @@ impl Action {
             Replicate | StopReplicating | SyncReplica | LoseSource | FailOver | FailOverForced => {
                 seed.is_multiple_of(2)
             }
-            ScheduleBackups | RunBackup | RestoreBackup | RestoreFirstBackup => {
-                seed.is_multiple_of(5)
-            }
+            WrongClock | ReusedName | DamagedRepository | SecondCluster | ScheduleBackups
+            | RunBackup | RestoreBackup | RestoreFirstBackup => seed.is_multiple_of(5),
             BuildGood | BuildTwice | BuildFailing | BuildCrashing | RollBackStack | PruneImages => {
                 seed.is_multiple_of(3)
             }

@@ -75,6 +75,7 @@ pub fn own_description(
         return Some(reported);
     }
     let volumes = reported.volumes.take();
+    let anonymous = std::mem::take(&mut reported.anonymous_volumes);
     let deleted = std::mem::take(&mut reported.deleted_volumes);
     let running_tasks = reported.condition.engine_outage.as_mut();
     let running_tasks = running_tasks.map(|it| std::mem::take(&mut it.running_tasks));
@@ -90,6 +91,9 @@ pub fn own_description(
         volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));
     if codec::encode(&deleted).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX) {
         reported.deleted_volumes = deleted;
+    }
+    if codec::encode(&anonymous).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX) {
+        reported.anonymous_volumes = anonymous;
     }
     let known_end = known.and_then(|known| known.tunnel.as_ref());
     if let Some(end) = &mut reported.tunnel

@@ -121,6 +121,9 @@ impl Watcher {
             node_description.start = known.start;
             node_description.volumes.clone_from(&known.volumes);
             node_description
+                .anonymous_volumes
+                .clone_from(&known.anonymous_volumes);
+            node_description
                 .deleted_volumes
                 .clone_from(&known.deleted_volumes);
             let modified = *known != node_description;

@@ -311,6 +311,7 @@ mod tests {
                 volumes: vec!["rows".to_owned()],
                 max_pause: Nanos::from_secs(2),
                 commands: BTreeMap::new(),
+                ..SnapshotGroup::default()
             },
             run: BackupRun {
                 id: 1,
@@ -319,6 +320,7 @@ mod tests {
             },
             retention: Retention::DEFAULT,
             repositories: vec![repository],
+            contexts: BTreeMap::new(),
         });
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();

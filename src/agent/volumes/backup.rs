@@ -2,18 +2,15 @@
 //! and the retention and verification of each repository.
 //!
 //! A run succeeds or fails for all its volumes together. Retrying only some would leave no backups of
-//! one instant, which a database with several volumes needs.
+//! one instant, which a database with several volumes needs. The exception is a volume that has
+//! become empty, which fails alone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use swarmr_restic::{BackupLabel, Content, ErrorKind, Repository, retry_delay};
-use swarmr_spec::protection::Location;
+use swarmr_restic::retry_delay;
 use swarmr_state::objects::protection::{
     AssignedBackup, BackupOutcome, ProtectionReport, RepositoryAccess,
 };
@@ -21,8 +18,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::snapshot::{Snapshot, SnapshotError, SnapshotUse};
-use super::{Volumes, blocking};
+use super::Volumes;
+use super::backup_upload::{BackupError, maintain};
+use super::snapshot::SnapshotUse;
 
 /// The directory of a backup that has the volume's files. It is also the name of a snapshot's root.
 pub(super) const DATA_DIRECTORY: &str = "_data";
@@ -56,33 +54,6 @@ impl Backups {
         let uploads = self.uploads.lock();
         let upload = uploads.get(volume);
         upload.inspect(|cancel| cancel.cancel()).is_some()
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum BackupError {
-    #[error(transparent)]
-    Restic(#[from] swarmr_restic::Error),
-    #[error("{0}; {1}")]
-    NoRepository(swarmr_restic::Error, &'static str),
-    #[error("the backup was stored, but swarmr {0}")]
-    Maintenance(swarmr_restic::Error),
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    #[error("cancelled")]
-    Cancelled,
-    #[error("the snapshot does not include the volume")]
-    NotInSnapshot,
-    #[error("cannot read the snapshot: {0}")]
-    Read(#[from] swarmr_volume::Error),
-}
-
-impl BackupError {
-    const fn restic_kind(&self) -> Option<ErrorKind> {
-        match self {
-            Self::Restic(error) | Self::Maintenance(error) => Some(error.kind()),
-            _ => None,
-        }
     }
 }
 
@@ -158,14 +129,21 @@ impl Running {
 struct Finished {
     backup: AssignedBackup,
     /// One outcome for each of its repositories.
-    result: Result<Vec<BackupOutcome>, BackupError>,
+    result: Result<Vec<Result<BackupOutcome, BackupError>>, BackupError>,
 }
 
-/// A backup that is in its repository.
-struct Uploaded {
-    repository: Repository,
-    label: BackupLabel,
-    warning: Option<String>,
+impl Finished {
+    fn outcomes(
+        &self,
+    ) -> impl Iterator<Item = (&RepositoryAccess, Result<&BackupOutcome, &BackupError>)> {
+        let repositories = self.backup.repositories.iter().enumerate();
+        repositories.map(|(index, access)| {
+            (
+                access,
+                self.result.as_ref().and_then(|all| all[index].as_ref()),
+            )
+        })
+    }
 }
 
 impl Volumes {
@@ -184,9 +162,21 @@ impl Volumes {
         let mut attempts = Attempts::default();
         let mut running: Vec<Running> = Vec::new();
         let mut jobs = FuturesUnordered::new();
+        // The last run that succeeded for each volume, which the next assignment may not show yet.
+        let mut completed: BTreeMap<String, u64> = BTreeMap::new();
+        let mut groups_max = GROUPS_MAX;
         loop {
             let mut assigned = assignments.borrow_and_update().clone().unwrap_or_default();
             attempts.retain_assigned(&assigned);
+            if assigned.is_empty() {
+                completed.clear();
+                groups_max = GROUPS_MAX;
+            }
+            for (volume, context) in assigned.iter_mut().flat_map(|it| &mut it.contexts) {
+                context.completed_run = context
+                    .completed_run
+                    .max(completed.get(volume).copied().unwrap_or(0));
+            }
             for job in running.iter().filter(|job| !job.is_needed(&assigned)) {
                 job.cancel.cancel();
             }
@@ -195,7 +185,7 @@ impl Volumes {
             let now = Instant::now();
             for backup in assigned.into_iter().filter(|it| attempts.is_due(it, now)) {
                 let is_busy = running.iter().any(|job| job.shares_volumes_with(&backup));
-                if running.len() < GROUPS_MAX && !is_busy {
+                if running.len() < groups_max && !is_busy {
                     let cancel = CancellationToken::new();
                     jobs.push(self.attempt_backup(backup.clone(), cancel.clone()));
                     running.push(Running { backup, cancel });
@@ -208,27 +198,37 @@ impl Volumes {
                 Some(finished) = jobs.next() => {
                     let position = running.iter().position(|job| job.backup == finished.backup);
                     let job = position.map(|position| running.swap_remove(position));
-                    if job.is_some_and(|job| !job.cancel.is_cancelled()) {
-                        let error = finished.result.as_ref().err();
-                        attempts.record(&finished.backup, error, Instant::now());
-                        self.report_backup(finished);
+                    if job.is_none_or(|job| job.cancel.is_cancelled()) {
+                        continue;
                     }
+                    let error = finished.outcomes().find_map(|(_, outcome)| outcome.err());
+                    // The disk may have room for one snapshot at a time.
+                    if groups_max > 1 && error.is_some_and(BackupError::lacks_room) {
+                        groups_max = 1;
+                        continue;
+                    }
+                    attempts.record(&finished.backup, error, Instant::now());
+                    for (access, _) in finished.outcomes().filter(|(_, outcome)| outcome.is_ok()) {
+                        completed.insert(access.volume.clone(), finished.backup.run.id);
+                    }
+                    self.report_backup(&finished);
                 }
             }
         }
     }
 
-    fn report_backup(&self, finished: Finished) {
-        let Finished { backup, result } = finished;
-        let outcomes = result.unwrap_or_else(|error| {
-            tracing::warn!(volumes = ?backup.group.volumes, %error, "a backup failed");
-            let error = error.to_string();
-            vec![BackupOutcome::Failed { error }; backup.repositories.len()]
-        });
-        for (access, outcome) in backup.repositories.into_iter().zip(outcomes) {
+    fn report_backup(&self, finished: &Finished) {
+        for (access, outcome) in finished.outcomes() {
+            let outcome = outcome.cloned().unwrap_or_else(|error| {
+                tracing::warn!(volume = access.volume, %error, "a backup failed");
+                let repositories = finished.backup.repositories.iter();
+                BackupOutcome::Failed {
+                    error: repositories.fold(error.to_string(), |text, it| it.conceal(&text)),
+                }
+            });
             self.report_protection(ProtectionReport::Backup {
-                volume: access.volume,
-                run: backup.run.id,
+                volume: access.volume.clone(),
+                run: finished.backup.run.id,
                 outcome,
             });
         }
@@ -255,26 +255,6 @@ impl Volumes {
         Finished { backup, result }
     }
 
-    async fn upload_group(
-        self: &Arc<Self>,
-        backup: &AssignedBackup,
-        cancel: &CancellationToken,
-    ) -> Result<Vec<Uploaded>, BackupError> {
-        // This comes first, so that containers are not paused for a backup that cannot be stored.
-        let mut repositories = Vec::new();
-        for access in &backup.repositories {
-            repositories.push(open(access, cancel).await?);
-        }
-        let taking = self.snapshot(&backup.group, SnapshotUse::Backup, Duration::ZERO);
-        let taken = cancel.run_until_cancelled(taking).await;
-        let snapshot = taken.ok_or(BackupError::Cancelled)??;
-        let mut uploads = Vec::new();
-        for (access, repository) in backup.repositories.iter().zip(repositories) {
-            uploads.push(upload(repository, &snapshot, access, backup).await?);
-        }
-        Ok(uploads)
-    }
-
     /// Deletes the snapshots that no upload holds.
     async fn discard_backup_snapshots(&self) {
         let keep = BTreeSet::new();
@@ -282,99 +262,11 @@ impl Volumes {
     }
 }
 
-/// Opens a repository that the leader has prepared. A node never creates one, so that a directory
-/// which only this node has cannot pass for the destination.
-async fn open(
-    access: &RepositoryAccess,
-    cancel: &CancellationToken,
-) -> Result<Repository, BackupError> {
-    let repository = Repository::of_volume(&access.spec, &access.volume)?;
-    let repository = repository.cancelled_by(cancel.clone());
-    let remedy = match access.spec.location {
-        Location::Path(_) => "mount the same shared file system at that path on every node",
-        _ => "if it was deleted, `swarmr backup destination update` creates it again",
-    };
-    match repository.open().await {
-        Ok(()) => Ok(repository),
-        Err(error) if error.kind() == ErrorKind::NoRepository => {
-            Err(BackupError::NoRepository(error, remedy))
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
-async fn upload(
-    repository: Repository,
-    snapshot: &Snapshot,
-    access: &RepositoryAccess,
-    backup: &AssignedBackup,
-) -> Result<Uploaded, BackupError> {
-    let root = snapshot.root(&access.volume);
-    let root = root.ok_or(BackupError::NotInSnapshot)?;
-    let tree = root.to_owned();
-    let size = blocking::run(move |_| swarmr_volume::disk_usage(&tree, &mut || Ok(()))).await?;
-    let identity = snapshot.identity(&access.volume).unwrap_or_default();
-    let label = BackupLabel {
-        time: snapshot.taken_at(),
-        identity: format!("{identity:016x}"),
-        namespace: Some(access.namespace.clone()),
-        size,
-    };
-    let content = Content::Directory {
-        parent: root.parent().unwrap_or(root),
-        name: DATA_DIRECTORY,
-    };
-    repository
-        .back_up(content, &label, backup.retention)
-        .await?;
-    Ok(Uploaded {
-        repository,
-        label,
-        warning: same_disk_warning(access, root).await,
-    })
-}
-
-async fn same_disk_warning(access: &RepositoryAccess, root: &Path) -> Option<String> {
-    let Location::Path(path) = &access.spec.location else {
-        return None;
-    };
-    let destination = tokio::fs::metadata(path).await.ok()?;
-    let volume = tokio::fs::metadata(root).await.ok()?;
-    (destination.dev() == volume.dev()).then(|| {
-        format!(
-            "destination {} is on the same file system as the volume, so they would be lost \
-             together; use another disk or host",
-            access.destination
-        )
-    })
-}
-
-async fn maintain(
-    uploads: Vec<Uploaded>,
-    backup: &AssignedBackup,
-) -> Result<Vec<BackupOutcome>, BackupError> {
-    let verify = backup.run.verify;
-    let mut outcomes = Vec::new();
-    for Uploaded {
-        repository,
-        label,
-        warning,
-    } in uploads
-    {
-        let postponed = repository.maintain(&label.identity, backup.retention, verify);
-        let postponed = postponed.await.map_err(BackupError::Maintenance)?;
-        outcomes.push(BackupOutcome::Succeeded {
-            snapshot_at: label.time,
-            verified: verify,
-            warning: warning.or(postponed),
-        });
-    }
-    Ok(outcomes)
-}
-
 #[cfg(test)]
 mod tests {
-    use swarmr_spec::protection::{DestinationSpec, Retention};
+    use std::time::Duration;
+
+    use swarmr_spec::protection::{DestinationSpec, Location, Retention};
     use swarmr_spec::secret::SecretPayload;
     use swarmr_spec::{Nanos, Timestamp};
     use swarmr_state::objects::protection::{BackupRun, SnapshotGroup};
@@ -397,7 +289,7 @@ mod tests {
             group: SnapshotGroup {
                 volumes: vec!["data".to_owned(), "wal".to_owned()],
                 max_pause: Nanos::from_secs(2),
-                commands: BTreeMap::new(),
+                ..SnapshotGroup::default()
             },
             run: BackupRun {
                 id: run,
@@ -405,6 +297,7 @@ mod tests {
                 verify: false,
             },
             retention: Retention::DEFAULT,
+            contexts: BTreeMap::new(),
             repositories: vec![access("data"), access("wal")],
         }
     }

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::archive::{ManagerStream, archive_error};
 use super::backup::DATA_DIRECTORY;
 use super::blocking;
+use super::space::{self, Reservation, Shortage};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -27,6 +28,19 @@ pub(super) struct BackupSource {
 impl BackupSource {
     /// Extracts the backup next to `root`, and reports the progress. Stops if the manager is gone.
     pub(super) async fn extract(
+        &self,
+        root: PathBuf,
+        manager: &ManagerStream,
+    ) -> Result<Staged, ArchiveError> {
+        self.download(root, manager)
+            .await
+            .map_err(|error| match error {
+                ArchiveError::Failed(text) => ArchiveError::Failed(self.repository.conceal(&text)),
+                other => other,
+            })
+    }
+
+    async fn download(
         &self,
         root: PathBuf,
         manager: &ManagerStream,
@@ -75,7 +89,7 @@ async fn stage(
     let staged = blocking::run(move |_| Staged::create(&tree)).await;
     let staged = staged.map_err(archive_error)?;
     let directory = staged.directory(&root)?;
-    check_space(&directory, backup.size.unwrap_or(0))?;
+    let _reservation = reserve_space(&directory, backup.size.unwrap_or(0))?;
     let restored = repository.restore(backup, &directory, written).await;
     let restored = restored.map_err(failed).and_then(|()| {
         if directory.join(DATA_DIRECTORY).is_dir() {
@@ -95,18 +109,15 @@ async fn stage(
 }
 
 /// Refuses a backup that cannot fit, because a full disk would harm the node's other tasks.
-fn check_space(directory: &Path, size: u64) -> Result<(), ArchiveError> {
-    let stats = rustix::fs::statvfs(directory).map_err(std::io::Error::from)?;
-    let free = stats.f_bavail.saturating_mul(stats.f_frsize);
-    if size > free {
-        return Err(ArchiveError::Conflict(format!(
+fn reserve_space(directory: &Path, size: u64) -> Result<Reservation, ArchiveError> {
+    space::reserve(directory, size)?.map_err(|Shortage { needed, free }| {
+        ArchiveError::Conflict(format!(
             "the backup needs {} MiB, but only {} MiB are free; free some space, or choose another \
              node with --node",
-            size.div_ceil(1 << 20),
+            needed.div_ceil(1 << 20),
             free >> 20
-        )));
-    }
-    Ok(())
+        ))
+    })
 }
 
 fn failed(error: swarmr_restic::Error) -> ArchiveError {

@@ -1,5 +1,6 @@
 //! Reports this node's named volumes in its description, and lists them with their sizes on request.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, StreamExt as _};
 use swarmr_protocol::volume::{HeldVolume, VolumeUser};
 use swarmr_runtime::{EngineVolume, Runtime, RuntimeError};
+use swarmr_spec::ServiceId;
 use swarmr_spec::volume::{host_path, is_network_storage};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
@@ -116,12 +118,17 @@ impl Volumes {
             }
             let deleted = self.deleted_volumes().await;
             drop(listing);
+            let anonymous = self.anonymous_volumes().await;
             let volumes = Some(described);
             node_description.send_if_modified(|node_description| {
                 let deleted = deleted.unwrap_or_else(|_| node_description.deleted_volumes.clone());
+                let anonymous =
+                    anonymous.unwrap_or_else(|| node_description.anonymous_volumes.clone());
                 let is_changed = node_description.volumes != volumes
+                    || node_description.anonymous_volumes != anonymous
                     || node_description.deleted_volumes != deleted;
                 node_description.volumes = volumes;
+                node_description.anonymous_volumes = anonymous;
                 node_description.deleted_volumes = deleted;
                 is_changed
             });
@@ -135,6 +142,29 @@ impl Volumes {
             }
             while events.next().now_or_never().flatten().is_some() {}
         }
+    }
+
+    /// Returns where the tasks have anonymous volumes, which an image can declare without the spec showing it.
+    async fn anonymous_volumes(&self) -> Option<Vec<(ServiceId, String)>> {
+        let assignment = self.snapshots.assignment()?;
+        let mounts = self.runtime.writable_mounts().await.ok()?;
+        let paths: BTreeSet<(ServiceId, String)> = mounts
+            .into_iter()
+            .filter(|mount| {
+                mount
+                    .volume
+                    .as_deref()
+                    .is_some_and(|name| EngineVolume::local(name).is_anonymous())
+            })
+            .filter_map(|mount| {
+                let task = assignment
+                    .tasks
+                    .iter()
+                    .find(|task| Some(task.id) == mount.user.task)?;
+                Some((task.service, mount.target))
+            })
+            .collect();
+        Some(paths.into_iter().take(NODE_VOLUMES_MAX).collect())
     }
 
     /// Lists the named volumes, with their sizes and the containers that mount them.

@@ -13,6 +13,7 @@
 mod archive;
 mod backup;
 mod backup_restore;
+mod backup_upload;
 mod blocking;
 mod catalog;
 mod claims;
@@ -25,6 +26,7 @@ mod replica;
 mod reports;
 mod send;
 mod snapshot;
+mod space;
 #[cfg(test)]
 mod tests;
 mod trash;

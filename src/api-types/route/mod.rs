@@ -164,6 +164,7 @@ pub enum Route {
     VolumeRemove(String),
     VolumeChange(String, volume_action::Verb),
     DeletedVolumeList,
+    Coverage,
     VolumeUndelete(String),
     VolumePurge(String),
     VolumeUpdate(String),
@@ -274,6 +275,7 @@ impl Route {
                 | Self::WebhookList
                 | Self::VolumeList
                 | Self::DeletedVolumeList
+                | Self::Coverage
                 | Self::VolumeInspect(_)
                 | Self::VolumeBackupList(_)
                 | Self::DestinationList

@@ -660,6 +660,10 @@ fn volumes() -> Vec<Endpoint> {
                 .text("id", "Only this deleted volume. By default, all of this name.")
                 .text("node", "Only those on this node.")
                 .status(StatusCode::NO_CONTENT)),
+        get("/swarmr/v1/coverage", Viewer).namespaced().to(|_| Route::Coverage,
+            || summary("Lists the places that tasks write to, with their last backups and replicas.")
+                .flag("images", "Also lists the images that no registry has, for which the nodes are asked.")
+                .returns::<Vec<crate::coverage::Coverage>>()),
         get("/swarmr/v1/deleted-volumes", Viewer).namespaced().to(|_| Route::DeletedVolumeList,
             || summary("Lists the deleted volumes whose data nodes still keep, newest first.")
                 .returns::<Vec<crate::volume::DeletedVolume>>()),

@@ -171,13 +171,32 @@ fn write_alerts(text: &mut SafeText, report: &StatusReport) {
     text.push(&table::align(&lines));
 }
 
-/// Lists the bound volumes that have neither a backup nor a replica.
+/// Lists the data that has neither a backup nor a replica.
 fn write_unprotected_volumes(text: &mut SafeText, report: &StatusReport) {
     let volumes = &report.unprotected_volumes;
-    if volumes.is_empty() {
+    let mounts = &report.unprotected_mounts;
+    if volumes.is_empty() && mounts.is_empty() {
         return;
     }
     safe_writeln!(text, "\nSingle points of failure");
+    for mount in mounts.iter().take(MAX_LISTED_VOLUMES) {
+        safe_writeln!(
+            text,
+            "  {} has no backup\n    -> {}",
+            mount.to_string(),
+            mount.advice()
+        );
+    }
+    if mounts.len() > MAX_LISTED_VOLUMES {
+        safe_writeln!(
+            text,
+            "  and {} more, which swarmr backup coverage lists",
+            mounts.len() - MAX_LISTED_VOLUMES
+        );
+    }
+    if volumes.is_empty() {
+        return;
+    }
     for volume in volumes.iter().take(MAX_LISTED_VOLUMES) {
         safe_writeln!(
             text,

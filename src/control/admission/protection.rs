@@ -5,8 +5,8 @@ use std::cell::LazyCell;
 use swarmr_spec::container::Mount;
 use swarmr_spec::protection::BackupPolicy;
 use swarmr_spec::{ClusterSpec, ServiceId, ServiceSpec};
-use swarmr_state::State;
 use swarmr_state::objects::volume::{Affinity, VolumeUse};
+use swarmr_state::{ClusterVersion, State};
 
 use super::AdmissionError;
 
@@ -32,6 +32,20 @@ pub(super) fn check_service(
             check_binding(id, spec, mount, &uses, state)?;
         }
     }
+    for (mount, policy) in spec.backed_up_binds() {
+        if stored
+            .is_some_and(|it| it.spec.path_backup(&mount.target) == spec.path_backup(&mount.target))
+        {
+            continue;
+        }
+        if state.level() < ClusterVersion::FIFTH {
+            return Err(AdmissionError::Refused(
+                "backups of bind mounts need a newer swarmr on all managers; upgrade them first"
+                    .to_owned(),
+            ));
+        }
+        check_destination(&policy, state)?;
+    }
     Ok(())
 }
 
@@ -46,7 +60,8 @@ pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), Adm
 fn check_destination(policy: &BackupPolicy, state: &State) -> Result<(), AdmissionError> {
     let name = &policy.destination;
     if state.destination(name).is_some() {
-        return Ok(());
+        let checked = state.check_own_destination(name);
+        return checked.map_err(|it| AdmissionError::Refused(it.to_string()));
     }
     Err(AdmissionError::Refused(format!(
         "there is no backup destination {name:?}: an admin can add it with swarmr backup destination create"
@@ -72,9 +87,11 @@ fn check_binding(
         users.any(|(service, used)| service.id != id && used.affinity == Affinity::Binds)
     };
     let is_unbound = !own.is_empty() && own.iter().all(|it| *it == Affinity::Preferred);
+    let needs_binding =
+        mount.protection().replication_policy().is_some() || state.level() < ClusterVersion::FIFTH;
     let why = if own.contains(&Affinity::None) {
         "its data is not on a node's disk; remove the setting"
-    } else if mount.read_only || !is_unbound || is_bound_by_another() {
+    } else if mount.read_only || !is_unbound || !needs_binding || is_bound_by_another() {
         return Ok(());
     } else if spec.is_global() {
         "a global service has a copy of it on each node; remove the setting"

@@ -6,16 +6,19 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 
-use swarmr_restic::{BackupLabel, Content, Repository, StoredBackup};
+use swarmr_restic::{
+    BackupLabel, Content, ErrorKind, Expiry, Lineage, Position, Repository, StoredBackup,
+};
 use swarmr_spec::Timestamp;
 use swarmr_spec::protection::{DestinationSpec, Retention};
 use swarmr_state::State;
 use swarmr_state::backup::{Backup, BackupKey, BackupWriter};
-use swarmr_state::objects::protection::{BackupOutcome, Destination};
+use swarmr_state::objects::protection::{BackupOutcome, BackupRun, Destination};
 use tokio::task::spawn_blocking;
 
 use super::BackupError;
-use super::repositories::{admit_request, open_cluster_repository};
+use super::choice::{Selector, ambiguous, find_by_id};
+use super::repositories::admit_request;
 use crate::daemon::Control;
 
 const ARCHIVE_NAME: &str = "cluster.tar";
@@ -30,42 +33,74 @@ pub struct ClusterBackup {
     pub state: State,
 }
 
-/// Reads the newest backup of the cluster's state, or the newest from `at` or earlier.
+/// Reads a backup of the cluster's state, for a disaster recovery.
 pub async fn read_cluster_backup(
     spec: &DestinationSpec,
-    at: Option<Timestamp>,
+    selector: Selector<'_>,
 ) -> Result<ClusterBackup, BackupError> {
     let _permit = admit_request().await?;
     let repository = Repository::of_cluster(spec)?;
     let backups = repository.list().await?;
-    let chosen = choose(&backups, at)?;
+    let chosen = match selector {
+        Selector::Newest(at) => &choose(&backups, at)?,
+        Selector::Id(prefix) => find_by_id(&backups, prefix)?.ok_or_else(|| {
+            BackupError::NoMatch(format!(
+                "the destination has no backup with the ID {prefix}"
+            ))
+        })?,
+    };
     let archive = repository.read_file(chosen, ARCHIVE_NAME).await?;
     let read = spawn_blocking(move || read_archive(archive)).await;
     let read = read.unwrap_or_else(|error| Err(error.into()));
-    read.map_err(BackupError::Read)
+    let mut read = read.map_err(BackupError::Read)?;
+    read.state.prepare_disaster_recovery();
+    Ok(read)
 }
 
-/// `backups` is sorted by time. Times are shown in whole seconds, so `at` selects its whole second.
-fn choose(backups: &[StoredBackup], at: Option<Timestamp>) -> Result<&StoredBackup, BackupError> {
-    let oldest = backups.first().ok_or(BackupError::NoBackup)?.time;
+/// Times are shown in whole seconds, so `at` selects its whole second.
+fn choose(backups: &[StoredBackup], at: Option<Timestamp>) -> Result<StoredBackup, BackupError> {
+    let oldest = backups
+        .iter()
+        .map(|it| it.time)
+        .min()
+        .ok_or(BackupError::NoBackup)?;
     let at = at.unwrap_or(Timestamp(i64::MAX));
     let is_early_enough = |it: &&StoredBackup| it.time <= at || it.time.whole_seconds() == at;
-    let newest = backups.iter().rfind(is_early_enough);
-    newest.ok_or(BackupError::NoEarlierBackup { at, oldest })
+    let eligible: Vec<StoredBackup> = backups.iter().filter(is_early_enough).cloned().collect();
+    match &Lineage::candidates(&eligible, None)[..] {
+        [] => Err(BackupError::NoEarlierBackup { at, oldest }),
+        [only] => Ok(only.newest.clone()),
+        several => Err(ambiguous(
+            "several clusters have written backups to this location",
+            several,
+        )),
+    }
 }
 
 /// Backs up the current state to a destination, and applies the retention policy.
 pub(super) async fn back_up(
     control: &dyn Control,
     destination: &Destination,
-    verify: bool,
+    run: BackupRun,
 ) -> Result<BackupOutcome, BackupError> {
-    let repository = open_cluster_repository(&destination.spec).await?;
+    let repository = Repository::of_cluster(&destination.spec)?;
+    let earlier = repository
+        .list()
+        .await
+        .map_err(|error| match error.kind() {
+            ErrorKind::NoRepository => BackupError::NoRepository(error),
+            _ => error.into(),
+        })?;
+    let status = &destination.cluster_backup;
     // The time comes first, so that the backup has every write that was acknowledged before it.
     let time = control.now();
     let state = control.read().await?;
     let term = control.consensus().term;
-    let identity = identity(&state);
+    let timeline = state.timeline();
+    let manager = control.member().and_then(|(id, _)| state.node(id));
+    let node = manager
+        .map(|it| it.description.hostname.clone())
+        .unwrap_or_default();
     let policy = state.cluster().and_then(|it| it.spec.backup_policy());
     let policy = policy.filter(|it| it.destination == destination.name);
     let retention = policy.map_or(Retention::DEFAULT, |it| it.retention);
@@ -75,37 +110,56 @@ pub(super) async fn back_up(
     let archive = written.map_err(BackupError::Write)?;
     let label = BackupLabel {
         time,
-        identity,
-        namespace: None,
+        node,
+        identity: timeline
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        position: timeline.map(|timeline| Position {
+            timeline,
+            epoch: 0,
+            run: run.id,
+            previous_run: status.completed_run,
+        }),
         size: archive.metadata().map_err(BackupError::Write)?.len(),
+        ..BackupLabel::default()
+    }
+    .after(&earlier);
+    let expiry = Expiry {
+        earlier: &earlier,
+        label: &label,
+        retention,
+        verified: status.verified_snapshot,
     };
     let content = Content::File {
         file: &archive,
         name: ARCHIVE_NAME,
     };
-    repository.back_up(content, &label, retention).await?;
+    if status.is_scheduled {
+        repository.back_up(content, &label).await?;
+    } else {
+        repository.back_up_making_room(content, expiry).await?;
+    }
     drop(archive);
-    let warning = repository
-        .maintain(&label.identity, retention, verify)
-        .await;
+    let postponed = repository
+        .maintain(expiry, run.verify)
+        .await
+        .map_err(BackupError::Maintenance)?;
     Ok(BackupOutcome::Succeeded {
         snapshot_at: time,
-        verified: verify,
-        warning: warning.map_err(BackupError::Maintenance)?,
+        verified: run.verify,
+        warning: postponed
+            .map(|text| destination.conceal(&text))
+            .or_else(|| other_writer_warning(&earlier, &label)),
     })
 }
 
-/// A restored cluster has a new identity. Its backups of an old state would otherwise displace the
-/// newer ones, which are needed if the wrong time was chosen.
-fn identity(state: &State) -> String {
-    let id = state
-        .cluster()
-        .map(|it| it.id.to_string())
-        .unwrap_or_default();
-    match state.recovered_at() {
-        Some(time) => format!("{id}-{}", time.0),
-        None => id,
-    }
+/// Warns if another cluster has made a backup since this one's last.
+fn other_writer_warning(earlier: &[StoredBackup], label: &BackupLabel) -> Option<String> {
+    let is_own = |backup: &StoredBackup| backup.identity.as_ref() == Some(&label.identity);
+    (earlier.iter().any(is_own) && !is_own(earlier.last()?)).then(|| {
+"another cluster writes to the same location, so a restore will need --id; turn that cluster off, or give it another location".to_owned()
+})
 }
 
 fn write_archive(state: &State, term: u64, time: Timestamp) -> io::Result<File> {
@@ -148,11 +202,9 @@ mod tests {
         let backups = ["01:00:00.5", "02:00:00.5"].map(|text| StoredBackup {
             id: text.to_owned(),
             time: time(text),
-            size: None,
-            identity: None,
-            namespace: None,
+            ..StoredBackup::default()
         });
-        let chosen = |at: Option<&str>| choose(&backups, at.map(time)).map(|it| it.id.as_str());
+        let chosen = |at: Option<&str>| choose(&backups, at.map(time)).map(|it| it.id);
         assert_eq!(chosen(None).unwrap(), "02:00:00.5");
         assert_eq!(chosen(Some("02:00:00")).unwrap(), "02:00:00.5");
         assert_eq!(chosen(Some("02:00:00.1")).unwrap(), "01:00:00.5");

@@ -21,6 +21,12 @@ pub enum BackupError {
     NoBackup,
     #[error("the destination has no backup from {at} or earlier; its oldest is from {oldest}")]
     NoEarlierBackup { at: Timestamp, oldest: Timestamp },
+    /// A request matches no backup.
+    #[error("{0}")]
+    NoMatch(String),
+    /// A request could mean several backups.
+    #[error("{0}")]
+    Ambiguous(String),
     #[error("cannot read the cluster's state: {0}")]
     State(#[from] Unavailable),
     #[error("cannot write the backup of the cluster's state: {0}")]
@@ -59,9 +65,11 @@ impl BackupError {
                     BackupErrorKind::Failed
                 }
             },
-            Self::NoRepository(_) | Self::NoBackup | Self::NoEarlierBackup { .. } => {
-                BackupErrorKind::NotFound
-            }
+            Self::Ambiguous(_) => BackupErrorKind::Invalid,
+            Self::NoMatch(_)
+            | Self::NoRepository(_)
+            | Self::NoBackup
+            | Self::NoEarlierBackup { .. } => BackupErrorKind::NotFound,
             Self::State(_) | Self::Busy => BackupErrorKind::Unavailable,
             Self::Write(_) | Self::Read(_) => BackupErrorKind::Failed,
         }

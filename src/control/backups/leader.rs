@@ -143,8 +143,11 @@ impl Job {
         self.report(ProtectionChange::RepositoryPrepared {
             destination: destination.name.clone(),
             destination_version: destination.meta.version,
+            error: result
+                .as_ref()
+                .err()
+                .map(|error| access.conceal(&error.to_string())),
             volume: access.volume,
-            error: result.as_ref().err().map(ToString::to_string),
         })
         .await;
         result
@@ -156,11 +159,11 @@ impl Job {
         let Some((destination, run)) = destination.zip(run) else {
             return Ok(());
         };
-        let result = cluster::back_up(&*self.control, &destination, run.verify).await;
+        let result = cluster::back_up(&*self.control, &destination, run).await;
         let outcome = match &result {
             Ok(outcome) => outcome.clone(),
             Err(error) => BackupOutcome::Failed {
-                error: error.to_string(),
+                error: destination.conceal(&error.to_string()),
             },
         };
         self.report(ProtectionChange::ReportClusterBackup {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use swarmr_restic::{ErrorKind, Repository, StoredBackup};
 use swarmr_spec::protection::DestinationSpec;
+use swarmr_state::State;
 use swarmr_state::objects::protection::RepositoryAccess;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -22,14 +23,23 @@ pub(super) async fn admit_request() -> Result<SemaphorePermit<'static>, BackupEr
 }
 
 /// Opens the repository of the cluster's state, or creates it. Nothing else does, so a missing one
-/// later shows that the destination is not mounted or was deleted.
-pub async fn test_destination(spec: &DestinationSpec) -> Result<(), BackupError> {
+/// later shows that the destination is not mounted or was deleted. Returns its backups.
+pub async fn test_destination(spec: &DestinationSpec) -> Result<Vec<StoredBackup>, BackupError> {
     let _permit = admit_request().await?;
     let repository = Repository::of_cluster(spec)?;
-    match repository.open().await {
-        Err(error) if error.kind() == ErrorKind::NoRepository => Ok(repository.init().await?),
-        opened => Ok(opened?),
+    match repository.list().await {
+        Err(error) if error.kind() == ErrorKind::NoRepository => {
+            Ok(repository.init().await.map(|()| Vec::new())?)
+        }
+        listed => Ok(listed?),
     }
+}
+
+/// Returns whether the last of a location's backups of a state is another cluster's. That includes the
+/// cluster that this one was restored from.
+pub fn belongs_to_another_cluster(state: &State, backups: &[StoredBackup]) -> bool {
+    let owner = backups.iter().rev().find_map(StoredBackup::timeline);
+    owner.is_some() && owner != state.timeline()
 }
 
 /// Returns the backups of a volume, or else those of the cluster's state, oldest first.

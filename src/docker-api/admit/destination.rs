@@ -22,17 +22,26 @@ pub(crate) fn destination(body: &[u8]) -> Result<(String, DestinationSpec), ApiE
 }
 
 /// Returns `stored` with the credentials of an update.
+/// The flag is whether the request takes the destination over.
 pub(crate) fn destination_update(
     body: &[u8],
     stored: &DestinationSpec,
-) -> Result<DestinationSpec, ApiError> {
+) -> Result<(DestinationSpec, bool), ApiError> {
     let update: DestinationUpdate = read(body)?;
     if update == DestinationUpdate::default() {
         return Err(ApiError::bad_request(
             "invalid destination update: it changes nothing; set at least one credential",
         ));
     }
-    with_credentials(stored.clone(), update.credentials)
+    if update.take_over && update.credentials != DestinationCredentials::default() {
+        return Err(ApiError::bad_request(
+            "invalid destination update: change the credentials first, and then take it over",
+        ));
+    }
+    Ok((
+        with_credentials(stored.clone(), update.credentials)?,
+        update.take_over,
+    ))
 }
 
 /// Returns a request to restore the cluster, and the destination that it reads from.
@@ -124,7 +133,7 @@ mod tests {
             secret_access_key: Some(SecretPayload::new("new")),
             ..stored.clone()
         };
-        assert_eq!(destination_update(update, &stored), Ok(expected));
+        assert_eq!(destination_update(update, &stored), Ok((expected, false)));
         for invalid in ["{}", r#"{"Location": "/elsewhere"}"#] {
             assert!(destination_update(invalid.as_bytes(), &stored).is_err());
         }

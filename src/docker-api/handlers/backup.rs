@@ -28,7 +28,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::context::Api;
-use crate::http::instant::instant;
+
 use crate::{HandlerResult, admit};
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
@@ -112,10 +112,9 @@ pub(crate) async fn restore(api: &Api, request: Request<Upload>) -> HandlerResul
 /// Restores the cluster from the repository at a destination's location.
 pub(crate) async fn restore_from_location(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let (restore, destination) = admit::cluster_restore(&req.body)?;
-    let time = (!restore.time.is_empty()).then(|| instant(&restore.time, api.control.now()));
-    let time = time.transpose()?;
+    let selector = super::destinations::selector(api, &restore.id, &restore.time)?;
     check_not_member(api)?;
-    let stored = backups::read_cluster_backup(&destination, time).await?;
+    let stored = backups::read_cluster_backup(&destination, selector).await?;
     let request = RestoreRequest {
         instead_of: replaced_manager(&stored.state, &restore.instead_of)?,
         backup: stored.backup,

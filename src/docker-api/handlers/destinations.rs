@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 use swarmr_api_types::destination::{StoredBackup, render};
-use swarmr_control::backups;
+use swarmr_control::backups::{self, Selector};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -11,6 +11,7 @@ use swarmr_state::objects::protection::{Destination, ProtectionChange};
 
 use super::volumes::protection::{operation, request};
 use crate::context::Api;
+use crate::http::instant::instant;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn list(api: &Api) -> HandlerResult {
@@ -21,23 +22,30 @@ pub(crate) async fn list(api: &Api) -> HandlerResult {
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let (name, spec) = admit::destination(&req.body)?;
-    let op = operation(ProtectionChange::CreateDestination {
-        name,
+    let mut op = operation(ProtectionChange::CreateDestination {
+        name: name.clone(),
         spec: spec.clone(),
     });
     // The test creates a repository, which a refused request must not leave behind.
-    api.try_out(&*api.read().await?, &op)?;
-    backups::test_destination(&spec).await?;
+    let state = api.read().await?;
+    api.try_out(&state, &op)?;
+    if backups::belongs_to_another_cluster(&state, &backups::test_destination(&spec).await?) {
+        op = operation(ProtectionChange::CreateReadOnlyDestination { name, spec });
+    }
     api.propose(op).await?;
     reply::empty(StatusCode::CREATED)
 }
 
 pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let state = api.read().await?;
-    let spec = admit::destination_update(&req.body, &find(&state, name)?.spec)?;
+    let (spec, takes_over) = admit::destination_update(&req.body, &find(&state, name)?.spec)?;
     backups::test_destination(&spec).await?;
     let name = name.to_owned();
-    let change = ProtectionChange::UpdateDestination { name, spec };
+    let change = if takes_over {
+        ProtectionChange::TakeOverDestination { name }
+    } else {
+        ProtectionChange::UpdateDestination { name, spec }
+    };
     api.propose(operation(change)).await?;
     reply::empty(StatusCode::OK)
 }
@@ -80,5 +88,17 @@ pub(super) fn render_backup(destination: &str, backup: &backups::StoredBackup) -
         destination: destination.to_owned(),
         time: backup.time,
         size: backup.size,
+        lineage: backup.lineage(),
+        node: backup.node.clone().unwrap_or_default(),
+    }
+}
+
+/// Reads the fields `ID` and `Time` of a request to restore.
+pub(super) fn selector<'a>(api: &Api, id: &'a str, time: &str) -> Result<Selector<'a>, ApiError> {
+    match (id, time) {
+        ("", "") => Ok(Selector::Newest(None)),
+        ("", time) => Ok(Selector::Newest(Some(instant(time, api.control.now())?))),
+        (id, "") => Ok(Selector::Id(id)),
+        _ => Err(ApiError::bad_request("use either ID or Time, not both")),
     }
 }

@@ -214,6 +214,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::VolumeList => volumes::list(api, req).await,
         Route::VolumeInspect(name) => volumes::inspect(api, req, &name).await,
         Route::VolumeRemove(name) => volumes::deletion::remove(api, req, &name).await,
+        Route::Coverage => volumes::coverage::list(api, req).await,
         Route::DeletedVolumeList => volumes::deletion::list(api).await,
         Route::VolumeUndelete(name) => volumes::deletion::undelete(api, req, &name).await,
         Route::VolumePurge(name) => volumes::deletion::purge(api, req, &name).await,

@@ -1,4 +1,4 @@
-//! Starts backup runs according to their schedules.
+//! Starts backup runs according to their schedules. A run that takes longer than its interval is not interrupted.
 
 use swarmr_spec::Timestamp;
 use swarmr_spec::protection::BackupPolicy;
@@ -24,8 +24,13 @@ pub(super) fn schedule_volume(
         return;
     };
     let binding = state.volume_binding(name);
-    let exists = binding.is_some_and(|it| it.progress == BindProgress::Listed);
-    if !exists || state.destination(&policy.destination).is_none() {
+    let exists =
+        binding.is_some_and(|it| it.progress == BindProgress::Listed) || !record.copies.is_empty();
+    if !exists
+        || state
+            .destination(&policy.destination)
+            .is_none_or(|it| !it.is_writable())
+    {
         return;
     }
     let first = BackupStatus::default();
@@ -35,7 +40,9 @@ pub(super) fn schedule_volume(
     } else {
         &first
     };
-    if is_due(status, &policy, now, plan) {
+    // A copy on a node that is down must not stop the backups of the others.
+    let is_stalled = !record.copies.is_empty() && state.copies_to_back_up(record).is_empty();
+    if (is_stalled || !status.is_in_progress()) && is_due(status, &policy, now, plan) {
         plan.changes.push(PlannedProtection::StartBackup {
             volume: name.clone(),
             verify: needs_verification(status, &policy, now),
@@ -48,6 +55,8 @@ pub(super) fn schedule_cluster(state: &State, now: Timestamp, plan: &mut Protect
         return;
     };
     if let Some(destination) = state.destination(&policy.destination)
+        && destination.is_writable()
+        && !destination.cluster_backup.is_in_progress()
         && is_due(&destination.cluster_backup, policy, now, plan)
     {
         plan.changes.push(PlannedProtection::StartClusterBackup {
@@ -57,8 +66,7 @@ pub(super) fn schedule_cluster(state: &State, now: Timestamp, plan: &mut Protect
     }
 }
 
-/// Returns whether a run must start. All times that were missed result in one run, and a run that
-/// takes longer than its interval is not interrupted.
+/// Returns whether a run must start. All times that were missed result in one run.
 fn is_due(
     status: &BackupStatus,
     policy: &BackupPolicy,
@@ -68,9 +76,7 @@ fn is_due(
     let Some(last) = status.last_requested else {
         return true;
     };
-    if status.is_in_progress() {
-        return false;
-    }
+
     let clocks = [policy.schedule_clock(), policy.verify_clock()];
     let times = clocks
         .iter()

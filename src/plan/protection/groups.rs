@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::protection::{ProtectionSpec, Setting};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{Service, State};
+use swarmr_state::{ClusterVersion, Service, State};
+
+use super::copies;
 
 /// A service's mount of a volume.
 #[derive(Debug)]
 pub(super) struct Mounted<'a> {
-    service: &'a Service,
+    pub(super) service: &'a Service,
     pub(super) affinity: Affinity,
+    pub(super) is_writable: bool,
 }
 
 /// What refers to one volume.
@@ -28,6 +31,8 @@ pub(super) struct Users<'a> {
     volumes: BTreeMap<String, References<'a>>,
     /// For each bound volume, others of its group.
     links: BTreeMap<String, BTreeSet<String>>,
+    /// The service and the source of each bind mount that has a policy, by the name of its backups.
+    pub(super) binds: BTreeMap<String, (&'a Service, &'a str)>,
 }
 
 impl<'a> Users<'a> {
@@ -55,6 +60,7 @@ impl<'a> Users<'a> {
                     references.mounts.push(Mounted {
                         service,
                         affinity: declared.used.affinity,
+                        is_writable: declared.used.writable,
                     });
                     let settings = references
                         .settings
@@ -63,6 +69,9 @@ impl<'a> Users<'a> {
                     *settings = merge(std::mem::take(settings), &declared.settings);
                 }
             }
+        }
+        if state.level() >= ClusterVersion::FIFTH {
+            users.add_binds(state);
         }
         // A volume that nothing mounts stays in its group, so that a stack can be deployed again.
         for record in state.protections() {
@@ -73,6 +82,26 @@ impl<'a> Users<'a> {
             }
         }
         users
+    }
+
+    fn add_binds(&mut self, state: &'a State) {
+        for service in state.services() {
+            for (mount, policy) in service.spec.backed_up_binds() {
+                let name = service.spec.bind_backup_name(&mount.target);
+                if self.volumes.contains_key(&name) || state.has_volume_data(&name) {
+                    continue;
+                }
+                let settings = ProtectionSpec {
+                    replicate: None,
+                    backup: Some(Setting::On(policy)),
+                };
+                let references = self.volumes.entry(name.clone()).or_default();
+                references
+                    .settings
+                    .insert(service.name().to_owned(), settings);
+                self.binds.insert(name, (service, &mount.source));
+            }
+        }
     }
 
     /// Puts two volumes into one group, if they are bound to the same node. A lost volume stays in its
@@ -172,6 +201,8 @@ pub(super) fn declarations(state: &State, users: &Users<'_>) -> Vec<PlannedProte
     {
         let bound = state.volumes().filter(|it| it.binding.is_some());
         protected.extend(bound.map(|it| it.name.as_str()));
+        let names = users.volumes.keys().map(String::as_str);
+        protected.extend(names.filter(|name| !copies::in_use(state, users, name).is_empty()));
     }
     let mut seen = BTreeSet::new();
     for name in protected {

@@ -1,6 +1,7 @@
 //! Plans the replicas, backup runs and automatic failovers of volumes.
 
 mod backups;
+mod copies;
 mod groups;
 mod replicas;
 
@@ -37,6 +38,11 @@ pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
     }
     let users = Users::of(state);
     plan.changes = groups::declarations(state, &users);
+    plan.changes.extend(
+        state
+            .protections()
+            .filter_map(|it| copies::change(state, &users, it)),
+    );
     if !plan.changes.is_empty() {
         // The other steps read the settings and groups from the state.
         return plan;
@@ -78,6 +84,9 @@ fn is_in_use(state: &State) -> bool {
             .is_some_and(|it| it.spec.backup_policy().is_some())
         || mounts.any(|mount| mount.has_protection_labels())
         || state
+            .services()
+            .any(|it| it.spec.backed_up_binds().next().is_some())
+        || state
             .claimed_settings()
             .any(|(_, settings)| !settings.is_empty())
 }
@@ -118,7 +127,8 @@ fn obstacle(state: &State, users: &Users<'_>, record: &VolumeProtection) -> Opti
     let Some(node) = state.volume_node(name) else {
         let mounts = users.mounts(name);
         let will_bind = mounts.iter().any(|it| it.affinity == Affinity::Binds);
-        return (!will_bind && !mounts.is_empty()).then(|| {
+        let needs_binding = replication.is_some() || record.copies.is_empty();
+        return (needs_binding && !will_bind && !mounts.is_empty()).then(|| {
             "it is not bound to a node, so it has no snapshots. Only a local volume that one \
              replica writes to, or that is mounted with pin=true, is bound"
                 .to_owned()

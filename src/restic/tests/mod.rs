@@ -4,6 +4,7 @@
 //! a call takes milliseconds. The other fixtures are locks of another host for it. One is dated
 //! 2020, and two 2200, so that they never expire.
 
+mod lineage;
 mod real;
 
 use std::fs::{self, File, Permissions};
@@ -22,7 +23,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::messages::Messages;
-use crate::{BackupLabel, Content, Error, ErrorKind, Repository, retry_delay};
+use crate::{BackupLabel, Content, Error, ErrorKind, Expiry, Repository, retry_delay};
 
 const PASSWORD: &str = "test password";
 const RESTIC: &str = "restic";
@@ -66,7 +67,26 @@ impl Fixture {
             parent: self.directory.path(),
             name: "_data",
         };
-        self.repository.back_up(content, label, keep_last(1)).await
+        self.repository.back_up(content, label).await
+    }
+
+    /// Maintains the repository as after the newest backup of `identity`, keeping only that.
+    async fn maintain(&self, identity: &str, verify: bool) -> Result<Option<String>, Error> {
+        let mut earlier = self.repository.list().await?;
+        let newest = earlier
+            .iter()
+            .rposition(|it| it.identity.as_deref() == Some(identity));
+        let label = BackupLabel {
+            time: earlier.remove(newest.unwrap()).time,
+            ..label(identity, 1)
+        };
+        let expiry = Expiry {
+            earlier: &earlier,
+            label: &label,
+            retention: keep_last(1),
+            verified: None,
+        };
+        self.repository.maintain(expiry, verify).await
     }
 
     async fn restore_newest(&self) -> Result<PathBuf, Error> {
@@ -112,8 +132,8 @@ fn label(identity: &str, day: u32) -> BackupLabel {
             .parse()
             .unwrap(),
         identity: identity.to_owned(),
-        namespace: None,
         size: 7,
+        ..BackupLabel::default()
     }
 }
 
@@ -214,10 +234,7 @@ async fn check_file_round_trip(fixture: &Fixture) {
         name: "cluster.tar",
     };
     let repository = &fixture.repository;
-    repository
-        .back_up(content, &label("a", 9), keep_last(1))
-        .await
-        .unwrap();
+    repository.back_up(content, &label("a", 9)).await.unwrap();
     let newest = repository.list().await.unwrap().pop().unwrap();
     let read = repository.read_file(&newest, "cluster.tar").await.unwrap();
     assert_eq!(std::io::read_to_string(read).unwrap(), "the state");
@@ -232,10 +249,7 @@ async fn check_retention(fixture: &Fixture) {
     for label in [label("old", 1), label("new", 3), label("new", 2)] {
         fixture.back_up(&label).await.unwrap();
     }
-    assert_eq!(
-        fixture.repository.maintain("new", keep_last(1), true).await,
-        Ok(None)
-    );
+    assert_eq!(fixture.maintain("new", true).await, Ok(None));
     let listed = fixture.repository.list().await.unwrap();
     let times = Vec::from_iter(listed.iter().map(|it| it.time));
     assert_eq!(times, [label("old", 1).time, label("new", 3).time]);
@@ -244,6 +258,42 @@ async fn check_retention(fixture: &Fixture) {
 #[tokio::test]
 async fn retention_spares_the_backups_of_other_identities() {
     check_retention(&Fixture::new(RESTIC)).await;
+}
+
+#[tokio::test]
+async fn backup_that_cannot_be_deleted_keeps_its_data() {
+    let mut fixture = Fixture::new(RESTIC);
+    for day in 1..=3 {
+        fs::write(fixture.path("_data/file"), incompressible(1 << 10)).unwrap();
+        fixture.back_up(&label("a", day)).await.unwrap();
+    }
+    let protected = fixture.repository.list().await.unwrap().remove(0);
+    fixture.replace_program(&format!(
+        r#"for word; do shift; [ "$word" = {} ] || set -- "$@" "$word"; done; exec restic "$@""#,
+        protected.id
+    ));
+    let warning = fixture.maintain("a", false).await.unwrap().unwrap();
+    assert!(warning.contains(&protected.id[..8]), "{warning}");
+    assert_eq!(fixture.repository.list().await.unwrap().len(), 2);
+    fixture.repository.check(true).await.unwrap();
+}
+
+#[tokio::test]
+async fn backup_that_depends_on_a_lost_file_displaces_nothing() {
+    let fixture = Fixture::new(RESTIC);
+    fixture.back_up(&label("a", 1)).await.unwrap();
+    fs::write(fixture.path("_data/photo"), incompressible(64 << 10)).unwrap();
+    fixture.back_up(&label("a", 2)).await.unwrap();
+    run(Command::new("find")
+        .arg(fixture.path("destination/cluster/data"))
+        .args(["-type", "f", "-size", "+32k", "-delete"]));
+    fixture.back_up(&label("a", 3)).await.unwrap();
+    assert_fails(
+        fixture.maintain("a", false).await,
+        ErrorKind::Damaged,
+        "cannot verify",
+    );
+    assert_eq!(fixture.repository.list().await.unwrap().len(), 3);
 }
 
 async fn check_damage(fixture: &Fixture) {
@@ -255,7 +305,7 @@ async fn check_damage(fixture: &Fixture) {
         .args(["-type", "f", "-size", "+32k"]));
     let pack = File::options().write(true).open(pack).unwrap();
     pack.write_all_at(b"damage", 1000).unwrap();
-    let verified = fixture.repository.maintain("a", keep_last(1), true).await;
+    let verified = fixture.maintain("a", true).await;
     assert_fails(verified, ErrorKind::Damaged, "cannot verify");
     assert_fails(
         fixture.restore_newest().await,
@@ -284,7 +334,7 @@ async fn check_locks(fixture: &Fixture) {
 
     copy_fixture("shared-lock", &directory);
     fixture.back_up(&label("a", 2)).await.unwrap();
-    let warning = fixture.repository.maintain("a", keep_last(1), true).await;
+    let warning = fixture.maintain("a", true).await;
     let warning = warning.unwrap().unwrap();
     assert!(warning.contains("on other-host"), "{warning}");
 

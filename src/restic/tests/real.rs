@@ -77,10 +77,7 @@ async fn extended_lock_of_a_killed_run_is_removed() {
         killed.kill().unwrap();
         killed.wait().unwrap();
         fixture.back_up(&label("a", 1)).await.unwrap();
-        assert_eq!(
-            fixture.repository.maintain("a", keep_last(1), false).await,
-            Ok(None)
-        );
+        assert_eq!(fixture.maintain("a", false).await, Ok(None));
         assert_eq!(fixture.lock_count(), 0);
     }
 }
@@ -246,10 +243,7 @@ async fn extended_sftp_checks_both_keys() {
         };
         fixture.repository = connect("client", "host.pub", "destination");
         check_round_trip(&fixture).await;
-        assert_eq!(
-            fixture.repository.maintain("a", keep_last(1), true).await,
-            Ok(None)
-        );
+        assert_eq!(fixture.maintain("a", true).await, Ok(None));
 
         let missing = connect("client", "host.pub", "missing").open().await;
         assert_fails(missing, ErrorKind::NoRepository, "no repository");

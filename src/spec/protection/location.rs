@@ -1,7 +1,7 @@
 //! The address of a backup destination, in the syntax of restic's repositories.
 
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -34,6 +34,43 @@ pub enum Location {
     },
     /// An absolute path, at which every node mounts the same shared file system.
     Path(String),
+}
+
+impl Location {
+    /// Replaces the location in `text` with `placeholder`, and likewise each word that has a part of it
+    /// or an IP address.
+    pub fn conceal(&self, text: &str, placeholder: &str) -> String {
+        let (host, path) = match self {
+            Self::S3 {
+                endpoint, bucket, ..
+            } => (endpoint.split(['/', ':']).nth(3), format!("/{bucket}")),
+            Self::Sftp { host, path, .. } => (Some(host.as_str()), format!("{path}/")),
+            Self::Path(path) => (None, path.clone()),
+        };
+        let is_address = |part: &str| {
+            part.parse::<Ipv4Addr>().is_ok()
+                || host.is_some_and(|host| part == host || part.ends_with(&format!(".{host}")))
+        };
+        let is_revealing = |word: &str| {
+            !word.starts_with(placeholder)
+                && (word.contains(&path)
+                    || word
+                        .split(|char| !is_name_char(char))
+                        .any(|part| is_address(part.trim_end_matches('.')))
+                    || word
+                        .split(['[', ']', '@'])
+                        .any(|part| part.trim_end_matches(':').parse::<Ipv6Addr>().is_ok()))
+        };
+        let text = text.replace(&self.to_string(), placeholder);
+        let words = text.split(' ').map(|word| {
+            if is_revealing(word) {
+                placeholder
+            } else {
+                word
+            }
+        });
+        Vec::from_iter(words).join(" ")
+    }
 }
 
 impl FromStr for Location {

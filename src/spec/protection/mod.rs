@@ -3,6 +3,7 @@
 mod command;
 mod destination;
 mod location;
+mod paths;
 mod policy;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use crate::parse::ParseError;
 pub use command::SnapshotCommand;
 pub use destination::{DestinationError, DestinationSpec, validate_destination_name};
 pub use location::Location;
+pub use paths::PATH_BACKUP_LABEL;
 pub use policy::{BackupPolicy, DEFAULT_MAX_PAUSE, ReplicationPolicy, Retention};
 
 /// The volume label that holds a mount's replication setting. Docker's clients drop unknown fields

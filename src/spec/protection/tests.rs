@@ -235,3 +235,29 @@ fn the_snapshot_command_is_validated() {
         assert_has(&problems(&spec), reason);
     }
 }
+
+#[test]
+fn concealed_errors_have_no_part_of_the_location() {
+    for (location, error, expected) in [
+        (
+            "s3:https://vault.test:9000/acme",
+            r#"open s3:https://vault.test:9000/acme/volumes/db: Get "https://acme.vault.test/?x": dial 192.0.2.7:9000: refused"#,
+            "open [d]/volumes/db: Get [d] dial [d] refused",
+        ),
+        (
+            "sftp://ops@vault.test/acme",
+            "ops@vault.test: denied, acme/volumes/db at [2001:db8::1]:22",
+            "[d] denied, [d] at [d]",
+        ),
+        (
+            "/mnt/acme",
+            "stat /mnt/acme/volumes/db: denied",
+            "stat [d]/volumes/db: denied",
+        ),
+    ] {
+        assert_eq!(
+            location.parse::<Location>().unwrap().conceal(error, "[d]"),
+            expected
+        );
+    }
+}

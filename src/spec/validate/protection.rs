@@ -9,7 +9,8 @@ use crate::extension::ContainerRole;
 use crate::mount_options::MountOption;
 use crate::parse::ParseError;
 use crate::protection::{
-    BACKUP_LABEL, BackupPolicy, REPLICATE_LABEL, ReplicationPolicy, Setting, SnapshotCommand,
+    BACKUP_LABEL, BackupPolicy, PATH_BACKUP_LABEL, REPLICATE_LABEL, ReplicationPolicy, Setting,
+    SnapshotCommand,
 };
 use crate::volume::NameScope;
 use crate::{Nanos, ServiceSpec};
@@ -23,6 +24,7 @@ struct Declared<'a, T> {
 
 pub(super) fn check_protection(spec: &ServiceSpec, findings: &mut Findings) {
     check_label::<BackupPolicy>(spec, BACKUP_LABEL, findings);
+    check_path_labels(spec, findings);
     let replicated = check_label::<ReplicationPolicy>(spec, REPLICATE_LABEL, findings);
     for declared in &replicated {
         let policy = declared.setting.policy();
@@ -47,6 +49,31 @@ pub(super) fn check_protection(spec: &ServiceSpec, findings: &mut Findings) {
     }
     if let Some(command) = spec.snapshot_command() {
         check_snapshot_command(spec, command, findings);
+    }
+}
+
+fn check_path_labels(spec: &ServiceSpec, findings: &mut Findings) {
+    for (label, text) in &spec.labels {
+        let Some(target) = label.strip_prefix(PATH_BACKUP_LABEL) else {
+            continue;
+        };
+        let field = format!("Labels.{label}");
+        match text.parse::<Setting<BackupPolicy>>() {
+            Err(error) => findings.problems.push(error.into_problem(field)),
+            Ok(Setting::On(_))
+                if spec
+                    .backed_up_binds()
+                    .all(|(mount, _)| mount.target != target) =>
+            {
+                findings.add(
+                    field,
+                    quoted(text),
+                    "the service has no bind mount with that target and a fixed source",
+                    "correct the path, or mount a named volume there and give that the policy",
+                )
+            }
+            Ok(_) => {}
+        }
     }
 }
 

@@ -190,6 +190,7 @@ impl Op {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
             } => ClusterVersion::FOURTH,
+            Self::ChangeProtection(change) if change.needs_fifth_level() => ClusterVersion::FIFTH,
             Self::ChangeProtection(_) | Self::ChangeRelease(_) | Self::NoteBuild { .. } | Self::NoteUpgrade { .. } => ClusterVersion::FOURTH,
             Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }

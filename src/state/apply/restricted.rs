@@ -172,6 +172,9 @@ impl State {
         if let Some(volumes) = &mut node.description.volumes {
             volumes.retain(|volume| owns(&volume.name));
         }
+        node.description
+            .anonymous_volumes
+            .retain(|(id, _)| self.service(*id).is_some_and(|it| owns(it.name())));
         let deleted = &mut node.description.deleted_volumes;
         for list in [&mut deleted.retained, &mut deleted.evicted] {
             list.retain(|it| owns(&it.name) && self.is_in_original_namespace(it));
@@ -223,6 +226,7 @@ fn without_access(destination: &Destination) -> Destination {
         meta: destination.meta,
         spec: DestinationSpec::new(Location::Path(String::new()), SecretPayload::default()),
         cluster_backup: BackupStatus::default(),
+        access: destination.access.clone(),
     }
 }
 

@@ -81,8 +81,12 @@ impl Subject {
 
     fn of_protection(change: &ProtectionChange) -> Self {
         let (action, name) = match change {
-            ProtectionChange::CreateDestination { name, .. } => ("backup destination create", name),
-            ProtectionChange::UpdateDestination { name, .. } => ("backup destination update", name),
+            ProtectionChange::CreateDestination { name, .. }
+            | ProtectionChange::CreateReadOnlyDestination { name, .. } => {
+                ("backup destination create", name)
+            }
+            ProtectionChange::UpdateDestination { name, .. }
+            | ProtectionChange::TakeOverDestination { name } => ("backup destination update", name),
             ProtectionChange::RemoveDestination { name } => ("backup destination rm", name),
             ProtectionChange::UpdateVolume { name, .. } => ("volume update", name),
             ProtectionChange::Failover { name, .. } => ("volume failover", name),
@@ -93,6 +97,7 @@ impl Subject {
             }
             ProtectionChange::RepositoryPrepared { .. }
             | ProtectionChange::ReportClusterBackup { .. }
+            | ProtectionChange::BackupRestored { .. }
             | ProtectionChange::Report { .. }
             | ProtectionChange::ContentReplaced { .. }
             | ProtectionChange::Plan(_) => return Self::new("manage", &"", ""),

@@ -54,9 +54,10 @@ impl Op {
             }
             Self::Conditional { op, .. } => op.is_audited(),
             // The restore or undelete that it completes has a record already.
-            Self::ChangeProtection(change) => {
-                !matches!(**change, ProtectionChange::ContentReplaced { .. })
-            }
+            Self::ChangeProtection(change) => !matches!(
+                **change,
+                ProtectionChange::ContentReplaced { .. } | ProtectionChange::BackupRestored { .. }
+            ),
             // The outcome of a release comes from its tasks, and not from the client.
             Self::ChangeRelease(change) => matches!(**change, ReleaseChange::Create { .. }),
             _ => true,

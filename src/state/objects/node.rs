@@ -12,7 +12,8 @@ use swarmr_spec::generic::GenericResource;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{
-    Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, TaskId, Timestamp,
+    Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceId, ServiceSpec, TaskId,
+    Timestamp,
 };
 
 use super::certificate::NodeCertificate;
@@ -315,6 +316,9 @@ pub struct NodeDescription {
     pub volumes: Option<Vec<NodeVolume>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub deleted_volumes: DeletedVolumes,
+    /// The paths at which the tasks of services have anonymous volumes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub anonymous_volumes: Vec<(ServiceId, String)>,
 }
 
 /// The default tunnel address of nodes that were stored before tunnels existed.

@@ -36,6 +36,15 @@ impl Host {
     /// Starts the daemon with the fake engine and a clock that is off by `offset`, such as `+50m`
     /// or `-50m`.
     pub fn start_fake_daemon_with_clock_offset(&self, offset: &str) -> Result<()> {
+        self.start_with_clock_offset("fake", offset)
+    }
+
+    /// Like [`Self::start_fake_daemon_with_clock_offset`], with the host's engine.
+    pub fn start_daemon_with_clock_offset(&self, offset: &str) -> Result<()> {
+        self.start_with_clock_offset("unix:///run/docker.sock", offset)
+    }
+
+    fn start_with_clock_offset(&self, engine: &str, offset: &str) -> Result<()> {
         let library = unpack_package("libfaketime")?;
         // The dynamic loader expands `$LIB` for this machine.
         let library = library.join("usr/$LIB/faketime/libfaketimeMT.so.1");
@@ -44,8 +53,9 @@ impl Host {
             &format!("LD_PRELOAD={}", library.display()),
             &format!("FAKETIME={offset}"),
             "FAKETIME_DONT_FAKE_MONOTONIC=1",
+            "NO_FAKE_STAT=1",
         ];
-        self.start_daemon_with(&before, "fake", &[])
+        self.start_daemon_with(&before, engine, &[])
     }
 
     /// Starts the daemon, with `before` prefixed to the command.

@@ -63,6 +63,7 @@ fn replication(source: NodeId, target: NodeId) -> AssignedReplication {
             volumes: GROUP.map(str::to_owned).into(),
             max_pause: Nanos::from_secs(30),
             commands: BTreeMap::new(),
+            ..SnapshotGroup::default()
         },
         epoch: EPOCH,
         oldest_valid_epoch: EPOCH,

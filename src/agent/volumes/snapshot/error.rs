@@ -13,7 +13,7 @@ use crate::volumes::records::CopyError;
 pub(in crate::volumes) enum SnapshotError {
     #[error(
         "volume {0} is empty, which may mean that its data was lost, so earlier copies are not \
-         replaced; if it is meant to be empty, create any file in it"
+         replaced; if it is meant to be empty, create any file in it, or turn its policy off"
     )]
     Empty(String),
     #[error(
@@ -78,7 +78,7 @@ const fn or_use_reflinks(has_reflinks: bool) -> &'static str {
 }
 
 impl SnapshotError {
-    pub(super) fn is_disk_full(&self) -> bool {
+    pub(in crate::volumes) fn is_disk_full(&self) -> bool {
         match self {
             Self::NoRoom { .. } => true,
             Self::Copy {

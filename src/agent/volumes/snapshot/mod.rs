@@ -4,6 +4,7 @@
 //! `command`s run first, then most changes are copied while the containers run, and `capture`
 //! copies the rest in a pause.
 
+mod bind;
 mod capture;
 mod command;
 mod error;
@@ -150,6 +151,21 @@ impl Snapshot {
         self.capture.origins[self.position(volume)?].identity
     }
 
+    /// Returns the identity of the volume's backups. Unlike [`Self::identity`], an unbound copy has one too.
+    pub(super) fn backup_identity(&self, volume: &str) -> Result<u64, SnapshotError> {
+        let position = self
+            .position(volume)
+            .ok_or_else(|| CopyError::Missing(volume.to_owned()))?;
+        self.identity(volume)
+            .map_or_else(|| self.paths[position].unbound_identity(), Ok)
+    }
+
+    /// Returns whether any snapshot on this node has found files in the volume.
+    pub(super) fn had_content(&self, volume: &str) -> bool {
+        self.position(volume)
+            .is_some_and(|position| self.paths[position].had_content())
+    }
+
     fn position(&self, volume: &str) -> Option<usize> {
         let mut origins = self.capture.origins.iter();
         origins.position(|origin| origin.volume.name == volume)
@@ -157,7 +173,7 @@ impl Snapshot {
 }
 
 impl Snapshots {
-    fn assignment(&self) -> Option<Arc<Assignment>> {
+    pub(super) fn assignment(&self) -> Option<Arc<Assignment>> {
         self.connections.get()?.assignment.borrow().clone()
     }
 
@@ -212,7 +228,7 @@ impl Volumes {
         for lock in &locks {
             shared.push(lock.clone().read_owned().await);
         }
-        let sources = self.claim_sources(&names, usage).await?;
+        let sources = self.claim_sources(group, usage).await?;
         let capture = sources.common_capture(shared.iter().map(|tree| &**tree));
         if let Some(capture) = capture.filter(is_recent) {
             return Ok(Snapshot {
@@ -232,7 +248,7 @@ impl Volumes {
         if let Some(until) = self.snapshots.rest_until(group) {
             sleep_until(until).await;
         }
-        let sources = self.claim_sources(&names, usage).await?;
+        let sources = self.claim_sources(group, usage).await?;
         // Another caller may have taken one meanwhile.
         let capture = sources.common_capture(trees.iter().map(|tree| &**tree));
         let work = Work {
@@ -277,18 +293,22 @@ impl Volumes {
     /// Claims the volumes, and checks that this node has their current data.
     async fn claim_sources(
         &self,
-        names: &BTreeSet<&String>,
+        group: &SnapshotGroup,
         usage: SnapshotUse,
     ) -> Result<Sources, SnapshotError> {
+        if let (Some(source), [name]) = (&group.host_path, &group.volumes[..]) {
+            return self.bind_source(name, source).await;
+        }
         let mut sources = Sources::default();
-        for &name in names {
+        for name in BTreeSet::from_iter(&group.volumes) {
             sources
                 .claims
                 .push(self.claims.claim(name, Purpose::Backup)?);
             self.check_not_moving(name)?;
             let volume = self.runtime.inspect_volume(name).await?;
             let volume = volume.ok_or_else(|| CopyError::Missing(name.clone()))?;
-            let paths = Paths::new(name, data_directory(&volume)?, usage);
+            let mut paths = Paths::new(name, data_directory(&volume)?, usage);
+            paths.may_be_empty = group.may_be_empty.contains(name);
             let binding = self.assigned(name).and_then(|assigned| assigned.binding);
             if binding.as_ref().is_some_and(|it| it.node != self.node) {
                 return Err(CopyError::Outdated(name.clone()).into());
@@ -308,6 +328,9 @@ impl Volumes {
 
     /// Returns the running containers that can write to a volume of the group, each once.
     async fn group_users(&self, group: &SnapshotGroup) -> Result<Vec<VolumeUser>, SnapshotError> {
+        if let Some(source) = &group.host_path {
+            return self.bind_users(source).await;
+        }
         let mut users: Vec<VolumeUser> = Vec::new();
         for name in &group.volumes {
             for user in self.running_users(name).await? {
@@ -323,8 +346,11 @@ impl Volumes {
     /// is held is deleted when it is released.
     pub(super) async fn discard_snapshots(&self, usage: SnapshotUse, keep: &BTreeSet<String>) {
         if let Some(volumes) = self.runtime.volumes_directory().await {
-            let listed = spawn_blocking(move || existing_trees(&volumes, usage)).await;
-            for (volume, directory) in listed.unwrap_or_default() {
+            let listed = spawn_blocking(move || {
+                [bind::directory(&volumes), volumes].map(|it| existing_trees(&it, usage))
+            })
+            .await;
+            for (volume, directory) in listed.unwrap_or_default().into_iter().flatten() {
                 if !keep.contains(&volume) {
                     self.discard(TreeKey { usage, volume }, directory).await;
                 }

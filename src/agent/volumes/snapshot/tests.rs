@@ -14,6 +14,7 @@ fn group(volumes: &[&str]) -> SnapshotGroup {
         volumes: volumes.iter().map(|name| (*name).to_owned()).collect(),
         max_pause: Nanos::from_secs(60),
         commands: BTreeMap::new(),
+        ..SnapshotGroup::default()
     }
 }
 

@@ -9,11 +9,12 @@ use swarmr_volume::sync::Mirror;
 use swarmr_volume::{disk_usage, has_reflinks, is_empty};
 
 use super::{Capture, SnapshotError, SnapshotUse};
+use crate::volumes::space::{self, Reservation, Shortage};
 
 /// A file beside the volume's data, which exists if a snapshot has ever found content there.
 const HAD_CONTENT: &str = "had-content";
-/// A snapshot leaves this much of the disk to the tasks, or a fiftieth of a small disk.
-const RESERVE_BYTES: u64 = 1 << 30;
+/// A file beside it, with the identity of a copy that has no record because it was never bound.
+const IDENTITY: &str = "backup-identity";
 
 /// Cancels a copy by returning an error.
 pub(super) type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
@@ -29,7 +30,9 @@ pub(super) struct Tree {
 #[derive(Debug, Clone)]
 pub(super) struct Paths {
     volume: String,
-    data: PathBuf,
+    pub(super) data: PathBuf,
+    usage: SnapshotUse,
+    pub(super) may_be_empty: bool,
     /// Contains only `root`.
     directory: PathBuf,
     pub(super) root: PathBuf,
@@ -66,7 +69,7 @@ impl Tree {
                 created => created.map_err(file_error(directory))?,
             }
         }
-        let prepared = paths.check_room(proceed).and_then(|()| {
+        let prepared = paths.reserve_space(proceed).and_then(|_reservation| {
             let copied = self.mirror.prepare(&paths.data, &paths.root, proceed);
             copied.map_err(|error| paths.copy_error(error))
         });
@@ -118,6 +121,8 @@ impl Paths {
             root: directory.join("_data"),
             directory,
             data,
+            usage,
+            may_be_empty: false,
         }
     }
 
@@ -130,30 +135,45 @@ impl Paths {
     }
 
     pub(super) fn has_reflinks(&self) -> bool {
-        has_reflinks(&self.directory)
+        let device = |path: &Path| fs::metadata(path).map(|it| it.dev()).ok();
+        has_reflinks(&self.directory) && device(&self.data) == device(&self.directory)
     }
 
-    fn check_room(&self, proceed: Proceed<'_>) -> Result<(), SnapshotError> {
-        let disk = rustix::fs::statvfs(&self.directory);
-        let disk = disk.map_err(|error| file_error(&self.directory)(error.into()))?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let mut needed = RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 50);
+    /// Returns the identity of a copy without a record, which its first backup chooses.
+    pub(super) fn unbound_identity(&self) -> Result<u64, SnapshotError> {
+        let path = self.directory.with_file_name(IDENTITY);
+        let stored = fs::read_to_string(&path)
+            .ok()
+            .and_then(|text| text.parse().ok());
+        if let Some(identity) = stored {
+            return Ok(identity);
+        }
+        let identity: u64 = rand::random();
+        fs::write(&path, identity.to_string()).map_err(file_error(&path))?;
+        Ok(identity)
+    }
+
+    pub(super) fn had_content(&self) -> bool {
+        self.directory.with_file_name(HAD_CONTENT).exists()
+    }
+
+    fn reserve_space(&self, proceed: Proceed<'_>) -> Result<Reservation, SnapshotError> {
         let has_reflinks = self.has_reflinks();
-        if !has_reflinks {
-            let mut size = |root: &Path| {
-                disk_usage(root, &mut *proceed).map_err(|error| self.copy_error(error))
-            };
-            needed += size(&self.data)?.saturating_sub(size(&self.root)?);
-        }
-        if needed > free {
-            return Err(SnapshotError::NoRoom {
-                volume: self.volume.clone(),
-                needed,
-                free,
-                has_reflinks,
-            });
-        }
-        Ok(())
+        let mut size =
+            |root: &Path| disk_usage(root, &mut *proceed).map_err(|error| self.copy_error(error));
+        let bytes = if has_reflinks {
+            0
+        } else {
+            size(&self.data)?.saturating_sub(size(&self.root)?)
+        };
+        let reserved =
+            space::reserve(&self.directory, bytes).map_err(file_error(&self.directory))?;
+        reserved.map_err(|Shortage { needed, free }| SnapshotError::NoRoom {
+            volume: self.volume.clone(),
+            needed,
+            free,
+            has_reflinks,
+        })
     }
 
     fn copy_error(&self, error: swarmr_volume::Error) -> SnapshotError {
@@ -164,7 +184,8 @@ impl Paths {
     }
 }
 
-/// Fails if all volumes of a group are empty, or one that had content.
+/// A replica fails if all its volumes are empty, or one that had content. A backup can leave such a
+/// volume out, so it fails here only if that leaves nothing.
 pub(super) fn check_volumes_have_content(group: &[Paths]) -> Result<(), SnapshotError> {
     check_content(group, |paths| &paths.data)
 }
@@ -175,25 +196,27 @@ pub(super) fn check_snapshots_have_content(group: &[Paths]) -> Result<(), Snapsh
 }
 
 fn check_content(group: &[Paths], tree: fn(&Paths) -> &PathBuf) -> Result<(), SnapshotError> {
-    let mut has_content = false;
+    let mut has_useful_volume = false;
     for paths in group {
-        let marker = paths.data.with_file_name(HAD_CONTENT);
         if !is_empty(tree(paths)).map_err(|error| paths.copy_error(error))? {
-            has_content = true;
-            if !marker.exists() {
+            has_useful_volume = true;
+            if !paths.had_content() {
+                let marker = paths.directory.with_file_name(HAD_CONTENT);
                 fs::write(&marker, "").map_err(file_error(&marker))?;
             }
-        } else if marker.exists() {
+        } else if paths.usage == SnapshotUse::Backup {
+            has_useful_volume |= !paths.had_content();
+        } else if paths.had_content() && !paths.may_be_empty {
             return Err(SnapshotError::Empty(paths.volume.clone()));
         }
     }
     match group.first() {
-        Some(first) if !has_content => Err(SnapshotError::Empty(first.volume.clone())),
+        Some(first) if !has_useful_volume => Err(SnapshotError::Empty(first.volume.clone())),
         _ => Ok(()),
     }
 }
 
-fn file_error(path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
+pub(super) fn file_error(path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
     move |error| SnapshotError::File {
         path: path.to_owned(),
         error,

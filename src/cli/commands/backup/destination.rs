@@ -29,7 +29,7 @@ const COLUMNS: Columns = Columns {
 pub(crate) enum DestinationCommand {
     /// Test a destination, store it, and start a backup of the cluster state to it
     Create(Box<CreateArgs>),
-    /// Test and replace some of a destination's credentials
+    /// Test and replace some of a destination's credentials, or take it over
     Update(Box<UpdateArgs>),
     /// List destinations, with the last backup of the cluster state
     #[command(visible_alias = "list")]
@@ -58,8 +58,10 @@ pub(crate) struct CreateArgs {
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
     /// Destination name
-    #[arg(requires = credentials::GROUP)]
     name: String,
+    /// Write backups to a read-only destination, whose cluster is gone
+    #[arg(long, required_unless_present = credentials::GROUP, conflicts_with = credentials::GROUP)]
+    take_over: bool,
     #[command(flatten)]
     credentials: CredentialFlags,
 }
@@ -98,6 +100,13 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     };
     context.say(&format!("{}: testing the destination", request.name));
     context.client.create_destination(&request).await?;
+    let destinations = context.client.destinations().await?;
+    if let Some(created) = destinations
+        .iter()
+        .find(|it| it.name == request.name && it.read_only)
+    {
+        context.say(&format!("warning: {}", created.cluster_backup.problem));
+    }
     context
         .say("Keep the password outside the cluster: the backups cannot be restored without it.");
     context.print(&format!("{}\n", request.name))
@@ -106,6 +115,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
 async fn update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
     let name = &args.name;
     let request = DestinationUpdate {
+        take_over: args.take_over,
         credentials: args.credentials.read()?,
     };
     context.say(&format!("{name}: testing the credentials"));

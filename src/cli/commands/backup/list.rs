@@ -13,7 +13,7 @@ use crate::output::format::{self, Columns, ListOptions};
 use crate::output::size_or_unknown;
 
 const COLUMNS: Columns = Columns {
-    default: "{{.ID}}\t{{.Time}}\t{{.Age}}\t{{.Size}}\t{{.Destination}}",
+    default: "{{.ID}}\t{{.Time}}\t{{.Age}}\t{{.Size}}\t{{.Destination}}\t{{.Lineage}}\t{{.Node}}",
     quiet: "{{.ID}}",
     headings: &[
         ("ID", "ID"),
@@ -21,6 +21,8 @@ const COLUMNS: Columns = Columns {
         ("Age", "AGE"),
         ("Size", "SIZE"),
         ("Destination", "DESTINATION"),
+        ("Lineage", "LINEAGE"),
+        ("Node", "NODE"),
     ],
 };
 
@@ -71,7 +73,9 @@ pub(super) async fn run(context: &Context, args: &LsArgs) -> Result<(), Failure>
         }
     }
     if failures.len() < destinations.len() {
-        backups.sort_by_key(|backup| backup.time);
+        if destinations.len() > 1 {
+            backups.sort_by_key(|backup| backup.time);
+        }
         print(context, &backups, args)?;
     }
     Failure::join(failures)
@@ -95,5 +99,7 @@ fn row(backup: &StoredBackup, now: Timestamp) -> Data {
         ("Age", age::ago(backup.time, now).into()),
         ("Size", size_or_unknown(backup.size).into()),
         ("Destination", backup.destination.clone().into()),
+        ("Lineage", backup.lineage.clone().into()),
+        ("Node", backup.node.clone().into()),
     ])
 }

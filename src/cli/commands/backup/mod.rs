@@ -1,5 +1,6 @@
 //! `swarmr backup …` and `swarmr restore`.
 
+mod coverage;
 mod credentials;
 mod destination;
 mod file;
@@ -12,6 +13,7 @@ use clap::Subcommand;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
+pub(super) use coverage::mounts;
 pub(crate) use restore::{RestoreArgs, restore};
 
 #[derive(Debug, Subcommand)]
@@ -26,6 +28,8 @@ pub(crate) enum BackupCommand {
     /// List the backups of a volume, or of the cluster state, oldest first
     #[command(visible_alias = "list")]
     Ls(list::LsArgs),
+    /// List all data that tasks write, and built images, with their last backups and replicas
+    Coverage(coverage::CoverageArgs),
     /// Write the complete cluster state to a new file
     Create(file::CreateArgs),
     /// Verify a backup file and summarize its contents
@@ -39,6 +43,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
         BackupCommand::Destination { command } => destination::run(context, command).await,
         BackupCommand::Run(args) => run::run(context, &args).await,
         BackupCommand::Ls(args) => list::run(context, &args).await,
+        BackupCommand::Coverage(args) => coverage::run(context, &args).await,
         BackupCommand::Create(args) => file::create(context, &args).await,
         BackupCommand::Verify(args) => file::verify(context, &args).await,
         BackupCommand::Key => file::print_key(context),

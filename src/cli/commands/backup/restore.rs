@@ -26,7 +26,7 @@ pub(crate) struct RestoreArgs {
         value_name = "FILE",
         required_unless_present = "from",
         requires = file::KEY_GROUP,
-        conflicts_with_all = ["from", "time", credentials::GROUP]
+        conflicts_with_all = ["from", "time", "id", credentials::GROUP]
     )]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -46,6 +46,9 @@ pub(crate) struct RestoreArgs {
     /// duration ago (2h) [default: the newest]
     #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
     time: Option<String>,
+    /// Restore the backup with this ID, if several clusters have used the location
+    #[arg(long, conflicts_with = "time", value_parser = NonEmptyStringValueParser::new())]
+    id: Option<String>,
     #[command(flatten)]
     credentials: CredentialFlags,
     /// Name or ID of the manager in the backup whose identity this node takes over [default: the
@@ -116,6 +119,7 @@ async fn from_location(
         location: location.to_owned(),
         credentials: args.credentials.read()?,
         time: args.time.clone().unwrap_or_default(),
+        id: args.id.clone().unwrap_or_default(),
         listen_addr: args.addresses.listen_addr.clone(),
         advertise_addr: args.addresses.advertise_addr.clone(),
         data_path_addr: args.addresses.data_path_addr.clone(),
@@ -127,7 +131,8 @@ async fn from_location(
     print_restored(context, &restored)?;
     context.print(&safe_format!(
         "\nIf the other hosts are lost too, remove their nodes (swarmr node rm --force), join new hosts,\n\
-         and restore the volumes (swarmr volume restore --lost).\n"
+         and restore the volumes (swarmr volume restore --lost).\n\
+         Backups are suspended. Once the old cluster is off, take the destination over (swarmr backup run).\n"
     ))
 }
 

@@ -1,13 +1,14 @@
 //! `swarmr backup run`: requests backups outside their schedule, and waits for their results.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use clap::Args;
 use swarmr_api_types::destination::Destination;
-use swarmr_api_types::protection::{RequestOutcome, Requested};
-use swarmr_api_types::volume::{Volume, VolumeList};
+use swarmr_api_types::protection::{BackupState, RequestOutcome, Requested};
+use swarmr_api_types::volume::VolumeList;
 
-use super::no_destination_failure;
+use super::{coverage, no_destination_failure};
 use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -63,14 +64,9 @@ impl Run {
         matches!(self.outcome, RequestOutcome::Waiting(_))
     }
 
-    fn update(&mut self, volumes: &[Volume], destinations: &[Destination]) {
+    fn update(&mut self, volumes: &BTreeMap<String, BackupState>, destinations: &[Destination]) {
         let state = match &self.subject {
-            Subject::Volume(name) => {
-                let volume = volumes.iter().find(|it| it.name == *name);
-                volume
-                    .and_then(|it| it.backups.as_ref())
-                    .map(|it| &it.state)
-            }
+            Subject::Volume(name) => volumes.get(name),
             Subject::ClusterState { destination } => {
                 let found = destinations.iter().find(|it| it.name == *destination);
                 found.map(|it| &it.cluster_backup)
@@ -120,6 +116,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure
     } else {
         "backed up"
     };
+    runs.sort_by_key(|run| matches!(run.subject, Subject::ClusterState { .. }));
     for run in runs {
         let subject = run.subject;
         match run.outcome {
@@ -139,7 +136,25 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure
             RequestOutcome::Waiting(_) => {}
         }
     }
+    if args.volumes.is_empty() && !args.wait.detach {
+        failures.extend(coverage::warn_of_gaps(context).await.err());
+    }
     Failure::join(failures)
+}
+
+/// Returns the volumes and bind mounts in scope that have a backup policy.
+async fn backup_states(context: &Context) -> Result<BTreeMap<String, BackupState>, Failure> {
+    let list: VolumeList = context.get(&volume::PATH, &[]).await?;
+    let volumes = list.volumes.into_iter().map(|it| (it.name, it.backups));
+    let mounts = coverage::mounts(context)
+        .await?
+        .into_iter()
+        .map(|it| (it.backup_name, it.backups));
+    Ok(volumes
+        .chain(mounts)
+        .filter(|(name, _)| context.scope.contains(name))
+        .filter_map(|(name, backups)| Some((name, backups?.state)))
+        .collect())
 }
 
 /// Returns the named volumes, or else everything in scope that has a destination.
@@ -149,20 +164,24 @@ async fn subjects(context: &Context, names: &[String]) -> Result<Vec<Subject>, F
         let qualified = names.iter().map(|name| scope.qualify_checked(name));
         return qualified.map(|name| name.map(Subject::Volume)).collect();
     }
-    let list: VolumeList = context.get(&volume::PATH, &[]).await?;
-    let mut subjects: Vec<Subject> = list
-        .volumes
-        .into_iter()
-        .filter(|volume| volume.backups.is_some() && scope.contains(&volume.name))
-        .map(|volume| Subject::Volume(volume.name))
-        .collect();
+    let mut subjects = Vec::new();
+    // The state comes first, because its request takes the destination over after a restore.
     if scope.name().is_none() {
-        for destination in context.client.destinations().await? {
-            subjects.push(Subject::ClusterState {
-                destination: destination.name,
-            });
-        }
+        let destinations = context.client.destinations().await?;
+        let has_own = destinations.iter().any(|it| !it.read_only);
+        let targets = destinations
+            .into_iter()
+            .filter(|it| !it.read_only || !has_own);
+        subjects.extend(targets.map(|it| Subject::ClusterState {
+            destination: it.name,
+        }));
     }
+    subjects.extend(
+        backup_states(context)
+            .await?
+            .into_keys()
+            .map(Subject::Volume),
+    );
     if !subjects.is_empty() {
         return Ok(subjects);
     }
@@ -188,9 +207,9 @@ async fn request(context: &Context, subject: &Subject, verify: bool) -> Result<R
 
 async fn poll(context: &Context, runs: &mut [Run]) -> Result<Step<()>, Failure> {
     let is_volume = |run: &Run| matches!(run.subject, Subject::Volume(_));
-    let mut list = VolumeList::default();
+    let mut volumes = BTreeMap::new();
     if runs.iter().any(|run| run.is_waiting() && is_volume(run)) {
-        list = context.get(&volume::PATH, &[]).await?;
+        volumes = backup_states(context).await?;
     }
     // A client that may back up volumes need not be allowed to list destinations.
     let mut destinations = Vec::new();
@@ -198,7 +217,7 @@ async fn poll(context: &Context, runs: &mut [Run]) -> Result<Step<()>, Failure> 
         destinations = context.client.destinations().await?;
     }
     for run in runs.iter_mut().filter(|run| run.is_waiting()) {
-        run.update(&list.volumes, &destinations);
+        run.update(&volumes, &destinations);
     }
     let lines: Vec<Line> = runs.iter().filter_map(Run::line).collect();
     Ok(if lines.is_empty() {

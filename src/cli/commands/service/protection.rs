@@ -21,8 +21,8 @@ pub(super) struct ProtectionFlags {
     /// "default" removes the setting; restarts no task
     #[arg(long, value_name = "VOLUME:POLICY")]
     volume_replicate: Vec<VolumeSetting<ReplicationPolicy>>,
-    /// Back up a volume on a schedule, such as data:to=offsite,schedule=@daily,keep-daily=7; the
-    /// policy "off" exempts it from the cluster's, and "default" follows that; restarts no task
+    /// Back up a volume or bind mount, such as data:to=offsite,schedule=@daily,keep-daily=7; the
+    /// policy "off" marks it as disposable, and "default" follows the cluster's; restarts no task
     #[arg(long, value_name = "VOLUME:POLICY")]
     volume_backup: Vec<VolumeSetting<BackupPolicy>>,
     /// Shell command that runs in each task before a snapshot of its volumes, such as a database
@@ -84,6 +84,10 @@ impl ProtectionFlags {
             }
         }
         for flag in &self.volume_backup {
+            if let Some(target) = path_of(spec, &flag.volume) {
+                spec.set_path_backup(&target, flag.setting.as_ref());
+                continue;
+            }
             for mount in mounts_of(spec, "--volume-backup", &flag.volume)? {
                 mount.set_backup(flag.setting.as_ref());
             }
@@ -116,6 +120,19 @@ impl ProtectionFlags {
             .next("Set one with --snapshot-command.")),
             None => Ok(()),
         }
+    }
+}
+
+/// Returns the path in the container that a flag means, unless it means a named volume. The path of an
+/// image's anonymous volume is in no mount.
+fn path_of(spec: &ServiceSpec, path: &str) -> Option<String> {
+    let mount = spec
+        .mounts()
+        .find(|it| it.target == path)
+        .or_else(|| spec.mounts().find(|it| it.source == path));
+    match mount {
+        Some(mount) => (!mount.is_named_volume()).then(|| mount.target.clone()),
+        None => path.starts_with('/').then(|| path.to_owned()),
     }
 }
 

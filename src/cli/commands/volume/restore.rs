@@ -8,7 +8,7 @@ use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::volume::VolumeList;
 
 use super::{PATH, archive};
-use crate::commands::backup::short_id;
+use crate::commands::backup::{self, short_id};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{Line, ProgressRenderer};
@@ -82,6 +82,19 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
         } else if let Err(failure) = restore_backup(context, name, args).await {
             failures.push(failure.about(name));
         }
+    }
+    let mut remaining = backup::mounts(context).await?;
+    remaining.retain(|row| row.awaits_restore);
+    remaining.dedup_by(|one, other| one.backup_name == other.backup_name);
+    for row in remaining {
+        let message = format!(
+            "{} {} was not restored, because it has no single node to return to",
+            row.kind, row.name
+        );
+        failures.push(Failure::error(message).next(format!(
+            "Restore one of \"swarmr backup ls {}\" with --id and --node, or go on without it.",
+            row.backup_name
+        )));
     }
     Failure::join(failures)
 }

@@ -3,17 +3,20 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
+use swarmr_api_types::coverage::DataKind;
 use swarmr_api_types::format::age;
 use swarmr_api_types::status::{StatusReport, UnprotectedVolume};
 use swarmr_spec::protection::{BackupPolicy, ReplicationPolicy};
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::protection::{BackupStatus, Replica, VolumeProtection};
-use swarmr_state::objects::volume::BindProgress;
+use swarmr_state::objects::protection::{
+    BackupStatus, DestinationAccess, Replica, VolumeProtection,
+};
 
 use super::alerts::{
     BACKUP_FAILING, BACKUP_OVERDUE, BACKUP_UNVERIFIED, REPLICA_FAILING, REPLICA_OVERDUE,
 };
+use crate::coverage;
 
 /// Precedes the destination's name in the subject of an alert about backups of the cluster's state.
 /// No volume has a slash in its name.
@@ -26,7 +29,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
     for protection in state.protections() {
         let name = &protection.name;
         // The policy of a volume that no task has used yet has nothing to act on.
-        if !state.has_volume_data(name) {
+        if !state.has_volume_data(name) && protection.copies.is_empty() {
             continue;
         }
         describe_policy_problem(state, protection, report);
@@ -48,13 +51,45 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
         }
     }
     describe_persistent_claims(state, report);
-    report.unprotected_volumes = unprotected_volumes(state);
+    describe_coverage(state, report);
+}
+
+/// Lists the data that would be lost with its node.
+fn describe_coverage(state: &State, report: &mut StatusReport) {
+    for row in coverage::of_mounts(state) {
+        if row.awaits_restore {
+            report.warnings.push(format!(
+                "{row} has not been restored: swarmr backup ls {} lists its backups",
+                row.backup_name
+            ));
+        }
+        match row.kind {
+            _ if !row.lacks_backup() || row.last_replica.is_some() || row.nodes.is_empty() => {}
+            DataKind::Volume => report.unprotected_volumes.push(UnprotectedVolume {
+                name: row.name,
+                node: row.nodes.concat(),
+            }),
+            _ => report.unprotected_mounts.push(row),
+        }
+    }
 }
 
 pub(super) fn describe_cluster_backups(state: &State, report: &mut StatusReport) {
     let policy = state.cluster().and_then(|it| it.spec.backup_policy());
     for destination in state.destinations() {
         let name = &destination.name;
+        if matches!(destination.access, DestinationAccess::Restored { .. }) {
+            let what = format!("nothing is backed up to {name} since the cluster was restored");
+            let next =
+                "once the old cluster is off and the volumes are back, run swarmr backup run";
+            report.problem(
+                BACKUP_FAILING,
+                (&format!("{DESTINATION_PREFIX}{name}"), None),
+                what,
+                next.to_owned(),
+            );
+            continue;
+        }
         let backups = Backups {
             about: format!("{DESTINATION_PREFIX}{name}"),
             title: format!("the cluster's state to {name}"),
@@ -64,26 +99,6 @@ pub(super) fn describe_cluster_backups(state: &State, report: &mut StatusReport)
         };
         backups.describe(report);
     }
-}
-
-/// Returns the bound volumes of which no replica and no backup exists. A policy alone does not count.
-fn unprotected_volumes(state: &State) -> Vec<UnprotectedVolume> {
-    let is_protected = |protection: &VolumeProtection| {
-        protection.newest_snapshot().is_some()
-            || (protection.backup.last_success.is_some()
-                && state.backup_policy(&protection.name).is_some())
-    };
-    let unprotected = state.volumes().filter_map(|volume| {
-        let name = &volume.name;
-        let binding = volume.binding.as_ref()?;
-        let is_at_risk = binding.progress != BindProgress::Reserved
-            && !state.protection(name).is_some_and(|it| is_protected(it));
-        is_at_risk.then(|| UnprotectedVolume {
-            name: name.clone(),
-            node: state.volume_host(name, binding.node),
-        })
-    });
-    unprotected.collect()
 }
 
 fn describe_policy_problem(

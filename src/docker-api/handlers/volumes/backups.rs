@@ -2,34 +2,29 @@
 //!
 //! The volume's node downloads the backup itself. The rest of a restore is that of an archive.
 
-use std::collections::BTreeSet;
-
 use hyper::StatusCode;
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::volume_archive::VolumeRestored;
-use swarmr_control::backups::{self, StoredBackup};
+use swarmr_control::backups::{BackupError, VolumeRepository};
 use swarmr_control::volumes::refused;
 use swarmr_http_server::chunked::{self, ChunkSender};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::ArchiveMessage;
+use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, Timestamp};
-use swarmr_state::objects::protection::{Destination, ProtectionChange, RepositoryAccess};
+use swarmr_state::objects::protection::{Destination, ProtectionChange};
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{ClusterVersion, State};
 
 use super::archive::{ArchiveTransfer, check_name, internal, out_of_order, restore_node};
 use super::deletion::change;
-use super::protection::request;
+use super::protection::{operation, request};
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::destinations::{self, render_backup};
-use crate::http::instant::instant;
 use crate::http::lenient;
-
-const NO_COMMON_BACKUP: &str = "the volumes that are mounted together with this one have no backup of the \
-                                same time, so their data may not match";
 
 pub(crate) async fn run(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
     let change = ProtectionChange::RequestBackup {
@@ -44,105 +39,41 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest, name: &str) -> Handle
     api.check_policy(|it| it.change_volume(name)).await?;
     let state = api.read_unrestricted().await?;
     let destination = req.query.get("destination").unwrap_or_default();
-    let repository = Repository::read(api, &state, name, destination).await?;
+    let repository = read_repository(api, &state, name, destination).await?;
     let destination = &repository.access.destination;
     let backups = repository.backups.iter();
     let rendered = backups.map(|backup| render_backup(destination, backup));
     reply::ok(&rendered.collect::<Vec<_>>())
 }
 
-/// The repository of one volume.
-struct Repository {
-    access: RepositoryAccess,
-    /// Those that the caller may see, oldest first.
-    backups: Vec<StoredBackup>,
+/// Lists the backups that the caller may see. `state` is unrestricted.
+async fn read_repository(
+    api: &Api,
+    state: &State,
+    volume: &str,
+    destination: &str,
+) -> Result<VolumeRepository, ApiError> {
+    let destination = choose_destination(state, volume, destination)?;
+    let read = VolumeRepository::read(state, &destination.name, volume).await;
+    let mut repository = read.map_err(|error| concealed(api, destination, error))?;
+    if api.caller.namespaces().is_some() {
+        repository
+            .backups
+            .retain(|backup| backup.is_of(&repository.access.namespace));
+    }
+    if api.caller.role() != ClientRole::Admin {
+        repository.backups.retain(|backup| !backup.is_bind_mount);
+    }
+    Ok(repository)
 }
 
-impl Repository {
-    /// `state` is unrestricted, because only that has the credentials.
-    async fn read(
-        api: &Api,
-        state: &State,
-        volume: &str,
-        destination: &str,
-    ) -> Result<Self, ApiError> {
-        let destination = choose_destination(state, volume, destination)?;
-        let access = state.repository_access(&destination.name, volume);
-        let access = access.ok_or_else(|| internal("the destination has no repository"))?;
-        let mut backups = backups::list(&destination.spec, Some(volume)).await?;
-        if api.caller.namespaces().is_some() {
-            backups.retain(|backup| backup.is_of(&access.namespace));
-        }
-        Ok(Self { access, backups })
+/// Only admins may see where a destination is.
+fn concealed(api: &Api, destination: &Destination, error: BackupError) -> ApiError {
+    let mut error = ApiError::from(error);
+    if api.caller.role() != ClientRole::Admin {
+        error.body.message = destination.conceal(&error.body.message);
     }
-
-    fn find_by_id(&self, prefix: &str) -> Result<&StoredBackup, ApiError> {
-        let mut matches = self.backups.iter().filter(|it| it.id.starts_with(prefix));
-        match (matches.next(), matches.next()) {
-            (Some(backup), None) => Ok(backup),
-            (Some(_), Some(_)) => Err(ApiError::bad_request(format!(
-                "the IDs of several backups begin with {prefix}; give more of the ID"
-            ))),
-            (None, _) => Err(self.not_found(&format!("no backup with the ID {prefix}"))),
-        }
-    }
-
-    /// Returns the newest backup that is not after `time`. It skips those of an earlier namespace of
-    /// the same name, whose data must not reach the present one by accident.
-    fn find_by_time(&self, time: Option<Timestamp>) -> Result<&StoredBackup, ApiError> {
-        let is_in_time = |backup: &&StoredBackup| time.is_none_or(|time| backup.time <= time);
-        let mut candidates = self.backups.iter().filter(is_in_time);
-        let has_any = candidates.clone().next().is_some();
-        let newest = candidates.rfind(|backup| backup.is_of(&self.access.namespace));
-        newest.ok_or_else(|| match time {
-            _ if has_any => {
-                self.not_found("only backups from an earlier namespace, which --id can select,")
-            }
-            Some(time) => self.not_found(&format!("no backup from {time} or earlier")),
-            None => self.not_found("no backup"),
-        })
-    }
-
-    /// Returns the newest time, up to `limit`, of which the volumes that are backed up together with this
-    /// one all have a backup. A run that failed may have left a newer one of only some of them.
-    async fn group_time(
-        &self,
-        api: &Api,
-        state: &State,
-        limit: Option<Timestamp>,
-    ) -> Result<Option<Timestamp>, ApiError> {
-        let volume = &self.access.volume;
-        let policy = state.backup_policy(volume);
-        let mut times = self.times(limit);
-        for other in state.protection_group(volume) {
-            if other != *volume && state.backup_policy(&other) == policy {
-                let other = Self::read(api, state, &other, &self.access.destination).await?;
-                times = &times & &other.times(limit);
-            }
-        }
-        Ok(times.pop_last())
-    }
-
-    fn times(&self, limit: Option<Timestamp>) -> BTreeSet<Timestamp> {
-        let own = self.backups.iter();
-        own.filter(|backup| backup.is_of(&self.access.namespace))
-            .map(|backup| backup.time)
-            .filter(|time| limit.is_none_or(|limit| *time <= limit))
-            .collect()
-    }
-
-    fn not_found(&self, what: &str) -> ApiError {
-        let RepositoryAccess {
-            volume,
-            destination,
-            ..
-        } = &self.access;
-        let message = format!(
-            "volume {volume} has {what} at destination {destination}; see `swarmr backup ls {volume} --from \
-             {destination}`"
-        );
-        ApiError::new(StatusCode::NOT_FOUND, message)
-    }
+    error
 }
 
 /// Returns the named destination, else the one that the volume is or was backed up to, else the only one.
@@ -182,25 +113,26 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
         check_name(volume)?;
         api.check_policy(|it| it.change_volume(volume)).await?;
     }
-    if !request.id.is_empty() && !request.time.is_empty() {
-        return Err(ApiError::bad_request("use either ID or Time, not both"));
-    }
-    let time = non_empty(&request.time).map(|text| instant(text, api.control.now()));
-    let mut time = time.transpose()?;
+    let selector = destinations::selector(api, &request.id, &request.time)?;
     let state = api.read_unrestricted().await?;
-    let repository = Repository::read(api, &state, source, &request.destination).await?;
-    let mut warning = None;
-    if source == name && request.id.is_empty() && state.is_volume_lost(name) {
-        match repository.group_time(api, &state, time).await? {
-            Some(common) => time = Some(common),
-            None => warning = Some(NO_COMMON_BACKUP.to_owned()),
-        }
+    let repository = read_repository(api, &state, source, &request.destination).await?;
+    let destination = destinations::find(&state, &repository.access.destination)?;
+    let chosen = repository
+        .choose(
+            &state,
+            selector,
+            source == name && state.is_volume_lost(name),
+        )
+        .await;
+    let (backup, warnings) = chosen.map_err(|error| concealed(api, destination, error))?;
+    if backup.is_bind_mount && source == name {
+        let problem = format!(
+            "it is a bind mount, and swarmr does not overwrite a host's directories. Run `swarmr volume restore NEW --source {name} --from {}`, and mount or copy that volume",
+            destination.name
+        );
+        return Err(refused(name, problem).into());
     }
-    let backup = match non_empty(&request.id) {
-        Some(id) => repository.find_by_id(id)?,
-        None => repository.find_by_time(time)?,
-    };
-    let backup = render_backup(&repository.access.destination, backup);
+    let backup = render_backup(&destination.name, &backup);
 
     // The listing has taken seconds.
     let state = api.read_unrestricted().await?;
@@ -227,10 +159,13 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
         node: state.volume_host(name, node),
     };
     let (client, response) = chunked::response("application/json");
+    let api = api.clone();
+    let name = name.to_owned();
     tokio::spawn(async move {
         let last = match complete(transfer, &client, &started, request.stop).await {
             Ok(mut restored) => {
-                restored.warnings.extend(warning);
+                record_restore(&api, name, restored.node_id).await;
+                restored.warnings.extend(warnings);
                 RestoreEvent::Restored(restored)
             }
             Err(error) => RestoreEvent::Failed {
@@ -243,6 +178,19 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
         }
     });
     Ok(response)
+}
+
+/// If this fails, a later restore at worst asks which lineage is meant.
+async fn record_restore(api: &Api, name: String, node: NodeId) {
+    let state = api.control.local_state();
+    if state.level() >= ClusterVersion::FIFTH
+        && state.volume_node(&name).is_none_or(|bound| bound == node)
+        && let Err(error) = api
+            .propose(operation(ProtectionChange::BackupRestored { name }))
+            .await
+    {
+        tracing::warn!(?error, "cannot record that a backup was restored");
+    }
 }
 
 /// A restore supersedes the replicas, which may be all that is left of a lost volume's later writes.

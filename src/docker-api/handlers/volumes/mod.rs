@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod backups;
+pub(crate) mod coverage;
 pub(crate) mod deletion;
 pub(crate) mod protection;
 mod prune;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use swarmr_spec::Timestamp;
+use swarmr_spec::{NodeId, Timestamp};
 
-use crate::State;
 use crate::apply::not_found;
 use crate::apply::volumes::volume_error;
-use crate::objects::protection::{BackupOutcome, BackupRun, BackupStatus};
+use crate::objects::protection::{BackupOutcome, BackupRun, BackupStatus, CopyBackup};
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{ClusterVersion, State};
 
 impl BackupStatus {
     /// Makes a run due. It replaces an earlier one, and takes over its verification.
@@ -23,10 +23,17 @@ impl BackupStatus {
             self.first_run = index;
         }
         self.last_requested = Some(at);
+        self.is_scheduled = false;
     }
 
     /// Records an attempt at the run that is due, or at one that it has replaced.
-    fn record(&mut self, at: Timestamp, run: u64, outcome: BackupOutcome) {
+    pub(super) fn record(
+        &mut self,
+        at: Timestamp,
+        run: u64,
+        outcome: BackupOutcome,
+        is_fifth_level: bool,
+    ) {
         if !self.awaits(run) {
             return;
         }
@@ -41,6 +48,7 @@ impl BackupStatus {
                 self.last_success = Some(snapshot_at);
                 if verified {
                     self.last_verified = Some(at);
+                    self.verified_snapshot = is_fifth_level.then_some(snapshot_at);
                 }
                 self.warning = warning;
                 self.error = None;
@@ -50,7 +58,7 @@ impl BackupStatus {
         }
     }
 
-    fn record_failure(&mut self, run: u64, error: String) {
+    pub(super) fn record_failure(&mut self, run: u64, error: String) {
         self.failed_run = self.failed_run.max(run);
         self.failures = self.failures.saturating_add(1);
         self.error = Some(error);
@@ -65,7 +73,9 @@ impl State {
         name: &str,
         verify: bool,
     ) -> Result<(), Rejected> {
-        self.check_snapshot_source(name)?;
+        if self.unbound_protection(name).is_none() {
+            self.check_snapshot_source(name)?;
+        }
         let Some(policy) = self.backup_policy(name) else {
             let problem = format!(
                 "it has no backup policy. Set one with `swarmr volume update {name} --backup \
@@ -92,10 +102,40 @@ impl State {
         let Some(policy) = self.backup_policy(name) else {
             return;
         };
-        let started = self.start_cluster_backup(index, at, &policy.destination, verify);
-        if started.is_ok() {
+        if self.start_scheduled_cluster_backup(index, at, &policy.destination, verify) {
             self.start_volume_backup(index, at, name, &policy.destination, verify);
+            let is_recorded = self.level() >= ClusterVersion::FIFTH;
+            self.edit_protection(name, |record| record.backup.is_scheduled = is_recorded);
         }
+    }
+
+    /// Returns false if the destination is gone or read-only.
+    pub(super) fn start_scheduled_cluster_backup(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        destination: &str,
+        verify: bool,
+    ) -> bool {
+        let is_started = self
+            .start_cluster_backup(index, at, destination, verify)
+            .is_ok();
+        if is_started
+            && self.level() >= ClusterVersion::FIFTH
+            && let Some(stored) = self.destinations.get_mut(destination)
+        {
+            Arc::make_mut(stored).cluster_backup.is_scheduled = true;
+        }
+        is_started
+    }
+
+    pub(super) fn record_restore(&mut self, index: u64, name: &str) {
+        self.create_protection(index, name);
+        self.edit_protection(name, |record| {
+            record.restored_epoch = Some(record.oldest_valid_epoch);
+            record.awaits_restore = false;
+        });
+        self.touched.mark_all_assignments(index);
     }
 
     fn start_volume_backup(
@@ -124,6 +164,9 @@ impl State {
                 record.destination = to.map(str::to_owned);
                 record.prepared_version = None;
                 record.backup = BackupStatus::default();
+                for copy in record.copies.values_mut() {
+                    *copy = CopyBackup::default();
+                }
             }
         });
         self.touch_volume_users(index, name);
@@ -139,6 +182,7 @@ impl State {
                 completed_run: record.backup.completed_run,
                 last_success: record.backup.last_success,
                 last_verified: record.backup.last_verified,
+                verified_snapshot: record.backup.verified_snapshot,
                 ..BackupStatus::default()
             };
         });
@@ -154,6 +198,9 @@ impl State {
     ) -> Result<(), Rejected> {
         let stored = self.destinations.get_mut(destination);
         let stored = stored.ok_or_else(|| not_found(Kind::Destination, &destination))?;
+        if let Some(problem) = stored.why_read_only() {
+            return Err(Rejected::Conflict { problem });
+        }
         Arc::make_mut(stored)
             .cluster_backup
             .start(index, at, verify);
@@ -167,11 +214,12 @@ impl State {
         run: u64,
         outcome: BackupOutcome,
     ) {
+        let is_fifth_level = self.level() >= ClusterVersion::FIFTH;
         let Some(stored) = self.destinations.get_mut(destination) else {
             return;
         };
         let status = &mut Arc::make_mut(stored).cluster_backup;
-        status.record(at, run, outcome);
+        status.record(at, run, outcome, is_fifth_level);
         if status.completed_run == run {
             let taken_at = status.last_success.map(|it| it.min(at));
             self.backed_up_at = self.backed_up_at.max(taken_at);
@@ -182,11 +230,19 @@ impl State {
         &mut self,
         index: u64,
         at: Timestamp,
+        node: NodeId,
         name: &str,
         run: u64,
         outcome: BackupOutcome,
     ) {
-        self.edit_protection(name, |record| record.backup.record(at, run, outcome));
+        if self.unbound_protection(name).is_some() {
+            self.record_copy_backup(at, node, name, run, outcome);
+        } else {
+            let is_fifth_level = self.level() >= ClusterVersion::FIFTH;
+            self.edit_protection(name, |record| {
+                record.backup.record(at, run, outcome, is_fifth_level)
+            });
+        }
         self.mark_source_assignment(index, name);
     }
 
@@ -220,7 +276,9 @@ impl State {
     }
 
     pub(super) fn mark_source_assignment(&mut self, index: u64, name: &str) {
-        if let Some(node) = self.volume_node(name) {
+        let record = self.protection(name).cloned();
+        let copies = record.iter().flat_map(|it| it.copies.keys().copied());
+        for node in copies.chain(self.volume_node(name)) {
             self.touched.mark_assignment(node, index);
         }
     }

@@ -8,7 +8,7 @@ use swarmr_spec::protection::{DestinationSpec, validate_destination_name};
 use crate::State;
 use crate::apply::not_found;
 use crate::objects::meta::Meta;
-use crate::objects::protection::{BackupStatus, Destination};
+use crate::objects::protection::{BackupStatus, Destination, DestinationAccess};
 use crate::objects::rejected::{Kind, Rejected};
 
 /// Maximum number of destinations in a cluster.
@@ -21,6 +21,7 @@ impl State {
         at: Timestamp,
         name: String,
         spec: DestinationSpec,
+        access: DestinationAccess,
     ) -> Result<(), Rejected> {
         validate_destination_name(&name).map_err(|error| invalid(&error))?;
         spec.validate().map_err(|error| invalid(&error))?;
@@ -42,15 +43,58 @@ impl State {
             return Err(Rejected::Conflict { problem });
         }
         let mut cluster_backup = BackupStatus::default();
-        cluster_backup.start(index, at, false);
+        if access == DestinationAccess::Writable {
+            cluster_backup.start(index, at, false);
+        }
         let destination = Destination {
             name: name.clone(),
             meta: Meta::new(index, at),
             spec,
             cluster_backup,
+            access,
         };
         self.destinations.insert(name, Arc::new(destination));
         Ok(())
+    }
+
+    pub(super) fn take_over_destination(&mut self, name: &str) {
+        if let Some(stored) = self.destinations.get_mut(name) {
+            Arc::make_mut(stored).access = DestinationAccess::Writable;
+        }
+        for record in self
+            .protections
+            .clone()
+            .values()
+            .filter(|it| it.awaits_restore)
+        {
+            self.edit_protection(&record.name, |record| record.awaits_restore = false);
+        }
+    }
+
+    /// Prepares a state that was read from a destination for its restore. The old cluster may be alive,
+    /// so backups stop until a takeover.
+    pub fn prepare_disaster_recovery(&mut self) {
+        let Some(from) = self.timeline() else { return };
+        for stored in self
+            .destinations
+            .clone()
+            .values()
+            .filter(|it| it.is_writable())
+        {
+            let mut destination = Destination::clone(stored);
+            destination.access = DestinationAccess::Restored { from: from.clone() };
+            destination.cluster_backup.run = None;
+            self.destinations
+                .insert(stored.name.clone(), Arc::new(destination));
+        }
+        for name in self.protections.clone().keys() {
+            let awaits_restore =
+                self.unbound_protection(name).is_some() && !self.bind_only_copy(name);
+            self.edit_protection(name, |record| {
+                record.backup.run = None;
+                record.awaits_restore = awaits_restore;
+            });
+        }
     }
 
     pub(super) fn update_destination(

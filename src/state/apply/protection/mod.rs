@@ -1,6 +1,7 @@
 //! Changes of the settings, replicas and backups of volumes. Failover is in `volumes`.
 
 mod backups;
+mod copies;
 mod destinations;
 mod replicas;
 
@@ -14,7 +15,7 @@ use super::{Applied, not_found};
 use crate::State;
 use crate::command::Reply;
 use crate::objects::protection::{
-    PlannedProtection, ProtectionChange, ProtectionReport, VolumeProtection,
+    DestinationAccess, PlannedProtection, ProtectionChange, ProtectionReport, VolumeProtection,
 };
 use crate::objects::rejected::{Kind, Rejected};
 
@@ -27,8 +28,16 @@ impl State {
     ) -> Applied {
         match change {
             ProtectionChange::CreateDestination { name, spec } => {
-                self.create_destination(index, at, name, spec)?;
+                self.create_destination(index, at, name, spec, DestinationAccess::Writable)?;
             }
+            ProtectionChange::CreateReadOnlyDestination { name, spec } => {
+                self.create_destination(index, at, name, spec, DestinationAccess::ReadOnly)?;
+            }
+            ProtectionChange::TakeOverDestination { name } => {
+                self.take_over_destination(&name);
+                self.start_cluster_backup(index, at, &name, false)?;
+            }
+            ProtectionChange::BackupRestored { name } => self.record_restore(index, &name),
             ProtectionChange::UpdateDestination { name, spec } => {
                 self.update_destination(index, at, &name, spec)?;
             }
@@ -68,7 +77,13 @@ impl State {
             ProtectionChange::RequestClusterBackup {
                 destination,
                 verify,
-            } => self.start_cluster_backup(index, at, &destination, verify)?,
+            } => {
+                let access = self.destination(&destination).map(|it| &it.access);
+                if matches!(access, Some(DestinationAccess::Restored { .. })) {
+                    self.take_over_destination(&destination);
+                }
+                self.start_cluster_backup(index, at, &destination, verify)?;
+            }
             ProtectionChange::RepositoryPrepared {
                 destination,
                 destination_version,
@@ -87,7 +102,7 @@ impl State {
                             volume,
                             run,
                             outcome,
-                        } => self.record_volume_backup(index, at, &volume, run, outcome),
+                        } => self.record_volume_backup(index, at, node, &volume, run, outcome),
                         report => self.record_replica(index, at, node, &report),
                     }
                 }
@@ -138,6 +153,11 @@ impl State {
                     self.set_replicas(index, at, &volume, &nodes, &retiring);
                 }
             }
+            PlannedProtection::SetCopies {
+                volume,
+                nodes,
+                host_path,
+            } => self.set_copies(index, at, &volume, &nodes, host_path),
             PlannedProtection::SetProblem { volume, problem } => {
                 self.edit_protection(&volume, |record| record.problem = problem);
             }
@@ -149,8 +169,7 @@ impl State {
                 destination,
                 verify,
             } => {
-                // The only error is that the destination was removed meanwhile.
-                let _ = self.start_cluster_backup(index, at, &destination, verify);
+                self.start_scheduled_cluster_backup(index, at, &destination, verify);
             }
             PlannedProtection::Failover { volume, node } => {
                 if let Some(Ok(plan)) = self.automatic_failover_to(&volume, node, at) {

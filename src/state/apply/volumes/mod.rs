@@ -7,6 +7,7 @@ mod failover;
 mod fallback;
 mod moves;
 mod recovery;
+mod shared;
 mod specs;
 
 use std::collections::{BTreeMap, BTreeSet};

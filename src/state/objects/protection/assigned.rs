@@ -8,7 +8,7 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::protection::{Retention, SnapshotCommand};
 use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
-use super::{BackupRun, RepositoryAccess, VolumeProtection};
+use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
 use crate::State;
 use crate::objects::volume::{AssignedImage, images_of};
 
@@ -56,7 +56,7 @@ pub struct AssignedReplica {
 }
 
 /// The volumes that one snapshot covers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotGroup {
     /// In order.
     pub volumes: Vec<String>,
@@ -65,6 +65,12 @@ pub struct SnapshotGroup {
     /// so a task's own spec may have another. Only the node that takes the snapshot gets them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub commands: BTreeMap<ServiceId, SnapshotCommand>,
+    /// The volumes that are replicated only for the sake of the others, so that emptying them fails nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub may_be_empty: Vec<String>,
+    /// The source of a bind mount, which is then the only member.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_path: Option<String>,
 }
 
 /// A backup run that is due. A group has several if its volumes differ in their runs or policies.
@@ -75,6 +81,9 @@ pub struct AssignedBackup {
     pub retention: Retention,
     /// One for each volume whose run has not succeeded yet.
     pub repositories: Vec<RepositoryAccess>,
+    /// By volume. Empty if the leader is of an earlier release.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub contexts: BTreeMap<String, BackupContext>,
 }
 
 /// What takes a scan of the cluster to find. Reports do not change it.
@@ -95,7 +104,7 @@ impl State {
             return index;
         }
         for record in self.protections() {
-            let holders = record.replicas.keys().copied();
+            let holders = record.replicas.keys().chain(record.copies.keys()).copied();
             for node in BTreeSet::from_iter(holders.chain(self.volume_node(&record.name))) {
                 index
                     .volumes
@@ -150,7 +159,14 @@ impl State {
             assigned
                 .replicas
                 .extend(self.assigned_replica(node, record));
-            let Some(source) = self.snapshot_source(&record.name) else {
+            let source = match self.unbound_protection(&record.name) {
+                Some(record) => self
+                    .copies_to_back_up(record)
+                    .contains(&node)
+                    .then_some(node),
+                None => self.snapshot_source(&record.name),
+            };
+            let Some(source) = source else {
                 continue;
             };
             let group = |max_pause| {
@@ -164,11 +180,13 @@ impl State {
                     volumes,
                     max_pause,
                     commands,
+                    may_be_empty: Vec::new(),
+                    host_path: record.host_path.clone(),
                 }
             };
             self.assign_replications(node, record, index, &group, &mut assigned.replications);
             if source == node {
-                self.assign_backup(record, &group, &mut assigned.backups);
+                self.assign_backup(node, record, &group, &mut assigned.backups);
             }
         }
         assigned
@@ -215,7 +233,14 @@ impl State {
                 .group_members(name)
                 .filter_map(|it| it.snapshot_on(target));
             assigned.push(AssignedReplication {
-                group: group(policy.max_pause),
+                group: SnapshotGroup {
+                    may_be_empty: self
+                        .group_members(name)
+                        .filter(|it| it.own_replication_policy().is_none())
+                        .map(|it| it.name.clone())
+                        .collect(),
+                    ..group(policy.max_pause)
+                },
                 epoch: self.group_epoch(name),
                 oldest_valid_epoch: latest(|it| it.oldest_valid_epoch),
                 source: source.id,
@@ -237,6 +262,7 @@ impl State {
     /// Adds a volume's run if it is due, and its repository is prepared.
     fn assign_backup(
         &self,
+        node: NodeId,
         record: &VolumeProtection,
         group: &dyn Fn(Nanos) -> SnapshotGroup,
         assigned: &mut Vec<AssignedBackup>,
@@ -260,13 +286,18 @@ impl State {
         let same = assigned
             .iter()
             .position(|it| it.group == group && it.run == run && it.retention == policy.retention);
+        let context = (record.name.clone(), self.backup_context(record, node));
         match same {
-            Some(position) => assigned[position].repositories.push(repository),
+            Some(position) => {
+                assigned[position].repositories.push(repository);
+                assigned[position].contexts.extend([context]);
+            }
             None => assigned.push(AssignedBackup {
                 group,
                 run,
                 retention: policy.retention,
                 repositories: vec![repository],
+                contexts: [context].into(),
             }),
         }
         Some(())
@@ -279,7 +310,12 @@ impl State {
     ) -> BTreeMap<ServiceId, SnapshotCommand> {
         let services = index.services.iter().filter_map(|id| self.service(*id));
         services
-            .filter(|it| volumes.iter().any(|name| it.spec.may_mount_volume(name)))
+            .filter(|it| {
+                volumes.iter().any(|name| it.spec.may_mount_volume(name))
+                    || it.spec.backed_up_binds().any(|(mount, _)| {
+                        volumes.contains(&it.spec.bind_backup_name(&mount.target))
+                    })
+            })
             .filter_map(|it| Some((it.id, it.spec.snapshot_command()?.clone())))
             .collect()
     }

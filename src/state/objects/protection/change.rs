@@ -19,6 +19,19 @@ pub enum ProtectionChange {
         name: String,
         spec: DestinationSpec,
     },
+    /// Adds the location of another cluster, to restore its backups.
+    CreateReadOnlyDestination {
+        name: String,
+        spec: DestinationSpec,
+    },
+    /// Makes a destination writable.
+    TakeOverDestination {
+        name: String,
+    },
+    /// Records that a volume has the content of a backup, so its lineage replaces the earlier ones.
+    BackupRestored {
+        name: String,
+    },
     /// Replaces a destination's credentials. Its location cannot change.
     UpdateDestination {
         name: String,
@@ -170,6 +183,12 @@ pub enum PlannedProtection {
         /// Those of `nodes` that are kept only until their successors have a snapshot.
         retiring: BTreeSet<NodeId>,
     },
+    /// Sets the nodes that back up their copies of a bind mount or an unbound volume.
+    SetCopies {
+        volume: String,
+        nodes: BTreeSet<NodeId>,
+        host_path: Option<String>,
+    },
     SetProblem {
         volume: String,
         problem: Option<String>,
@@ -202,9 +221,22 @@ impl ProtectionChange {
             Self::UpdateVolume { name, .. }
             | Self::Failover { name, .. }
             | Self::RequestSync { name }
+            | Self::BackupRestored { name }
             | Self::ContentReplaced { name, .. }
             | Self::RequestBackup { name, .. } => Some(name),
             _ => None,
+        }
+    }
+
+    pub(crate) fn needs_fifth_level(&self) -> bool {
+        match self {
+            Self::CreateReadOnlyDestination { .. }
+            | Self::TakeOverDestination { .. }
+            | Self::BackupRestored { .. } => true,
+            Self::Plan(changes) => changes
+                .iter()
+                .any(|it| matches!(it, PlannedProtection::SetCopies { .. })),
+            _ => false,
         }
     }
 
@@ -234,7 +266,9 @@ impl State {
                 })
             }
             ProtectionReport::Backup { volume, run, .. } => {
-                self.volume_node(volume) == Some(node)
+                let unbound = self.unbound_protection(volume);
+                (self.volume_node(volume) == Some(node)
+                    || unbound.is_some_and(|it| it.copies.contains_key(&node)))
                     && self
                         .protection(volume)
                         .is_some_and(|it| it.backup.awaits(*run))

@@ -5,8 +5,10 @@
 
 mod assigned;
 mod change;
+mod copies;
 mod declared;
 mod failover;
+mod lineage;
 mod policy;
 mod repository;
 
@@ -28,8 +30,10 @@ pub use assigned::{
 pub use change::{
     BackupOutcome, PlannedProtection, ProtectionChange, ProtectionReport, SettingChange,
 };
+pub use copies::CopyBackup;
 pub use declared::DeclaredVolume;
 pub use failover::FailoverPlan;
+pub use lineage::{BackupContext, DestinationAccess, Timeline};
 pub use repository::{RepositoryAccess, UnpreparedRepository};
 
 /// A place outside the cluster that stores backups.
@@ -41,6 +45,8 @@ pub struct Destination {
     pub spec: DestinationSpec,
     /// The backups of the cluster's state.
     pub cluster_backup: BackupStatus,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub access: DestinationAccess,
 }
 
 /// The settings, replicas and backups of one volume.
@@ -83,6 +89,18 @@ pub struct VolumeProtection {
     pub prepared_version: Option<u64>,
     #[serde(skip_serializing_if = "is_default")]
     pub last_failover: Option<Failover>,
+    /// The value of `oldest_valid_epoch` after a backup was last restored.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restored_epoch: Option<u64>,
+    /// The copies that are backed up while the volume is not bound.
+    #[serde(skip_serializing_if = "is_default")]
+    pub copies: BTreeMap<NodeId, CopyBackup>,
+    /// Set if the record is that of a bind mount.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_path: Option<String>,
+    /// Whether the cluster was restored, and tasks may have started without the data of `copies`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits_restore: bool,
 }
 
 /// A recent snapshot of a volume on another node.
@@ -140,6 +158,12 @@ pub struct BackupStatus {
     pub failed_run: u64,
     /// The number of attempts that have failed since the last success.
     pub failures: u32,
+    /// The time of the newest backup that was verified, which retention keeps.
+    #[serde(skip_serializing_if = "is_default")]
+    pub verified_snapshot: Option<Timestamp>,
+    /// Whether the schedule has started `run`, and not a user.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_scheduled: bool,
 }
 
 /// A request for one backup.
@@ -185,7 +209,7 @@ impl BackupStatus {
     }
 
     /// Returns whether `run` is due, or was replaced by the one that is.
-    pub(crate) fn awaits(&self, run: u64) -> bool {
+    pub fn awaits(&self, run: u64) -> bool {
         run >= self.first_run
             && run > self.completed_run
             && self.run.is_some_and(|due| run <= due.id)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use swarmr_spec::NodeId;
 use swarmr_spec::protection::{BackupPolicy, ProtectionSpec, ReplicationPolicy};
 
-use super::VolumeProtection;
+use super::{DestinationAccess, VolumeProtection};
 use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
@@ -16,7 +16,7 @@ impl VolumeProtection {
         self.overrides.clone().or(self.declared.clone())
     }
 
-    fn own_replication_policy(&self) -> Option<ReplicationPolicy> {
+    pub(super) fn own_replication_policy(&self) -> Option<ReplicationPolicy> {
         let overridden = self.overrides.replicate;
         overridden.or(self.declared.replicate)?.into_policy()
     }
@@ -40,13 +40,15 @@ impl State {
             })
     }
 
-    /// Returns a volume's backup policy. That of the cluster applies only to bound volumes.
+    /// Returns a volume's backup policy. That of the cluster applies only if its data is on known nodes.
     pub fn backup_policy(&self, volume: &str) -> Option<BackupPolicy> {
         match self.protection(volume).and_then(|it| it.settings().backup) {
             Some(setting) => setting.into_policy(),
             None => {
                 let policy = self.cluster()?.spec.backup_policy()?;
-                self.volume_binding(volume).map(|_| policy.clone())
+                let is_located = self.volume_binding(volume).is_some()
+                    || self.unbound_protection(volume).is_some();
+                is_located.then(|| policy.clone())
             }
         }
     }
@@ -60,7 +62,19 @@ impl State {
                     name: policy.destination.clone(),
                 })
             }
-            _ => Ok(()),
+            Some(policy) => self.check_own_destination(&policy.destination),
+            None => Ok(()),
+        }
+    }
+
+    /// Rejects the destination of another cluster.
+    pub fn check_own_destination(&self, name: &str) -> Result<(), Rejected> {
+        let foreign = self
+            .destination(name)
+            .filter(|it| it.access == DestinationAccess::ReadOnly);
+        match foreign.and_then(|it| it.why_read_only()) {
+            Some(problem) => Err(Rejected::Conflict { problem }),
+            None => Ok(()),
         }
     }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::protection::DestinationSpec;
 use swarmr_spec::secret::SecretPayload;
 
-use super::VolumeProtection;
+use super::{Destination, VolumeProtection};
 use crate::State;
 use crate::objects::volume::NamespaceIdentity;
 
@@ -19,6 +19,24 @@ pub struct RepositoryAccess {
     /// The destination's spec, with a password that opens only this volume's repository.
     pub spec: DestinationSpec,
     pub namespace: NamespaceIdentity,
+}
+
+impl Destination {
+    /// Like [`RepositoryAccess::conceal`].
+    pub fn conceal(&self, error: &str) -> String {
+        self.spec
+            .location
+            .conceal(error, &format!("[{}]", self.name))
+    }
+}
+
+impl RepositoryAccess {
+    /// Removes the destination's address from an error, because only admins may see it.
+    pub fn conceal(&self, error: &str) -> String {
+        self.spec
+            .location
+            .conceal(error, &format!("[{}]", self.destination))
+    }
 }
 
 /// A repository that the leader must initialize, or to which it must add the volume's key.
@@ -52,7 +70,7 @@ impl State {
         unprepared
             .filter_map(|record| {
                 let destination = self.destination(record.destination.as_deref()?)?;
-                Some(UnpreparedRepository {
+                destination.is_writable().then(|| UnpreparedRepository {
                     destination: destination.name.clone(),
                     destination_version: destination.meta.version,
                     volume: record.name.clone(),

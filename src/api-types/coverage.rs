@@ -1,0 +1,116 @@
+//! What would be lost with a node or with the whole cluster: `/swarmr/v1/coverage`.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::Timestamp;
+use swarmr_spec::nullable::is_default;
+
+use crate::protection::VolumeBackups;
+
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum DataKind {
+    /// A volume on the node that it is bound to.
+    #[default]
+    Volume,
+    /// One node's copy of a named volume.
+    UnboundVolume,
+    /// A volume that is deleted with its task.
+    AnonymousVolume,
+    BindMount,
+    /// Network storage or a PersistentVolume.
+    ExternalVolume,
+    /// An image that no registry has.
+    Image,
+}
+
+impl fmt::Display for DataKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Volume => "volume",
+            Self::UnboundVolume => "unbound volume",
+            Self::AnonymousVolume => "anonymous volume",
+            Self::BindMount => "bind mount",
+            Self::ExternalVolume => "external volume",
+            Self::Image => "image",
+        })
+    }
+}
+
+/// A place to which tasks write, or a built image, with its last backup and replica.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Coverage {
+    pub kind: DataKind,
+    /// The name of a volume or an image, or else the path in the container.
+    pub name: String,
+    pub services: Vec<String>,
+    /// The node that has the data. For an image, all that have a copy.
+    pub nodes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_replica: Option<Timestamp>,
+    /// Whether its backup setting is `off`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub disposable: bool,
+    /// The name under which it is backed up, if it has a policy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup_name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<VolumeBackups>,
+    /// Whether the cluster was restored, but not yet this data, although tasks do not wait for it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits_restore: bool,
+}
+
+impl Coverage {
+    /// Returns whether the loss of all nodes would lose it, and nobody has accepted that.
+    pub const fn lacks_backup(&self) -> bool {
+        self.last_backup.is_none() && !self.disposable
+    }
+
+    /// Returns how to get it backed up, or to mark it as disposable.
+    pub fn advice(&self) -> String {
+        let name = &self.name;
+        let service = self.services.first().map_or("SERVICE", String::as_str);
+        let set = |setting: &str| {
+            format!("swarmr service update --volume-backup {name}:{setting} {service}")
+        };
+        match self.kind {
+            _ if self.backups.is_some() => format!("run swarmr backup run {}", self.backup_name),
+            DataKind::Volume | DataKind::UnboundVolume if !name.contains("{{") => {
+                format!(
+                    "run swarmr volume update {name} --backup to=DESTINATION, or --backup off if it is disposable"
+                )
+            }
+            DataKind::BindMount => format!(
+                "run {}, or with {name}:off if it is disposable",
+                set("to=DESTINATION")
+            ),
+            DataKind::AnonymousVolume => format!(
+                "mount a named volume there, or if it is disposable, run {}",
+                set("off")
+            ),
+            DataKind::Image => "run swarmr backup run, or push it to a registry".to_owned(),
+            _ => format!("back it up by other means, and run {}", set("off")),
+        }
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)?;
+        if !self.services.is_empty() {
+            write!(f, " of {}", self.services.join(", "))?;
+        }
+        if !self.nodes.is_empty() {
+            write!(f, " on {}", self.nodes.join(", "))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,167 @@
+//! The order, the choice and the retention of backups, without restic.
+
+use swarmr_state::objects::protection::Timeline;
+
+use super::*;
+use crate::lineage::arrange;
+use crate::{Lineage, Position, StoredBackup};
+
+/// A repository. Each backup's ID is the number of its upload.
+#[derive(Default)]
+struct History {
+    backups: Vec<StoredBackup>,
+    uploads: u32,
+}
+
+/// A backup of `volume` by `cluster`, in the run after a successful one.
+fn made(cluster: &str, volume: &str, run: u64, day: u32) -> BackupLabel {
+    BackupLabel {
+        namespace: Some(NamespaceIdentity {
+            name: "default".to_owned(),
+            created_at: None,
+        }),
+        position: Some(Position {
+            timeline: Timeline::parse(cluster).unwrap(),
+            epoch: 1,
+            run,
+            previous_run: run - 1,
+        }),
+        ..label(volume, day)
+    }
+}
+
+impl History {
+    fn of(labels: impl IntoIterator<Item = BackupLabel>) -> Self {
+        let mut history = Self::default();
+        labels.into_iter().for_each(|label| history.upload(label));
+        history
+    }
+
+    fn upload(&mut self, mut label: BackupLabel) {
+        if label.position.is_some() {
+            label = label.after(&self.backups);
+        }
+        self.uploads += 1;
+        self.backups.push(StoredBackup {
+            id: self.uploads.to_string(),
+            ..label.to_stored()
+        });
+        self.backups = arrange(self.backups.clone());
+    }
+
+    fn candidates(&self, reader: &str) -> String {
+        let lineages = Lineage::candidates(&self.backups, Timeline::parse(reader).as_ref());
+        Vec::from_iter(lineages.iter().map(|it| it.newest.id.as_str())).join(" ")
+    }
+
+    fn expired(&self, label: BackupLabel, retention: Retention) -> String {
+        let label = label.after(&self.backups);
+        Expiry {
+            earlier: &self.backups,
+            label: &label,
+            retention,
+            verified: None,
+        }
+        .expired(true)
+        .join(" ")
+    }
+}
+
+#[test]
+fn wrong_clocks_change_neither_the_newest_nor_the_expired() {
+    let history = History::of([
+        made("c", "v", 1, 5),
+        made("c", "v", 2, 28),
+        made("c", "v", 3, 1),
+    ]);
+    assert_eq!(history.candidates("c"), "3");
+    assert_eq!(history.expired(made("c", "v", 4, 6), keep_last(2)), "2 1");
+}
+
+#[test]
+fn cut_off_node_neither_leads_nor_removes() {
+    let mut promoted = made("c", "v", 2, 2);
+    promoted.position.as_mut().unwrap().epoch = 2;
+    let mut history = History::of([made("c", "v", 1, 1), promoted]);
+    assert_eq!(history.expired(made("c", "v", 2, 3), keep_last(1)), "");
+    history.upload(made("c", "v", 2, 3));
+    assert_eq!(history.candidates("c"), "2");
+}
+
+#[test]
+fn failed_attempts_do_not_count() {
+    let history = History::of([1, 2, 3, 3, 3].map(|run| made("c", "v", run, 1)));
+    assert_eq!(history.expired(made("c", "v", 3, 1), keep_last(3)), "5 4 3");
+}
+
+#[test]
+fn periods_keep_their_newest_backup_and_the_verified_one_stays() {
+    // 5 January 2026 is a Monday.
+    let history = History::of((1..=13).map(|day| made("c", "v", day.into(), day)));
+    let retention = Retention {
+        daily: 2,
+        weekly: 3,
+        ..Retention::default()
+    };
+    let next = made("c", "v", 14, 14).after(&history.backups);
+    let expiry = Expiry {
+        earlier: &history.backups,
+        label: &next,
+        retention,
+        verified: Some(label("", 7).time),
+    };
+    assert_eq!(expiry.expired(true).join(" "), "12 10 9 8 6 5 3 2 1");
+    assert_eq!(expiry.expired(false).join(" "), "10 9 8 6 5 3 2 1");
+}
+
+#[test]
+fn reused_name_is_ambiguous_until_it_is_restored() {
+    let mut history = History::of([made("c", "old", 1, 1), made("c", "blank", 2, 2)]);
+    assert_eq!(history.candidates("c"), "1 2");
+    history.upload(BackupLabel {
+        is_restored: true,
+        ..made("c", "blank", 3, 3)
+    });
+    history.upload(made("c", "blank", 4, 4));
+    assert_eq!(history.candidates("c"), "4");
+}
+
+#[test]
+fn restored_cluster_continues_the_old_one_only_while_that_is_silent() {
+    let mut history = History::of([made("c", "v", 9, 1), made("c-5", "v", 2, 2)]);
+    assert_eq!(
+        [history.candidates("new"), history.candidates("c")],
+        ["2", "1"]
+    );
+    history.upload(made("c", "v", 10, 3));
+    assert_eq!(
+        [history.candidates("new"), history.candidates("c-5")],
+        ["2 3", "2"]
+    );
+}
+
+#[test]
+fn another_clusters_restored_copy_replaces_nothing() {
+    let staging = BackupLabel {
+        is_restored: true,
+        ..made("staging", "copy", 1, 2)
+    };
+    assert_eq!(
+        History::of([made("c", "v", 1, 1), staging]).candidates("c"),
+        "1 2"
+    );
+}
+
+#[test]
+fn backups_of_level_4_join_their_volumes_lineage() {
+    let old = |day| BackupLabel {
+        position: None,
+        ..made("c", "v", 1, day)
+    };
+    let mut history = History::of([old(1), old(20)]);
+    assert_eq!(history.expired(made("c", "v", 5, 2), keep_last(2)), "1");
+    history.upload(made("c", "v", 5, 2));
+    assert_eq!(history.candidates("c"), "3");
+    history.upload(old(21));
+    assert_eq!(history.candidates("c"), "4");
+}

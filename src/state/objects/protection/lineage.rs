@@ -1,0 +1,121 @@
+//! What orders backups without a clock, and which cluster may write to a destination.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{NodeId, Timestamp};
+
+use super::{Destination, VolumeProtection};
+use crate::State;
+
+/// A cluster between two restores or recoveries. Log indexes are comparable only within one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Timeline {
+    pub cluster: String,
+    pub recovered_at: Option<Timestamp>,
+}
+
+impl Timeline {
+    /// Reads the text that `Display` writes.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (cluster, recovered_at) = match text.split_once('-') {
+            Some((cluster, time)) => (cluster, Some(Timestamp(time.parse().ok()?))),
+            None => (text, None),
+        };
+        Some(Self {
+            cluster: cluster.to_owned(),
+            recovered_at,
+        })
+    }
+
+    /// Returns whether this is the same cluster after a later restore or recovery.
+    pub fn follows(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && self.recovered_at > other.recovered_at
+    }
+}
+
+impl fmt::Display for Timeline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cluster)?;
+        self.recovered_at
+            .map_or(Ok(()), |time| write!(f, "-{}", time.0))
+    }
+}
+
+/// Whether this cluster writes to a destination.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DestinationAccess {
+    #[default]
+    Writable,
+    /// The location belongs to another cluster.
+    ReadOnly,
+    /// This cluster was restored from a backup of `from`, which may still be running.
+    Restored { from: Timeline },
+}
+
+impl Destination {
+    pub const fn is_writable(&self) -> bool {
+        matches!(self.access, DestinationAccess::Writable)
+    }
+
+    /// Explains why nothing is backed up to it, and how to change that.
+    pub fn why_read_only(&self) -> Option<String> {
+        let name = &self.name;
+        match self.access {
+            DestinationAccess::Writable => None,
+            DestinationAccess::ReadOnly => Some(format!(
+                "destination {name} is read-only, because it has another cluster's backups; back up to another \
+                 location, or if that cluster is gone, run `swarmr backup destination update {name} --take-over`"
+            )),
+            DestinationAccess::Restored { .. } => Some(format!(
+                "destination {name} is read-only since this cluster was restored; once the old cluster is off \
+                 and the volumes are back, `swarmr backup run` takes it over"
+            )),
+        }
+    }
+}
+
+/// What a node needs to label the backup of one volume, and to apply its retention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupContext {
+    pub timeline: Option<Timeline>,
+    pub hostname: String,
+    pub epoch: u64,
+    pub completed_run: u64,
+    pub verified_snapshot: Option<Timestamp>,
+    /// Whether the volume's content comes from a backup.
+    pub is_restored: bool,
+    pub is_scheduled: bool,
+}
+
+impl VolumeProtection {
+    /// Returns whether the volume's content was last replaced by restoring a backup.
+    pub fn is_restored(&self) -> bool {
+        self.restored_epoch == Some(self.oldest_valid_epoch)
+    }
+}
+
+impl State {
+    pub fn timeline(&self) -> Option<Timeline> {
+        Some(Timeline {
+            cluster: self.cluster()?.id.to_string(),
+            recovered_at: self.recovered_at(),
+        })
+    }
+
+    pub(super) fn backup_context(&self, record: &VolumeProtection, node: NodeId) -> BackupContext {
+        let copy = record.copies.get(&node);
+        BackupContext {
+            timeline: self.timeline(),
+            hostname: self.volume_host(&record.name, node),
+            epoch: record.epoch,
+            completed_run: copy.map_or(record.backup.completed_run, |it| it.completed_run),
+            verified_snapshot: copy
+                .filter(|_| record.copies.len() > 1)
+                .map_or(record.backup.verified_snapshot, |it| it.verified_snapshot),
+            is_restored: record.is_restored() && record.copies.len() <= 1,
+            is_scheduled: record.backup.is_scheduled,
+        }
+    }
+}
