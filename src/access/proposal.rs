@@ -9,6 +9,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Labels;
 use swarmr_state::command::{ServiceAction, ServiceChange};
+use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::{AnyNetwork, Op, State};
 
 use crate::node_update::node_update;
@@ -122,6 +123,10 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
                 .map_err(|it| it.about(format_args!("volume {name} affects a service")))
         }
         Op::ChangeProtection(change) => {
+            if let ProtectionChange::Drill { stack, .. } = &**change {
+                policy.own("stack", &format!("{stack}_"))?;
+                return affected_services();
+            }
             let name = change.requested_volume().ok_or_else(|| {
                 Denied::admin_required("backup destinations hold the cluster's state and keys")
             })?;

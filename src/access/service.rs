@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
+use swarmr_spec::drill::{ORIGINAL_LABEL, is_drill_object};
 use swarmr_spec::extension::{ContainerOptions, Extension, TaskContainer};
 use swarmr_spec::volume_name::NamePattern;
 use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
@@ -38,6 +39,20 @@ impl Policy<'_> {
         let name = service.name();
         self.visible("service", name)?;
         self.own("service", name)?;
+        if is_drill_object(name) {
+            // A drill's copy has no access to the host, but it has the secrets and the data of its original.
+            let original = service
+                .spec
+                .labels
+                .get(ORIGINAL_LABEL)
+                .filter(|it| !is_drill_object(it));
+            return match original.and_then(|it| self.state.service_named(it)) {
+                Some(original) => self.existing_service(original),
+                None => Err(Denied::admin_required(format!(
+                    "service {name} belongs to a drill"
+                ))),
+            };
+        }
         self.service(&service.spec)
             .map_err(|it| it.about(format_args!("service {name} is reserved for admins")))?;
         let tasks = self.state.tasks_of(service.id).filter(|it| !it.has_ended());
@@ -180,6 +195,7 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         strict_single: _,
         // It runs in a container of the task, as that container's user.
         snapshot_command: _,
+        backup_test: _,
         replace_after: _,
         connections: _,
         ports: _,

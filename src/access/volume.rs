@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 use swarmr_spec::NodeId;
+use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::volume::host_path;
 use swarmr_spec::volume_name::NamePattern;
 
@@ -63,6 +64,11 @@ impl<'a> Policy<'a> {
     /// Authorizes the use of a volume, given the result of inspecting it on an engine.
     pub fn engine_volume(&self, inspected: &Value) -> Result<(), Denied> {
         let text = |key: &str| inspected[key].as_str().unwrap_or_default();
+        if is_drill_object(text("Name")) {
+            return Err(Denied::admin_required(
+                "a drill's volume can hold the backup of a host's directory",
+            ));
+        }
         let options = serde_json::from_value(inspected["Options"].clone()).unwrap_or_default();
         match host_path(text("Driver"), &options).filter(|path| !self.may_mount(path)) {
             Some(path) => Err(Denied::admin_required(

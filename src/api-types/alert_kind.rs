@@ -100,6 +100,8 @@ kinds! {
         "A volume or the cluster's state has not been backed up for three scheduled times."
     BACKUP_UNVERIFIED "backup-unverified" Warning 60    0
         "The backups of a volume or of the cluster's state have not been verified for three scheduled times."
+    DRILL_FAILED     "drill-failed"     Warning  0      0
+        "The last drill of a stack has failed, so its backups may not restore. The alert includes the reason."
     NETWORK_FULL     "network-full"     Warning  60     600
         "At least 80% of a network's addresses are allocated."
     NETWORK_CONFLICT "network-conflict" Warning  60     60

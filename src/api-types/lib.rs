@@ -19,6 +19,7 @@ pub mod cluster;
 pub mod coverage;
 pub mod destination;
 pub mod doctor;
+pub mod drill;
 pub mod error;
 pub mod event;
 pub mod file;

@@ -255,7 +255,10 @@ impl Command {
             Self::Backup { command } => {
                 matches!(
                     command,
-                    BackupCommand::Coverage(_) | BackupCommand::Run(_) | BackupCommand::Ls(_)
+                    BackupCommand::Coverage(_)
+                        | BackupCommand::Run(_)
+                        | BackupCommand::Ls(_)
+                        | BackupCommand::Test(_)
                 )
             }
             Self::Node { command } => matches!(command, NodeCommand::Ps(_) | NodeCommand::Stats(_)),

@@ -9,6 +9,7 @@
 mod builds;
 mod connection;
 pub mod deploy;
+mod drills;
 mod error;
 mod exchange;
 mod json;

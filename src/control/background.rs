@@ -13,7 +13,7 @@ use crate::request::caller::Caller;
 use crate::request::traces::Tracer;
 use crate::request::{RequestContext, denials};
 use crate::status::alerts;
-use crate::{backups, certificates, webhooks};
+use crate::{backups, certificates, drills, webhooks};
 
 /// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer, the leader's
 /// part in backups and the audit of denied requests on `tasks`, until `shutdown`. Call it once per
@@ -34,6 +34,7 @@ pub fn start(
     tasks.spawn_critical(alerts::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(backups::follow(control.clone(), shutdown.clone()));
+    tasks.spawn_critical(drills::follow(control.clone(), shutdown.clone()));
     let context = RequestContext {
         tracer: control
             .traces()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::TaskId;
+use swarmr_spec::protection::SnapshotCommand;
 use swarmr_state::objects::protection::RepositoryAccess;
 use swarmr_state::objects::volume::Pass;
 
@@ -133,6 +134,17 @@ pub enum ArchiveMessage {
     Progress {
         done: u64,
         total: u64,
+    },
+    /// Runs a command, which may be empty, in a drill's task. The node sends `Progress` until `Checked`.
+    CheckTask {
+        task: TaskId,
+        command: SnapshotCommand,
+    },
+    Checked {
+        /// Whether the main container has a health check, and passes it.
+        is_healthy: bool,
+        /// Why the command failed.
+        error: Option<String>,
     },
 }
 

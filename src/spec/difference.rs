@@ -66,6 +66,7 @@ pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             "snapshot command",
             previous.snapshot_command() != spec.snapshot_command(),
         ),
+        ("backup test", previous.backup_test() != spec.backup_test()),
         ("priority", previous.priority() != spec.priority()),
         ("swarmr settings", other_settings_differ(previous, spec)),
     ] {
@@ -92,6 +93,7 @@ fn other_settings_differ(previous: &ServiceSpec, spec: &ServiceSpec) -> bool {
         tolerations: Vec::new(),
         priority: 0,
         snapshot_command: None,
+        backup_test: None,
         ..spec.extension()
     };
     // Two settings that differ only in their form, such as an empty and an absent one, still count.

@@ -21,6 +21,7 @@ pub mod container;
 pub mod device;
 pub mod difference;
 pub mod digest;
+pub mod drill;
 pub mod engine_network;
 pub mod engine_socket;
 pub mod entry_point;

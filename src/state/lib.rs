@@ -33,6 +33,7 @@ use swarmr_spec::{
 };
 
 use self::objects::alert::AlertKey;
+use self::objects::drill::Drill;
 use self::objects::protection::{Destination, VolumeProtection};
 use self::objects::release::StackHistory;
 use self::objects::release_progress::StagedCommit;
@@ -122,6 +123,8 @@ pub struct State {
     protections: Table<String, VolumeProtection>,
     /// Keyed by the stack's name.
     releases: Table<String, StackHistory>,
+    /// Keyed by the stack's name.
+    drills: Table<String, Drill>,
     staged_commits: Table<OperationId, StagedCommit>,
     certificates: RouteCertificates,
     /// Keyed by name.

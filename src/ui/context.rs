@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_api_types::Event;
+use swarmr_api_types::coverage::Coverage;
 use swarmr_api_types::image::ImageList;
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::planning::Explanation;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::feed::Feed;
 use crate::route_data::{RouteCache, RouteData};
+use crate::stored_backups::{self, BackupCache, Listing};
 use crate::view::View;
 
 /// Maximum number of services, waiting tasks and nodes that explanations list. A sample is enough,
@@ -61,6 +63,8 @@ pub(crate) struct ViewData {
     pub(crate) load: Option<QueryResult<LoadReport>>,
     pub(crate) images: Option<QueryResult<ImageList>>,
     pub(crate) volumes: Option<QueryResult<VolumeList>>,
+    pub(crate) coverage: Option<QueryResult<Vec<Coverage>>>,
+    pub(crate) backups: Option<Listing>,
     pub(crate) routes: RouteData,
     /// The initial lines of a streaming list.
     pub(crate) log: Vec<LogLine>,
@@ -75,11 +79,13 @@ pub(crate) type QueryResult<T> = Arc<Result<T, String>>;
 pub(crate) struct NodeDataCache {
     usage: UsageCache,
     routes: RouteCache,
+    backups: BackupCache,
 }
 
 #[derive(Debug, Default)]
 struct UsageCache {
     schedule: QuerySchedule,
+    coverage: Option<QueryResult<Vec<Coverage>>>,
     load: Option<QueryResult<LoadReport>>,
     images: Option<QueryResult<ImageList>>,
     volumes: Option<QueryResult<VolumeList>>,
@@ -146,10 +152,15 @@ impl ViewContext {
             View::Overview => api_client.status().await,
             _ => StatusReport::default(),
         };
-        let NodeDataCache { usage, routes } = cache;
-        let ((), routes) = tokio::join!(
+        let NodeDataCache {
+            usage,
+            routes,
+            backups,
+        } = cache;
+        let ((), routes, backups) = tokio::join!(
             usage.refresh(api_client, view, query),
-            routes.fetch(api_client, view)
+            routes.fetch(api_client, view),
+            backups.fetch(api_client, view)
         );
         let state = api_client.state();
         Self {
@@ -160,6 +171,8 @@ impl ViewContext {
                 load: usage.load.clone(),
                 images: usage.images.clone(),
                 volumes: usage.volumes.clone(),
+                coverage: usage.coverage.clone(),
+                backups,
                 routes,
                 ..ViewData::default()
             },
@@ -176,7 +189,9 @@ impl ViewContext {
         api_client: &InProcessClient,
         view_and_query: (&View, &Query),
     ) -> Self {
-        let mut ctx = Self::now(api_client, view_and_query, &mut NodeDataCache::default()).await;
+        let mut cache = NodeDataCache::default();
+        cache.backups.is_deferred = view_and_query.1.get(stored_backups::PARAMETER).is_none();
+        let mut ctx = Self::now(api_client, view_and_query, &mut cache).await;
         if let Some(feed) = Feed::of(view_and_query.0, &ctx.state, view_and_query.1) {
             (ctx.data.log, ctx.data.events) = feed.begin(api_client).await;
         }
@@ -221,9 +236,9 @@ impl UsageCache {
             self.images = Some(Arc::new(images.map_err(error_message)));
         }
         if *view == View::Volumes {
-            let volumes = client
-                .get(&target(&["swarmr", "v1", "volumes"], &[("size", "1")]))
-                .await;
+            let request = target(&["swarmr", "v1", "volumes"], &[("size", "1")]);
+            let (volumes, coverage) = tokio::join!(client.get(&request), client.coverage());
+            self.coverage = Some(Arc::new(coverage.map_err(error_message)));
             self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
         if let View::Volume(name) = view {
@@ -236,6 +251,7 @@ impl UsageCache {
         }
         let has_failed = self.load.as_ref().is_some_and(|it| it.is_err())
             || self.volumes.as_ref().is_some_and(|it| it.is_err())
+            || self.coverage.as_ref().is_some_and(|it| it.is_err())
             || self.images.as_ref().is_some_and(|it| it.is_err());
         self.schedule.finish(!has_failed);
     }

@@ -3,7 +3,7 @@
 //! A request arrives from [`swarmr_http_server`] as a [`UiRequest`]. `auth` authenticates it, `view` renders
 //! the view from a `context`, `layout` wraps it in a page, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
-//! other client's. `stack` deploys and rolls back stacks, `backup` downloads volumes, and `shell` opens a shell in a task's container.
+//! other client's. `stack` deploys and rolls back stacks, `backup` downloads volumes, `restore` restores their backups, and `shell` opens a shell in a task's container.
 //!
 //! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `ViewContext`
 //! to a `RenderedView`.
@@ -20,11 +20,13 @@ mod live;
 mod login;
 mod parts;
 mod reply;
+mod restore;
 mod route_data;
 mod search;
 mod shell;
 mod sign_in;
 mod stack;
+mod stored_backups;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -150,6 +152,15 @@ impl WebUi {
                     Err(error) => missing(ui_user, &error.to_string()),
                 };
             }
+            ["volumes", name, "restore"] => {
+                return match (
+                    find_volume(&ui_user.api_client.state(), name),
+                    restore::parse(&ui_request.query),
+                ) {
+                    (Ok(name), Some(request)) => restore::confirm(ui_user, name, &request, None),
+                    _ => missing(ui_user, "There is no such backup."),
+                };
+            }
             ["find"] => return search::answer(ui_user, &ui_request.query),
             _ => {}
         }
@@ -182,6 +193,12 @@ impl WebUi {
     ) -> Response<Body> {
         match parts {
             ["logout"] => return login::sign_out(&self.authenticator, ui_request).await,
+            ["volumes", name, "restore"] => {
+                return match restore::parse(&ui_request.form) {
+                    Some(request) => restore::apply(ui_user, name, &request).await,
+                    None => missing(ui_user, "There is no such backup."),
+                };
+            }
             ["stacks", "deploy"] => return stack::deploy::submit(ui_user, &ui_request.form).await,
             ["stacks", name, "releases", to, "rollback"] => {
                 return roll_back(ui_user, name, to, Some(&ui_request.form)).await;

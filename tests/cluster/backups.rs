@@ -21,7 +21,7 @@ const PASSWORD: &str = "correct horse battery staple";
 pub(super) const ON_REQUEST: &str = "to=offsite,schedule=@yearly,verify=@yearly,max-pause=20s";
 
 /// A directory for the destination `offsite`, and a file with its password.
-pub(super) struct Offsite {
+pub(crate) struct Offsite {
     files: tempfile::TempDir,
 }
 

@@ -13,6 +13,7 @@ mod certificates;
 mod clocks;
 mod conditions;
 mod disks;
+pub(crate) mod drills;
 mod emergency;
 mod failover;
 mod forming;

@@ -37,6 +37,7 @@ use swarmr_protocol::upgrade::{
     ArtifactChunk, ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact,
     UpgradeOrder, UpgradePhase, UpgradeProgress, UpgradeReport, UpgradeStep,
 };
+use swarmr_spec::protection::SnapshotCommand;
 
 use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
@@ -615,6 +616,14 @@ fn volume_stream_format_is_compatible_with_releases() {
             force: false,
         },
         ArchiveMessage::Progress { done: 1, total: 2 },
+        ArchiveMessage::CheckTask {
+            task: TaskId::from_bits(1),
+            command: SnapshotCommand::default(),
+        },
+        ArchiveMessage::Checked {
+            is_healthy: true,
+            error: Some(text("exit code 1")),
+        },
     ];
     check_all_variants(&mut group, (source_file, "ArchiveMessage"), &messages);
     group.finish();

@@ -3,6 +3,7 @@
 //! own tests.
 
 mod conditions;
+mod drills;
 mod entry_point;
 mod isolation;
 mod jobs;

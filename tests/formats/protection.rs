@@ -5,6 +5,7 @@ use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, Re
 use swarmr_spec::protection::{DestinationSpec, ProtectionSpec, Retention, SnapshotCommand};
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::drill::DrillStep;
 use swarmr_state::objects::protection::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupContext,
     BackupOutcome, BackupRun, BackupStatus, CopyBackup, Destination, DestinationAccess, Failover,
@@ -179,6 +180,10 @@ fn changes() -> Vec<ProtectionChange> {
             name: destination(),
         },
         ProtectionChange::BackupRestored { name: volume() },
+        ProtectionChange::Drill {
+            stack: "shop".to_owned(),
+            step: DrillStep::Request,
+        },
     ]
 }
 

@@ -15,6 +15,8 @@ use super::ui_client::{UiClient, assert_shows, text};
 use super::upgrade;
 use crate::api::harness::{Recorded, Server};
 use crate::api::protection::Protected;
+use crate::cluster::drills::{backed_up, checked_by};
+use crate::cluster::helpers::{cluster, run};
 
 const WORKER: NodeId = NodeId::from_bits(77);
 const PAGE: &str = "/page/volumes/data";
@@ -168,4 +170,88 @@ async fn a_backup_is_downloaded_as_an_archive() {
     assert!(name.starts_with("attachment; filename=\"data-2"), "{name}");
     assert!(String::from_utf8_lossy(&archive.body).contains(&content));
     assert!(archive.body.ends_with(&[0; 1024]));
+}
+
+#[tokio::test]
+async fn the_coverage_names_what_has_no_backup() {
+    let cluster = Protected::start();
+    let viewer = UiClient::with_role(&cluster.server, "viewer").await;
+    let list = text(&viewer.get("/page/volumes").await.expect(200));
+    assert_shows(
+        &list,
+        &[
+            "Coverage",
+            "not covered",
+            "swarmr volume update data --backup",
+        ],
+    );
+    cluster
+        .update(json!({"Backup": "to=offsite"}))
+        .await
+        .expect(200);
+    cluster.back_up(3600, None).await;
+    let list = text(&viewer.get("/page/volumes").await.expect(200));
+    assert!(!list.contains("not covered"), "{list}");
+}
+
+#[tokio::test]
+async fn viewers_neither_list_nor_restore_backups() {
+    let cluster = Protected::start();
+    let viewer = UiClient::with_role(&cluster.server, "viewer").await;
+    let page = text(&viewer.get(&format!("{PAGE}?backups=1")).await.expect(200));
+    assert!(!page.contains("Stored backups"), "{page}");
+    let form = format!("token={}&id=0a1b2c3d", viewer.token().await);
+    viewer
+        .post(&format!("{PAGE}/restore"), &form)
+        .await
+        .expect(403);
+}
+
+#[tokio::test]
+async fn a_volume_shows_its_drill_and_backups_and_restores_one() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    let _offsite = backed_up(&local, checked_by(&["true"])).unwrap();
+    let links = run(node, "ui --role operator");
+    let link = links.lines().find(|link| link.starts_with("http://"));
+    let (mut client, code) = UiClient::with_link(link.unwrap());
+    client.sign_in(&code).await.expect(303);
+    let volume = "/page/volumes/shop_data";
+    assert_shows(
+        &text(&client.get(volume).await.expect(200)),
+        &["swarmr backup test shop", "List the backups"],
+    );
+    run(node, "backup test -q shop");
+    for path in [volume, "/page/stacks/shop/releases"] {
+        assert_shows(
+            &text(&client.get(path).await.expect(200)),
+            &["Last drill", ">passed<", "Recovery time"],
+        );
+    }
+
+    let row = node.state_dir().join("fake-volumes/shop_data/_data/row");
+    fs::write(&row, "second").unwrap();
+    let stored = node
+        .api()
+        .get("/swarmr/v1/volumes/shop_data/backups")
+        .unwrap();
+    let id = stored[0]["ID"].as_str().unwrap();
+    let restore = format!("{volume}/restore?id={id}");
+    let page = text(&client.get(&format!("{volume}?backups=1")).await.expect(200));
+    assert_shows(&page, &[&restore, stored[0]["Lineage"].as_str().unwrap()]);
+    assert_shows(
+        &text(&client.get(&restore).await.expect(200)),
+        &["replaces all content", "shop_db"],
+    );
+    let token = client.token().await;
+    let unknown = client
+        .post(&restore, &format!("token={token}&id=unknown"))
+        .await;
+    assert_shows(&text(&unknown.expect(404)), &["no backup with the ID"]);
+    assert_eq!(fs::read_to_string(&row).unwrap(), "second");
+    client
+        .post(&restore, &format!("token={token}&id={id}"))
+        .await
+        .expect(200);
+    assert_eq!(fs::read_to_string(&row).unwrap(), "first");
 }

@@ -8,6 +8,7 @@ mod containers;
 mod disaster;
 mod disruptions;
 mod doctor;
+mod drills;
 mod encryption;
 mod entry_point;
 mod failover;

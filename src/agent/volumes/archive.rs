@@ -14,6 +14,7 @@ use swarmr_protocol::volume::{
     ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce, VolumeUser,
 };
 use swarmr_runtime::EngineVolume;
+use swarmr_spec::drill::is_drill_object;
 use swarmr_state::objects::volume::CopyRecord;
 use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
@@ -121,6 +122,9 @@ impl Volumes {
                         backup,
                     };
                     self.restore(&request, &manager).await
+                }
+                ArchiveMessage::CheckTask { task, command } => {
+                    self.check_drill_task(task, &command, &manager).await
                 }
                 _ => return Err(out_of_order()),
             };
@@ -259,6 +263,12 @@ impl Volumes {
                 )));
             }
             _ => check_stoppable(name, &running)?,
+        }
+        if is_drill_object(name) {
+            // The leader could not find an anonymous volume that a killed daemon has left.
+            self.runtime
+                .create_volume(&EngineVolume::local(name))
+                .await?;
         }
         if let Some(root) = self.replaceable(name, request.force).await? {
             return self

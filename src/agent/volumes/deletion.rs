@@ -9,6 +9,7 @@ use std::{fs, future};
 use swarmr_protocol::volume::{DeletionRequest, VolumeUser};
 use swarmr_runtime::{EngineVolume, RuntimeError};
 use swarmr_spec::Nanos;
+use swarmr_spec::drill::is_drill_object;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::volume::{
     CopyRecord, DeletedVolume, DeletedVolumes, DeletionReason, NamespaceIdentity,
@@ -38,7 +39,8 @@ enum Sweep {
 impl Volumes {
     /// Removes a volume, and sets its data aside. Succeeds if the volume does not exist.
     pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
-        self.remove_volume(name, self.keeps_deleted_data()).await
+        self.remove_volume(name, self.keeps_deleted_data() && !is_drill_object(name))
+            .await
     }
 
     pub async fn handle_deletion(&self, request: DeletionRequest) -> Result<(), RuntimeError> {

@@ -32,6 +32,8 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("GET", "/swarmr/v1/stacks/a"),
     ("POST", "/swarmr/v1/stacks/a/plan"),
     ("POST", "/swarmr/v1/stacks/a/apply"),
+    ("GET", "/swarmr/v1/stacks/a/drill"),
+    ("POST", "/swarmr/v1/stacks/a/drill"),
     ("GET", "/swarmr/v1/stacks/a/releases"),
     ("POST", "/swarmr/v1/stacks/a/releases"),
     ("GET", "/swarmr/v1/stacks/a/releases/1"),

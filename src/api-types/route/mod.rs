@@ -65,6 +65,8 @@ pub enum Route {
     StackStatus(String),
     StackPlan(String),
     StackApply(String),
+    DrillInspect(String),
+    DrillRequest(String),
     ReleaseList(String),
     ReleaseCreate(String),
     /// This route and the following two have the stack's name and the release's number.
@@ -230,6 +232,7 @@ impl Route {
                 | Self::VolumePurge(_)
                 | Self::VolumeUpdate(_)
                 | Self::VolumeSync(_)
+                | Self::DrillRequest(_)
                 | Self::VolumeFailover(_)
                 | Self::VolumeBackupRun(_)
                 | Self::DestinationCreate
@@ -256,6 +259,7 @@ impl Route {
                 | Self::ServiceRevision(..)
                 | Self::ServiceExplain(_)
                 | Self::ReleaseList(_)
+                | Self::DrillInspect(_)
                 | Self::StackStatus(_)
                 | Self::ReleaseInspect(..)
                 | Self::TaskList

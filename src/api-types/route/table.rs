@@ -17,6 +17,7 @@ use crate::destination::{
     ClusterRestore, Destination, DestinationCreate, DestinationUpdate, StoredBackup,
 };
 use crate::doctor::NodeReport;
+use crate::drill::Drill;
 use crate::http_route::{CertificateRenewal, RouteCa, RouteInfo};
 use crate::image::{ImageHandover, ImageList, ImageRemoved, ImagesPruned};
 use crate::load::LoadReport;
@@ -344,6 +345,10 @@ fn services() -> Vec<Endpoint> {
                 .accepts::<ReleaseRequest>()
                 .status(StatusCode::CREATED)
                 .returns::<ReleaseCreated>()),
+        get("/swarmr/v1/stacks/{}/drill", Viewer).namespaced().to(|it| Route::DrillInspect(it.name()),
+            || summary("Returns the progress and the last result of a stack's drills.").returns::<Drill>()),
+        post("/swarmr/v1/stacks/{}/drill", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::DrillRequest(it.name()),
+            || summary("Requests a drill, which restores a stack's backups in isolation and checks them.").returns::<Requested>()),
         get("/swarmr/v1/stacks/{}/releases", Viewer).namespaced().to(|it| Route::ReleaseList(it.name()),
             || summary("Lists a stack's releases, newest first.").returns::<Vec<StackRelease>>()),
         post("/swarmr/v1/stacks/{}/releases", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ReleaseCreate(it.name()),

@@ -10,12 +10,13 @@ use swarmr_spec::file::FileKind;
 use swarmr_spec::nullable::is_default;
 
 use super::Scope;
-use super::protection::snapshot_command;
+use super::protection::{backup_test, snapshot_command};
 use crate::fields::Fields;
 use crate::node::Node;
 
 /// The keys of `x-swarmr` that this module converts. The others are the API's, in snake case.
-const KEYS: [&str; 18] = [
+const KEYS: [&str; 19] = [
+    "backup_test",
     "config_dirs",
     "container",
     "containers",
@@ -95,6 +96,7 @@ pub(super) fn apply(
     // A later mount of the same target replaces an earlier one.
     extension.remove_unused_task_volumes();
     extension.snapshot_command = snapshot_command(&mut swarmr_keys).map(Box::new);
+    extension.backup_test = backup_test(&mut swarmr_keys).map(Box::new);
     scheduling(extension, &mut swarmr_keys);
     for (key, instead) in [
         ("container", "keys such as readiness_probe"),

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use swarmr_spec::drill::BackupTest;
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::{ProtectionSpec, Setting, SnapshotCommand};
 
@@ -72,4 +73,16 @@ fn command(fields: &mut Fields<'_>, key: &'static str) -> Option<Vec<String>> {
         return fields.text(key).as_deref().map(SnapshotCommand::shell);
     }
     Some(fields.strings(key)).filter(|words| !words.is_empty())
+}
+
+pub(super) fn backup_test(fields: &mut Fields<'_>) -> Option<BackupTest> {
+    let mut own = fields.inner("backup_test")?;
+    let test = BackupTest {
+        command: command(&mut own, "command").unwrap_or_default(),
+        schedule: own.text("schedule"),
+        timeout: own.duration("timeout"),
+        start: own.boolean("start"),
+    };
+    own.end();
+    Some(test)
 }

@@ -2,6 +2,7 @@
 //! I/O.
 
 pub mod autoscale;
+mod drills;
 pub mod limits;
 pub mod namespaces;
 pub mod ports;
@@ -62,6 +63,7 @@ fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), Admiss
 pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
     limits::check(op, state, &limits::CLUSTER)?;
     namespaces::check(op, state)?;
+    drills::check(op, state)?;
     match op {
         Op::CreateService { id, spec, .. } => {
             require_none("service", validate(spec))?;

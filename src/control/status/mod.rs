@@ -6,6 +6,7 @@ mod backends;
 mod certificates;
 pub mod conditions;
 mod documents;
+mod drills;
 mod engines;
 mod entry_point;
 mod loops;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::{Consensus, LocalNodeState};
+use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::{NodeId, Role, Timestamp};
 use swarmr_state::{Node, State};
 use tokio::time::timeout;
@@ -155,7 +157,7 @@ fn build_report(
     }
     missing_managers(state, consensus, now, &mut report);
     missing_workers(state, now, &mut report);
-    for service in state.services() {
+    for service in state.services().filter(|it| !is_drill_object(it.name())) {
         describe_service(state, service, &mut report);
         readiness::describe(state, service, &mut report);
     }
@@ -163,6 +165,7 @@ fn build_report(
     routes::describe(state, &mut report);
     volumes::describe_volumes(state, &mut report);
     protection::describe_volumes(state, &mut report);
+    drills::describe(state, &mut report);
     namespaces::describe_quotas(state, &mut report);
     namespaces::describe_selectors(state, &mut report);
     documents::describe(state, &mut report);

@@ -43,6 +43,7 @@ pub(crate) fn service(
         "SnapshotCommand",
         spec.snapshot_command(),
     ));
+    problems.extend(unknown_settings(&sent, "BackupTest", spec.backup_test()));
     if let Some(stored) = stored {
         allow_stored(&mut problems, stored);
     }

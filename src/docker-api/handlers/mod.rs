@@ -7,6 +7,7 @@ pub(crate) mod clients;
 pub(crate) mod containers;
 pub(crate) mod destinations;
 pub(crate) mod doctor;
+pub(crate) mod drills;
 pub(crate) mod events;
 pub(crate) mod files;
 pub(crate) mod images;

@@ -23,9 +23,9 @@ use swarmr_spec::{ConfigSpec, SecretSpec};
 use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
-    audit, backup, builds, clients, containers, destinations, doctor, events, files, images, info,
-    loads, logs, metrics, networks, nodes, objects, registries, releases, routes, swarm, tasks,
-    tokens, upgrades, users, volumes, webhooks,
+    audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
+    images, info, loads, logs, metrics, networks, nodes, objects, registries, releases, routes,
+    swarm, tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -176,6 +176,8 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::StackStatus(stack) => releases::status(api, &stack).await,
         Route::StackPlan(stack) => Box::pin(releases::preview(api, req, &stack)).await,
         Route::StackApply(stack) => Box::pin(releases::apply(api, req, &stack)).await,
+        Route::DrillInspect(stack) => drills::inspect(api, &stack).await,
+        Route::DrillRequest(stack) => drills::request(api, &stack).await,
         Route::ReleaseList(stack) => releases::list(api, &stack).await,
         Route::ReleaseCreate(stack) => releases::create(api, req, &stack).await,
         Route::ReleaseInspect(stack, number) => releases::inspect(api, &stack, &number).await,

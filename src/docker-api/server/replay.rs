@@ -68,9 +68,10 @@ pub(crate) fn repeat(
         Route::NetworkPrune => networks::replay_prune(unrestricted, record.operation),
         Route::Object(_, ObjectAction::Create) => created(&named()),
         Route::Object(_, ObjectAction::Update(_)) => reply::ok(&named()),
-        Route::VolumeSync(_) | Route::VolumeBackupRun(_) | Route::ClusterBackupRun(_) => {
-            requested_response(record.version)
-        }
+        Route::VolumeSync(_)
+        | Route::DrillRequest(_)
+        | Route::VolumeBackupRun(_)
+        | Route::ClusterBackupRun(_) => requested_response(record.version),
         Route::VolumeFailover(name) => failover_response(state, name),
         Route::UserCreate | Route::WebhookCreate | Route::DestinationCreate => {
             reply::empty(StatusCode::CREATED)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmr_spec::NodeId;
+use swarmr_spec::drill::is_drill_object;
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::Affinity;
@@ -46,7 +47,10 @@ pub(super) fn change(
 
 /// Returns the nodes on which a task can write to its own copy.
 pub(super) fn in_use(state: &State, users: &Users<'_>, name: &str) -> BTreeSet<NodeId> {
-    if state.level() < ClusterVersion::FIFTH || state.volume_binding(name).is_some() {
+    if state.level() < ClusterVersion::FIFTH
+        || state.volume_binding(name).is_some()
+        || is_drill_object(name)
+    {
         return BTreeSet::new();
     }
     let writers = users

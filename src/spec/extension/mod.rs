@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use self::dependency::Dependency;
 use self::init::InitContainer;
 use crate::device::{DeviceMapping, DeviceRequest};
+use crate::drill::BackupTest;
 use crate::kubernetes::Workload;
 use crate::nullable::{is_default, nullable};
 use crate::protection::SnapshotCommand;
@@ -151,6 +152,9 @@ pub struct Extension {
     /// Runs in each task before a snapshot of its volumes is taken, for a replica or a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_command: Option<Box<SnapshotCommand>>,
+    /// How a drill tests the backups of the service's volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_test: Option<Box<BackupTest>>,
     /// The Kubernetes object that owns the service. Only the Kubernetes API sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubernetes: Option<Box<Workload>>,

@@ -6,6 +6,7 @@
 mod affinity;
 mod autoscale;
 mod container;
+mod drill;
 mod extension;
 mod files;
 mod host;

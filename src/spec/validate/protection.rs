@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use super::drill::check_backup_test;
 use super::{Findings, quoted};
 use crate::container::Mount;
 use crate::extension::ContainerRole;
@@ -25,6 +26,7 @@ struct Declared<'a, T> {
 pub(super) fn check_protection(spec: &ServiceSpec, findings: &mut Findings) {
     check_label::<BackupPolicy>(spec, BACKUP_LABEL, findings);
     check_path_labels(spec, findings);
+    check_backup_test(spec, findings);
     let replicated = check_label::<ReplicationPolicy>(spec, REPLICATE_LABEL, findings);
     for declared in &replicated {
         let policy = declared.setting.policy();

@@ -96,6 +96,10 @@ impl State {
             );
         });
         jump.timers(&mut self.backed_up_at);
+        update_each(&mut self.drills, |drill| {
+            drill.requested_at = drill.requested_at.map(|at| at.min(jump.now));
+            jump.timers(drill.last.as_mut().map(|it| &mut it.ended_at));
+        });
         update_each(&mut self.destinations, |destination| {
             jump.meta(&mut destination.meta);
             jump.backup(&mut destination.cluster_backup);

@@ -11,6 +11,7 @@ use swarmr_spec::{ServiceId, ServiceSpec};
 use super::files::mounts_any;
 use crate::State;
 use crate::command::{Op, ServiceAction, ServiceChange};
+use crate::objects::protection::ProtectionChange;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::selector::route_id;
 use crate::objects::service::Service;
@@ -44,6 +45,10 @@ impl State {
             }
             // A snapshot pauses the containers of the whole group.
             Op::ChangeProtection(change) => {
+                if let ProtectionChange::Drill { stack, .. } = &**change {
+                    let ids = self.stack_services(stack).map(|it| it.id);
+                    return ids.filter_map(|id| self.service(id)).collect();
+                }
                 change.requested_volume().map_or_else(Vec::new, |name| {
                     self.services_mounting(&self.protection_group(name))
                 })

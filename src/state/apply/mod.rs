@@ -9,6 +9,7 @@ mod cluster;
 mod condition;
 mod condition_documents;
 mod documents;
+mod drills;
 mod files;
 mod indexes;
 mod jobs;

@@ -139,6 +139,7 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
+        _ if spec.backup_test().is_some() => ClusterVersion::FIFTH,
         _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
         Some(autoscale) if autoscale.pauses() => ClusterVersion::FOURTH,
         _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
@@ -219,6 +220,7 @@ impl Op {
             }
             Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => ClusterVersion::FOURTH,
             Self::SteerService { steer, .. } => steer.needs(),
+            Self::Conditional { op, .. } => op.needs().max(ClusterVersion::THIRD),
             Self::AdvanceRelease(_) => ClusterVersion::FIFTH,
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {
@@ -278,7 +280,6 @@ impl Op {
             | Self::ChangeAttachments { .. }
             | Self::ChangeVolume { .. }
             | Self::ReportTransfer { .. }
-            | Self::Conditional { .. }
             | Self::SetClockOffset(_)
             | Self::ChangeCertificates(_)
             | Self::FailRollout { .. }

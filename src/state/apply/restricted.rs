@@ -41,6 +41,7 @@ impl State {
             departed: filtered(&self.departed, |it| owns(it.name())),
             selector_services: filtered(&self.selector_services, |it| owns(it.name())),
             network_policies: filtered(&self.network_policies, |it| owns(it.name())),
+            drills: filtered(&self.drills, |it| owns(&format!("{}_", it.stack))),
             releases: filtered(&self.releases, |it| owns(&format!("{}_", it.stack))),
             secrets: filtered_files(&self.secrets, owns),
             configs: filtered_files(&self.configs, owns),
@@ -113,6 +114,7 @@ impl State {
                 || view.network_names.contains_key(about)
                 || view.volumes.contains_key(about)
                 || view.protections.contains_key(about)
+                || view.drills.contains_key(about)
                 || view.selector_services.contains_key(about);
             (is_object && owns(about)) || serves(about) || is_granted(about)
         });

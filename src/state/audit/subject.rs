@@ -90,6 +90,7 @@ impl Subject {
             ProtectionChange::RemoveDestination { name } => ("backup destination rm", name),
             ProtectionChange::UpdateVolume { name, .. } => ("volume update", name),
             ProtectionChange::Failover { name, .. } => ("volume failover", name),
+            ProtectionChange::Drill { stack, .. } => ("backup test", stack),
             ProtectionChange::RequestSync { name } => ("volume sync", name),
             ProtectionChange::RequestBackup { name, .. } => ("backup run", name),
             ProtectionChange::RequestClusterBackup { destination, .. } => {

@@ -13,6 +13,7 @@ pub mod convergence;
 pub mod dependency;
 pub mod document;
 pub mod drain_blocker;
+pub mod drill;
 pub mod fence;
 pub mod files;
 pub mod floating_ip;

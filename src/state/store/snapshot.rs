@@ -14,6 +14,7 @@ use crate::objects::alert::Alert;
 use crate::objects::client::Client;
 use crate::objects::cluster::Cluster;
 use crate::objects::document::{Document, DocumentScope, TaskMetadata};
+use crate::objects::drill::Drill;
 use crate::objects::files::{Config, Secret};
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::namespace::Namespace;
@@ -108,6 +109,8 @@ struct Stored {
     releases: Vec<Arc<StackHistory>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     staged_commits: Vec<(OperationId, Arc<StagedCommit>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    drills: Vec<Arc<Drill>>,
 }
 
 impl State {
@@ -156,6 +159,7 @@ impl State {
             task_metadata: self.task_metadata.clone().into_iter().collect(),
             destinations: self.destinations.values().cloned().collect(),
             protections: self.protections.values().cloned().collect(),
+            drills: self.drills.values().cloned().collect(),
             releases: self.releases.values().cloned().collect(),
             staged_commits: self.staged_commits.clone().into_iter().collect(),
         };
@@ -208,6 +212,7 @@ impl State {
             task_metadata: stored.task_metadata.into_iter().collect(),
             destinations: table(stored.destinations, |it| it.name.clone()),
             protections: table(stored.protections, |it| it.name.clone()),
+            drills: table(stored.drills, |it| it.stack.clone()),
             releases: table(stored.releases, |it| it.stack.clone()),
             staged_commits: stored.staged_commits.into_iter().collect(),
             ..Self::default()

@@ -2,6 +2,8 @@
 //! navigation are shared by all of them.
 
 mod access;
+mod coverage;
+mod drills;
 mod events;
 mod failure_points;
 mod file;

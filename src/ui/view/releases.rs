@@ -6,7 +6,7 @@ use swarmr_api_types::uri::encode;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_state::ClusterVersion;
 
-use super::NotFound;
+use super::{NotFound, drills};
 use crate::context::ViewContext;
 use crate::parts::{
     NO_HISTORY, Part, RenderedView, Tone, ago, count, facts, file_name, head, paginate, path,
@@ -49,6 +49,7 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
     let parts = vec![
         Part::plain("actions", actions),
         Part::section("list", &count(releases.len(), "release"), Some(body)),
+        drills::of_stack(ctx, stack),
     ];
     Ok(RenderedView::new(format!("Stack {stack}"), parts))
 }

@@ -5,13 +5,14 @@ use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{self, MovePhase, MoveProgress, Volume, VolumeCopy};
 
-use super::protection;
 use super::volumes::{node_of, size};
+use super::{drills, protection};
 use crate::change::{VolumeChange, buttons};
 use crate::context::ViewContext;
 use crate::parts::{
     Part, RenderedView, Tone, ago, facts, head, links, paginate, short_list, state,
 };
+use crate::stored_backups;
 
 /// Copies per page.
 const ROWS: usize = 50;
@@ -27,6 +28,8 @@ pub(super) fn render(ctx: &ViewContext, name: &str) -> RenderedView {
             copies(ctx, &volume),
             protection::replicas(ctx, &volume),
             protection::backups(ctx, &volume),
+            drills::of_volume(ctx, name),
+            stored_backups::render(ctx, &volume),
         ],
     )
 }

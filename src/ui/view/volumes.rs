@@ -5,6 +5,7 @@ use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::volume::{self, CopyStatus, Volume, VolumeCopy};
 
+use super::coverage;
 use super::protection::{backup_cell, replica_cell};
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, count, node_link, paginate, service_link, volume_link};
@@ -33,11 +34,10 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     };
     RenderedView::new(
         "Volumes",
-        vec![Part::section(
-            "list",
-            &count(names.len(), "volume"),
-            Some(body),
-        )],
+        vec![
+            Part::section("list", &count(names.len(), "volume"), Some(body)),
+            coverage::render(ctx),
+        ],
     )
 }
 

@@ -50,7 +50,7 @@ impl Volumes {
         Ok(())
     }
 
-    async fn run_snapshot_command(
+    pub(super) async fn run_snapshot_command(
         &self,
         command: &SnapshotCommand,
         spec: &ServiceSpec,

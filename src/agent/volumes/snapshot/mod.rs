@@ -7,6 +7,7 @@
 mod bind;
 mod capture;
 mod command;
+mod drill;
 mod error;
 #[cfg(test)]
 mod tests;

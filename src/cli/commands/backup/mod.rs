@@ -3,6 +3,7 @@
 mod coverage;
 mod credentials;
 mod destination;
+mod drill;
 mod file;
 mod list;
 mod restore;
@@ -25,6 +26,8 @@ pub(crate) enum BackupCommand {
     },
     /// Back up volumes and the cluster state to their destinations now
     Run(run::RunArgs),
+    /// Restore a stack's newest backups in isolation, and check them
+    Test(drill::TestArgs),
     /// List the backups of a volume, or of the cluster state, oldest first
     #[command(visible_alias = "list")]
     Ls(list::LsArgs),
@@ -42,6 +45,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
     match command {
         BackupCommand::Destination { command } => destination::run(context, command).await,
         BackupCommand::Run(args) => run::run(context, &args).await,
+        BackupCommand::Test(args) => drill::run(context, &args).await,
         BackupCommand::Ls(args) => list::run(context, &args).await,
         BackupCommand::Coverage(args) => coverage::run(context, &args).await,
         BackupCommand::Create(args) => file::create(context, &args).await,

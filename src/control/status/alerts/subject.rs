@@ -92,6 +92,8 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
     } else if is_among(&[ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS]) {
         let service = state.find_service_named(about).map(|it| it.meta);
         service.or_else(|| state.selector_service(about).map(|it| it.meta))
+    } else if is_among(&[DRILL_FAILED]) {
+        return state.drill(about).is_some();
     } else if is_among(&[SELECTOR_EMPTY]) {
         state.selector_service(about).map(|it| it.meta)
     } else if is_among(&[WEBHOOK_FAILING]) {

@@ -13,6 +13,7 @@ use crate::{ClusterVersion, State};
 impl BackupStatus {
     /// Makes a run due. It replaces an earlier one, and takes over its verification.
     pub(super) fn start(&mut self, index: u64, at: Timestamp, verify: bool) {
+        let verify = std::mem::take(&mut self.needs_verification) || verify;
         self.run = Some(BackupRun {
             id: index,
             requested_at: at,

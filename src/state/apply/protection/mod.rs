@@ -112,6 +112,7 @@ impl State {
                     self.supersede_replicas(index, at, &name);
                 }
             }
+            ProtectionChange::Drill { stack, step } => self.change_drill(index, at, stack, step)?,
             ProtectionChange::Plan(changes) => {
                 for change in changes {
                     self.apply_planned_protection(index, at, change);

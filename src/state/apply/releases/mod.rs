@@ -275,6 +275,7 @@ impl State {
         let Some(stack) = labels.get(STACK_LABEL) else {
             return;
         };
+        self.forget_drills(stack);
         if self.releases.contains_key(stack)
             && self.stack_services(stack).next().is_none()
             && !self

@@ -10,6 +10,7 @@ use swarmr_spec::protection::{
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
 use crate::State;
+use crate::objects::drill::DrillStep;
 
 /// The content of [`crate::Op::ChangeProtection`]. Each request replies with its log index as the
 /// version, which is also the ID of the backup run that it starts.
@@ -92,6 +93,10 @@ pub enum ProtectionChange {
     ContentReplaced {
         name: String,
         node: NodeId,
+    },
+    Drill {
+        stack: String,
+        step: DrillStep,
     },
     /// The planner's changes. Each is skipped if it is stale.
     Plan(Vec<PlannedProtection>),
@@ -230,7 +235,8 @@ impl ProtectionChange {
 
     pub(crate) fn needs_fifth_level(&self) -> bool {
         match self {
-            Self::CreateReadOnlyDestination { .. }
+            Self::Drill { .. }
+            | Self::CreateReadOnlyDestination { .. }
             | Self::TakeOverDestination { .. }
             | Self::BackupRestored { .. } => true,
             Self::Plan(changes) => changes
@@ -242,6 +248,9 @@ impl ProtectionChange {
 
     /// Returns whether only the leader proposes it.
     pub const fn is_internal(&self) -> bool {
+        if let Self::Drill { step, .. } = self {
+            return !matches!(step, DrillStep::Request);
+        }
         matches!(
             self,
             Self::RepositoryPrepared { .. }

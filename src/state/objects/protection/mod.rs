@@ -150,6 +150,9 @@ pub struct BackupStatus {
     /// The time of the snapshot in the last successful backup.
     pub last_success: Option<Timestamp>,
     pub last_verified: Option<Timestamp>,
+    /// Whether a drill could not read a backup, so that the next run must verify before it prunes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub needs_verification: bool,
     /// The error of the last attempt, if that failed.
     pub error: Option<String>,
     /// What was wrong with the last successful backup, without making it fail.
