@@ -33,7 +33,7 @@ pub mod worker;
 pub use node::engine::EngineState;
 
 pub use handle::{Agent, AgentConfig, AssignOutcome};
-pub use images::{CollectError, CopyError, ImageSharing};
+pub use images::{CollectError, CopyError, ImageArchives, ImageSharing};
 pub use network::gossip_health::{GossipHealth, PeerFailure, disputed_nodes, tasks_to_announce};
 
 pub use leave::remove_everything;

@@ -89,8 +89,9 @@ pub async fn of_image(control: &dyn Control, state: &State, image: ImageUse) -> 
     })
 }
 
-fn image_backup_time(_state: &State, _reference: &str) -> Option<Timestamp> {
-    None
+fn image_backup_time(state: &State, reference: &str) -> Option<Timestamp> {
+    let backups = state.image_backups(reference);
+    backups.filter_map(|(_, backup)| backup.stored_at).max()
 }
 
 struct Rows<'a> {

@@ -179,6 +179,20 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         Vec::new()
     }
 
+    /// Returns whether this node's engine has real images, which the fake one does not.
+    fn shares_images(&self) -> bool {
+        false
+    }
+
+    /// Returns an unnamed file with the verified archive of the image of `source`, one of `holders`.
+    async fn image_archive(
+        &self,
+        _source: &ImageHolder,
+        _holders: &[ImageHolder],
+    ) -> std::io::Result<std::fs::File> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+
     /// Returns those of `paths` that do not exist on a node.
     async fn missing_paths(
         &self,

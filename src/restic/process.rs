@@ -70,6 +70,8 @@ pub(crate) struct Call {
     pub(crate) invocation: Invocation,
     pub(crate) workload: Workload,
     pub(crate) stdin: Option<File>,
+    /// An empty file for the output, which is otherwise kept in memory.
+    pub(crate) stdout: Option<File>,
     /// Receives the number of bytes that restic has written.
     pub(crate) written: Option<watch::Sender<u64>>,
 }
@@ -109,7 +111,7 @@ impl Call {
     }
 
     async fn supervise(mut self, cancel: &CancellationToken) -> Result<Exit, Failure> {
-        let mut stdout = memory_file()?;
+        let mut stdout = self.stdout.take().map_or_else(memory_file, Ok)?;
         let mut child = self.spawn(stdout.try_clone()?)?;
         let no_pipe = || Failure::new(ErrorKind::Other, "restic has no standard error");
         let mut stderr = BufReader::new(child.stderr.take().ok_or_else(no_pipe)?);

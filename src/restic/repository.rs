@@ -54,6 +54,10 @@ impl Repository {
         Self::new(spec, "cluster")
     }
 
+    pub fn of_images(spec: &DestinationSpec) -> Result<Self, Error> {
+        Self::new(spec, "images")
+    }
+
     pub fn of_volume(spec: &DestinationSpec, volume: &str) -> Result<Self, Error> {
         let repository = Self::new(spec, &format!("volumes/{volume}"))?;
         let has_valid_start = volume.starts_with(|first: char| first.is_ascii_alphanumeric());
@@ -181,7 +185,10 @@ impl Repository {
         let mut call = self.call(Workload::Background, &arguments)?;
         let command = &mut call.invocation.command;
         command.arg("--time").arg(label.time_argument());
-        command.arg("--tag").arg(label.tags().join(","));
+        // One argument holds at most 128 KiB, and a state can need many images.
+        for tag in label.tags() {
+            command.arg("--tag").arg(tag);
+        }
         match content {
             Content::Directory { parent, name } => {
                 // A missing directory would otherwise look like a missing program.
@@ -228,10 +235,18 @@ impl Repository {
 
     /// Checks that every file exists which a backup needs, and with `read_data` that its content is intact.
     pub async fn check(&self, read_data: bool) -> Result<(), Error> {
-        let mut arguments = vec!["check", "--no-lock"];
-        arguments.extend(read_data.then_some("--read-data"));
-        let checked = self.run(Workload::Background, &arguments).await;
-        checked.map(drop).map_err(|it| self.error("verify", it))
+        let error = |failure| self.error("verify", failure);
+        // With `--read-data`, restic would keep retrying a missing file instead of reporting it.
+        self.run(Workload::Background, &["check", "--no-lock"])
+            .await
+            .map_err(error)?;
+        if read_data {
+            let arguments = ["check", "--no-lock", "--read-data"];
+            self.run(Workload::Background, &arguments)
+                .await
+                .map_err(error)?;
+        }
+        Ok(())
     }
 
     /// Removes backups and their data. Before 0.19, restic exits with 0 if it cannot delete a backup,
@@ -264,9 +279,13 @@ impl Repository {
             pruned.and_then(Exit::success).map_err(error)?;
         }
         remaining.first().map_or(Ok(()), |backup| {
-let detail = format!("the destination did not delete backup {:.8}; check its permissions and object locks", backup.id);
-Err(error(Failure::new(ErrorKind::Other, detail)))
-})
+            let detail = format!(
+                "the destination did not delete backup {:.8}; check its \
+                 permissions and object locks",
+                backup.id
+            );
+            Err(error(Failure::new(ErrorKind::Other, detail)))
+        })
     }
 
     /// Extracts a backup into `target`, an empty directory that no other process may change.
@@ -305,10 +324,24 @@ Err(error(Failure::new(ErrorKind::Other, detail)))
 
     /// Returns one file of a backup, in memory.
     pub async fn read_file(&self, backup: &StoredBackup, name: &str) -> Result<File, Error> {
+        self.dump(backup, name, None).await
+    }
+
+    /// Like [`Self::read_file`], but writes to the empty file `target`, if there is one.
+    pub async fn dump(
+        &self,
+        backup: &StoredBackup,
+        name: &str,
+        target: Option<File>,
+    ) -> Result<File, Error> {
         let path = format!("/{name}");
         let arguments = ["dump", "--no-lock", "--", &backup.id, &path];
-        let dumped = self.run(Workload::Foreground, &arguments).await;
-        dumped.map_err(|it| self.error("read from", it))
+        let dumped = async {
+            let mut call = self.call(Workload::Foreground, &arguments)?;
+            call.stdout = target;
+            call.run(&self.cancel).await?.success()
+        };
+        dumped.await.map_err(|it| self.error("read from", it))
     }
 
     /// Returns restic's major and minor version.
@@ -350,6 +383,7 @@ Err(error(Failure::new(ErrorKind::Other, detail)))
             invocation,
             workload,
             stdin: None,
+            stdout: None,
             written: None,
         })
     }

@@ -1,9 +1,10 @@
 //! Backups as a repository lists them, and the tags that describe them.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use serde::Deserialize;
-use swarmr_spec::Timestamp;
+use swarmr_spec::{Digest, Timestamp};
 use swarmr_state::objects::protection::Timeline;
 use swarmr_state::objects::volume::NamespaceIdentity;
 
@@ -20,6 +21,7 @@ const PREVIOUS_RUN: &str = "previous-run=";
 const ORDER: &str = "order=";
 const NODE: &str = "node=";
 const COMPANION: &str = "with=";
+const IMAGE: &str = "image=";
 const EMPTY: &str = "empty";
 const RESTORED: &str = "restored";
 const BIND_MOUNT: &str = "bind-mount";
@@ -45,6 +47,7 @@ pub struct BackupLabel {
     pub order: Option<i64>,
     pub node: String,
     pub companions: Vec<String>,
+    pub images: BTreeSet<Digest>,
     pub is_empty: bool,
     pub is_restored: bool,
     pub is_bind_mount: bool,
@@ -93,6 +96,7 @@ impl BackupLabel {
                 .iter()
                 .map(|name| format!("{COMPANION}{name}")),
         );
+        tags.extend(self.images.iter().map(|id| format!("{IMAGE}{id}")));
         for (flag, is_set) in [
             (EMPTY, self.is_empty),
             (RESTORED, self.is_restored),
@@ -137,6 +141,8 @@ pub struct StoredBackup {
     pub node: Option<String>,
     /// The other volumes of the same snapshot. `None` if they were not recorded.
     pub companions: Option<Vec<String>>,
+    /// The built images that a backup of the state needs.
+    pub images: BTreeSet<Digest>,
     pub is_empty: bool,
     /// Whether the volume's content goes back to a restored backup.
     pub is_restored: bool,
@@ -212,6 +218,7 @@ impl StoredBackup {
             order: order.unwrap_or(listed.time.0),
             node: tags.get(NODE),
             companions: order.map(|_| tags.all(COMPANION).map(str::to_owned).collect()),
+            images: tags.all(IMAGE).filter_map(|it| it.parse().ok()).collect(),
             is_empty: tags.has(EMPTY),
             is_restored: tags.has(RESTORED),
             is_bind_mount: tags.has(BIND_MOUNT),

@@ -99,7 +99,10 @@ fn credentials_are_read_from_files() {
     let password = file("password", "open sesame\r\n");
     let key = file("key", "secret\n");
     let request = "POST /swarmr/v1/backup-destinations";
-    let daemon = Canned::with_json(&[(request, json!({}))]);
+    let daemon = Canned::with_json(&[
+        (request, json!({})),
+        ("GET /swarmr/v1/backup-destinations", json!([])),
+    ]);
     let create = "backup destination create offsite s3:https://s3.test/bucket";
     let flags = format!("--password-file {password} --access-key-id id --secret-key-file {key}");
     assert_eq!(daemon.output(&format!("{create} {flags}")), "offsite\n");
@@ -123,7 +126,7 @@ fn credentials_are_read_from_files() {
         1,
         "cannot read",
     );
-    assert_eq!(daemon.received().len(), 2);
+    assert_eq!(daemon.received().len(), 3);
 }
 
 #[test]
@@ -199,6 +202,13 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
     let daemon = Canned::start(&[
         (VOLUMES, &[(200, &list.to_string())]),
         (
+            "GET /swarmr/v1/coverage",
+            &[(
+                200,
+                r#"[{"Kind": "bind-mount", "Name": "/media", "AwaitsRestore": true}]"#,
+            )],
+        ),
+        (
             "POST /swarmr/v1/volumes/db/restore-backup",
             &[(200, &restored())],
         ),
@@ -210,7 +220,11 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
         "{result:?}"
     );
     assert!(result.stderr.contains("volume cache is lost"), "{result:?}");
-    assert_eq!(daemon.received().len(), 2);
+    assert!(
+        result.stderr.contains("/media was not restored"),
+        "{result:?}"
+    );
+    assert_eq!(daemon.received().len(), 3);
 }
 
 #[test]

@@ -96,7 +96,11 @@ fn follow_hint(manager: &LocalNode, start: &str) {
 
 fn wait_for_row(local: &Local, expected: Option<&str>) {
     let result = eventually("db runs on the expected data", WAIT_LIMIT, || {
-        let node = text(&converged(&local[0], "db", 1)?[0], "/NodeID");
+        // A node that is down never reports that its task has stopped.
+        let mut tasks = super::helpers::tasks(&local[0].api(), "db")?;
+        tasks.retain(|it| it["DesiredState"] == "running" && it["Status"]["State"] == "running");
+        ensure!(tasks.len() == 1, "{} tasks run", tasks.len());
+        let node = text(&tasks[0], "/NodeID");
         let mut running = local.iter().filter(|it| it.is_running());
         let node = running.find(|it| id(it).is_ok_and(|id| id == node));
         let data = directory(node.context("its node is down")?);

@@ -4,13 +4,13 @@ use golden::{Form, Group};
 use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
 use swarmr_spec::protection::{DestinationSpec, ProtectionSpec, Retention, SnapshotCommand};
 use swarmr_spec::secret::SecretPayload;
-use swarmr_spec::{Nanos, Timestamp};
+use swarmr_spec::{Digest, Nanos, Timestamp};
 use swarmr_state::objects::drill::DrillStep;
 use swarmr_state::objects::protection::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupContext,
     BackupOutcome, BackupRun, BackupStatus, CopyBackup, Destination, DestinationAccess, Failover,
-    PlannedProtection, ProtectionChange, ProtectionReport, Replica, RepositoryAccess,
-    SettingChange, SnapshotGroup, Timeline, VolumeProtection,
+    ImageBackup, ImageBackups, PlannedProtection, ProtectionChange, ProtectionReport, Replica,
+    RepositoryAccess, SettingChange, SnapshotGroup, Timeline, VolumeProtection,
 };
 use swarmr_state::objects::volume::NamespaceIdentity;
 use swarmr_state::{Meta, Op};
@@ -184,7 +184,21 @@ fn changes() -> Vec<ProtectionChange> {
             stack: "shop".to_owned(),
             step: DrillStep::Request,
         },
+        ProtectionChange::ReportImages {
+            destination: destination(),
+            images: images(),
+        },
     ]
+}
+
+fn images() -> ImageBackups {
+    let backup = ImageBackup {
+        image: Digest::from_bytes([1; 32]),
+        build_name: "shop:swarmr-build-010101010101".to_owned(),
+        is_trusted: true,
+        stored_at: Some(SNAPSHOT_AT),
+    };
+    [("shop:latest".to_owned(), backup)].into()
 }
 
 fn status() -> BackupStatus {
@@ -285,6 +299,7 @@ fn protection_formats_are_compatible_with_releases() {
         meta: Meta::new(3, Timestamp(1_000)),
         spec: destination_spec(),
         cluster_backup: status(),
+        images: [].into(),
         access: DestinationAccess::Writable,
     };
     check_sample(&mut group, "destination", &stored);
@@ -327,7 +342,11 @@ fn protection_formats_are_compatible_with_releases() {
     check_sample(
         &mut group,
         "restored-destination",
-        &Destination { access, ..stored },
+        &Destination {
+            access,
+            images: images(),
+            ..stored
+        },
     );
     let unbound = VolumeProtection {
         restored_epoch: Some(6),
@@ -342,5 +361,11 @@ fn protection_formats_are_compatible_with_releases() {
         ..protection()
     };
     check_sample(&mut group, "unbound", &unbound);
+    let failing = Replica {
+        failing_since: Some(SNAPSHOT_AT),
+        missing_images: [("db:1".to_owned(), "a reason".to_owned())].into(),
+        ..Replica::default()
+    };
+    check_sample(&mut group, "failing-replica", &failing);
     group.finish();
 }

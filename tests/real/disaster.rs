@@ -19,16 +19,16 @@ use crate::cluster::replicas::{now, stated_time};
 
 const S3_PORT: u16 = 9000;
 const ACCESS_KEY_ID: &str = "swarmr";
-const SECRET_KEY: &str = "first-secret-key";
+pub(super) const SECRET_KEY: &str = "first-secret-key";
 const PASSWORD: &str = "repository-password";
 
 /// MinIO on a test host, and the shell in which users reach it.
-struct Storage<'a> {
+pub(super) struct Storage<'a> {
     host: &'a Host,
 }
 
 impl<'a> Storage<'a> {
-    fn new(host: &'a Host) -> Result<Self> {
+    pub(super) fn new(host: &'a Host) -> Result<Self> {
         let storage = Self { host };
         storage.start(SECRET_KEY)?;
         Ok(storage)
@@ -77,7 +77,7 @@ impl<'a> Storage<'a> {
     }
 
     /// Runs the shell block of docs/backups.md that follows the comment `name`.
-    fn run_block(&self, host: &Host, name: &str) -> Result<String> {
+    pub(super) fn run_block(&self, host: &Host, name: &str) -> Result<String> {
         let page =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/backups.md"))?;
         let (_, rest) = page
@@ -119,7 +119,7 @@ impl<'a> Storage<'a> {
 }
 
 /// Gives a host the two files that a user must keep outside the cluster.
-fn write_credentials(host: &Host, secret_key: &str) -> Result<()> {
+pub(super) fn write_credentials(host: &Host, secret_key: &str) -> Result<()> {
     let home = host.folder().join("home");
     fs::write(home.join("backup.password"), format!("{PASSWORD}\n"))?;
     Ok(fs::write(

@@ -16,6 +16,7 @@ mod gunicorn;
 mod host_setup;
 mod housekeeping;
 mod idle_tasks;
+mod image_backups;
 mod image_copies;
 mod image_sources;
 mod import;

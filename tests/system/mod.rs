@@ -61,8 +61,7 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
     let scripts = [
         "ShipMissingImage; ShipSlowPull; ShipTwoBad",
         "ShipSlowStart; ShipWrongPort; ShipFailingMigration",
-        "ShipCrash; ShipGood",
-        "ShipMoved; ShipCrashingWorker",
+        "ShipCrash; ShipGood; ShipMoved",
     ];
     thread::scope(|scope| {
         for script in scripts {
@@ -70,6 +69,12 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
             scope.spawn(move || assert!(harness.passes(script, &parse_script(script).unwrap())));
         }
     });
+}
+
+#[test]
+fn extended_a_worker_that_crashes_late_fails_its_release() {
+    let steps = parse_script("ShipCrashingWorker").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
 }
 
 #[test]

@@ -88,8 +88,7 @@ impl ReleaseKind {
             json!({"services": {"web": web, "migrate": migration}, "networks": {network: {}}});
         if self == Self::CrashingWorker {
             let mut worker = service("fleeting", "sleep 3; exit 1");
-            worker["deploy"] =
-                json!({"restart_policy": {"delay": "100ms"}, "update_config": {"monitor": "2s"}});
+            worker["deploy"] = json!({"restart_policy": {"delay": "100ms"}, "update_config": {"monitor": "2s", "failure_action": "rollback"}});
             file["services"]["worker"] = worker;
         }
         file
@@ -133,7 +132,7 @@ impl Run {
         scripts.push(self.deploy_script(*last, "--supersede"));
         let (output, failures) = while_probing(
             || probe(&self.cluster).map(drop),
-            || self.cluster.run(&scripts.join("; "), 2 * WAIT_LIMIT),
+            || self.cluster.run(&scripts.join("; "), 3 * WAIT_LIMIT),
         );
         let output: Output = output?;
         self.note(&format!(

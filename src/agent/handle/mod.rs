@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::images::{CollectError, CopyError, ImageCollector, ImageCopier, Images};
+use crate::images::{CollectError, CopyError, ImageArchives, ImageCollector, ImageCopier, Images};
 use crate::logs::RetainedLogs;
 use crate::monitor;
 use crate::network::desired::{Paths, restrict_to_host};
@@ -357,6 +357,14 @@ impl Agent {
     ) -> Result<(), CopyError> {
         let copier = self.copier.as_ref().ok_or(CopyError::NoSource)?;
         copier.copy(reference, from, is_required).await
+    }
+
+    /// Fails unless [`Self::shares_images`].
+    pub fn image_archives(&self) -> io::Result<ImageArchives<'_>> {
+        match (&self.images, &self.collector) {
+            (Some(images), Some(collector)) => Ok(ImageArchives { images, collector }),
+            _ => Err(io::Error::other("this node's engine has no images")),
+        }
     }
 
     /// Makes room for a build of the image `name`.

@@ -28,7 +28,7 @@ use super::tar::{END, file_header, padding};
 use super::{Images, manifest, store};
 
 /// Deadline for a node to export an image from its engine and split the archive.
-const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);
+pub(super) const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);
 const CHUNK_DEADLINE: Duration = Duration::from_secs(20);
 /// Number of chunk requests in flight per layer.
 const CHUNKS_IN_FLIGHT: usize = 4;
@@ -146,7 +146,7 @@ impl Images {
 
     /// Requests the image's config and layer list. All nodes try the same holder first, so that
     /// only one engine has to export it.
-    async fn contents(
+    pub(super) async fn contents(
         &self,
         image: Digest,
         platform: &ImagePlatform,
@@ -210,7 +210,7 @@ impl Images {
     }
 
     /// Returns a layer from the cache, or downloads it from other nodes.
-    async fn layer(
+    pub(super) async fn layer(
         &self,
         image: Digest,
         descriptor: ImageLayer,
@@ -398,7 +398,7 @@ fn possible_ids(contents: &ImageContents) -> Vec<Digest> {
 
 /// Builds the archive to load, containing only the layers that the engine lacks. The classic image
 /// store reads its `manifest.json`, and the containerd one its `index.json`.
-fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
+pub(super) fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
     let all: Vec<Digest> = contents.layers.iter().map(|layer| layer.digest).collect();
     let text = |path: &str, text: Bytes| {
         let header = Bytes::copy_from_slice(&file_header(path, text.len() as u64));

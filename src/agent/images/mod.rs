@@ -7,13 +7,14 @@
 //! `export` reads layers with `store`, or splits the engine's archive with `archive`, `manifest` and
 //! `tar` (pure), and `layer_cache` caches the layers, so that a node that has received one can pass it
 //! on. `copy` receives the images that a manager wants on a second node, and `collect` removes the
-//! images and the build cache that are no longer needed.
+//! images and the build cache that are no longer needed. `backup` writes and loads whole archives.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
 //! assignments.
 
 mod archive;
 mod arrival;
+mod backup;
 mod choose;
 mod collect;
 mod copy;
@@ -58,6 +59,7 @@ use self::layer_cache::LayerCache;
 use self::peers::Peers;
 use self::records::Records;
 
+pub use backup::ImageArchives;
 pub use collect::CollectError;
 pub(crate) use collect::ImageCollector;
 pub use copy::CopyError;

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 
 use super::BackupError;
 use super::choice::{Selector, ambiguous, find_by_id};
+use super::images::ImageRun;
 use super::repositories::admit_request;
 use crate::daemon::Control;
 
@@ -105,6 +106,11 @@ pub(super) async fn back_up(
     let policy = policy.filter(|it| it.destination == destination.name);
     let retention = policy.map_or(Retention::DEFAULT, |it| it.retention);
 
+    let mut images = ImageRun::new(control, destination)?;
+    let stored = Box::pin(images.store(&state, destination, run.verify)).await;
+    let image_error = stored.err().map(BackupError::Images);
+    let state = state.with_image_backups(&destination.name, images.needed.clone());
+
     let written = spawn_blocking(move || write_archive(&state, term, time)).await;
     let written = written.unwrap_or_else(|error| Err(error.into()));
     let archive = written.map_err(BackupError::Write)?;
@@ -122,6 +128,7 @@ pub(super) async fn back_up(
             previous_run: status.completed_run,
         }),
         size: archive.metadata().map_err(BackupError::Write)?.len(),
+        images: images.needed_ids(),
         ..BackupLabel::default()
     }
     .after(&earlier);
@@ -141,25 +148,56 @@ pub(super) async fn back_up(
         repository.back_up_making_room(content, expiry).await?;
     }
     drop(archive);
+    if let Some(error) = image_error {
+        // The error about the images says more than one of the clean-up would.
+        let needs_room = !status.is_scheduled && error.restic_kind() == Some(ErrorKind::Full);
+        if needs_room && images.check(true).await.is_ok() {
+            drop(repository.maintain(expiry, false).await);
+            drop(images.remove_unneeded(&repository).await);
+        } else {
+            remove_failed_attempts(&repository, expiry, status.completed_run).await;
+        }
+        return Err(error);
+    }
     let postponed = repository
         .maintain(expiry, run.verify)
         .await
         .map_err(BackupError::Maintenance)?;
+    let removed = images.remove_unneeded(&repository).await;
+    let postponed = postponed.or(removed.err().map(|it| it.to_string()));
     Ok(BackupOutcome::Succeeded {
         snapshot_at: time,
         verified: run.verify,
         warning: postponed
             .map(|text| destination.conceal(&text))
-            .or_else(|| other_writer_warning(&earlier, &label)),
+            .or_else(|| other_writer_warning(&earlier, &label))
+            .or(images.warning),
     })
+}
+
+/// Keeps retries from piling up. A backup that lacks images must displace no complete one.
+async fn remove_failed_attempts(repository: &Repository, expiry: Expiry<'_>, completed_run: u64) {
+    let mut failed = expiry.earlier.to_vec();
+    failed.retain(|it| {
+        it.position
+            .as_ref()
+            .is_some_and(|it| it.run > completed_run)
+    });
+    let expiry = Expiry {
+        earlier: &failed,
+        ..expiry
+    };
+    drop(repository.maintain(expiry, false).await);
 }
 
 /// Warns if another cluster has made a backup since this one's last.
 fn other_writer_warning(earlier: &[StoredBackup], label: &BackupLabel) -> Option<String> {
     let is_own = |backup: &StoredBackup| backup.identity.as_ref() == Some(&label.identity);
     (earlier.iter().any(is_own) && !is_own(earlier.last()?)).then(|| {
-"another cluster writes to the same location, so a restore will need --id; turn that cluster off, or give it another location".to_owned()
-})
+        "another cluster writes to the same location, so a restore will need --id; \
+         turn that cluster off, or give it another location"
+            .to_owned()
+    })
 }
 
 fn write_archive(state: &State, term: u64, time: Timestamp) -> io::Result<File> {

@@ -4,6 +4,8 @@ use swarmr_protocol::status::Unavailable;
 use swarmr_restic::ErrorKind;
 use swarmr_spec::Timestamp;
 
+use super::ImageError;
+
 /// Its text is a complete message, and never holds a credential.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -17,6 +19,8 @@ pub enum BackupError {
     NoRepository(swarmr_restic::Error),
     #[error("the backup was stored, but swarmr {0}")]
     Maintenance(swarmr_restic::Error),
+    #[error("the state was stored, but not all of its built images: {0}")]
+    Images(ImageError),
     #[error("the destination has no backup of a cluster's state")]
     NoBackup,
     #[error("the destination has no backup from {at} or earlier; its oldest is from {oldest}")]
@@ -71,13 +75,15 @@ impl BackupError {
             | Self::NoBackup
             | Self::NoEarlierBackup { .. } => BackupErrorKind::NotFound,
             Self::State(_) | Self::Busy => BackupErrorKind::Unavailable,
-            Self::Write(_) | Self::Read(_) => BackupErrorKind::Failed,
+            Self::Images(_) | Self::Write(_) | Self::Read(_) => BackupErrorKind::Failed,
         }
     }
 
     pub(super) const fn restic_kind(&self) -> Option<ErrorKind> {
         match self {
-            Self::Restic(error) | Self::Maintenance(error) => Some(error.kind()),
+            Self::Restic(error)
+            | Self::Maintenance(error)
+            | Self::Images(ImageError::Restic(error)) => Some(error.kind()),
             _ => None,
         }
     }

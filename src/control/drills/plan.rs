@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_api_types::coverage::DataKind;
 use swarmr_protocol::load::Loads;
 use swarmr_spec::drill::BackupTest;
 use swarmr_spec::protection::Setting;
@@ -11,6 +12,7 @@ use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::{ClusterVersion, Node, Service, State};
 
 use super::DrillError;
+use crate::coverage;
 
 /// A service that has backed-up volumes, or of which a copy starts.
 #[derive(Debug)]
@@ -51,6 +53,19 @@ pub(super) fn groups(
         }
         group.members.push(member);
         groups.push(group);
+    }
+    for row in coverage::of_mounts(state) {
+        // An image's volume is in no spec.
+        let is_undeclared = |service: &Arc<Service>| {
+            row.services == [service.name()]
+                && service.spec.mounts().all(|it| it.target != row.name)
+        };
+        if row.kind == DataKind::AnonymousVolume
+            && row.lacks_backup()
+            && state.stack_services(stack).any(is_undeclared)
+        {
+            warnings.push(format!("{row} is not tested: it is not backed up"));
+        }
     }
     for group in &groups {
         for volume in &group.volumes {

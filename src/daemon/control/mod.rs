@@ -313,6 +313,20 @@ impl Control for Daemon {
         }
     }
 
+    fn shares_images(&self) -> bool {
+        self.local_node().is_ok_and(|it| it.agent.shares_images())
+    }
+
+    async fn image_archive(
+        &self,
+        source: &ImageHolder,
+        holders: &[ImageHolder],
+    ) -> std::io::Result<std::fs::File> {
+        let local_node = self.local_node().map_err(std::io::Error::other)?;
+        let archives = local_node.agent.image_archives()?;
+        archives.write(source, holders).await
+    }
+
     async fn missing_paths(
         &self,
         node: NodeId,

@@ -228,6 +228,7 @@ fn without_access(destination: &Destination) -> Destination {
         meta: destination.meta,
         spec: DestinationSpec::new(Location::Path(String::new()), SecretPayload::default()),
         cluster_backup: BackupStatus::default(),
+        images: [].into(),
         access: destination.access.clone(),
     }
 }

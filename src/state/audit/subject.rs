@@ -98,6 +98,7 @@ impl Subject {
             }
             ProtectionChange::RepositoryPrepared { .. }
             | ProtectionChange::ReportClusterBackup { .. }
+            | ProtectionChange::ReportImages { .. }
             | ProtectionChange::BackupRestored { .. }
             | ProtectionChange::Report { .. }
             | ProtectionChange::ContentReplaced { .. }

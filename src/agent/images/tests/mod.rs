@@ -1,5 +1,6 @@
 //! Image transfer tests, with nodes on the loopback interface and engines that only store images.
 
+mod backups;
 mod engine;
 mod sources;
 mod stores;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{CONCURRENT_COPIES, Copies, CopyError, image_uses};
 use crate::node::Node;
 
-const ACTIVITY: &str = "copying images to other nodes";
+const ACTIVITY: &str = "copying images";
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Engines change without swarmr's knowledge.
@@ -30,7 +30,10 @@ pub(crate) async fn follow(node: Weak<Node>) {
         let Some(node) = node.upgrade() else { return };
         let leader = node.manager().filter(|it| it.store().status().is_leader());
         let state = leader.map(|it| it.state());
-        match state.filter(|it| node.can_copy_images(it)) {
+        let can_restore = |state: &State| {
+            node.agent.shares_images() && state.destinations().any(|it| !it.images.is_empty())
+        };
+        match state.filter(|it| node.can_copy_images(it) || can_restore(it)) {
             Some(state) => Box::pin(checks.run_due(&node, &state)).await,
             None => checks = Checks::default(),
         }
@@ -116,6 +119,16 @@ impl Check {
         let reference = &self.usage.reference;
         let mut copies = Copies::find(node, state, &self.usage).await;
         self.error = None;
+        if copies.holders.is_empty() && self.usage.is_required {
+            match Box::pin(node.restore_image(state, reference)).await {
+                Ok(true) => copies = Copies::find(node, state, &self.usage).await,
+                Ok(false) => {}
+                Err(error) => {
+                    let service = &self.usage.service;
+                    self.error = Some(format!("an image of service {service}: {error}"));
+                }
+            }
+        }
         let is_build = copies.holders.iter().any(ImageHolder::is_built_by_swarmr);
         if !is_build && copies.holders.iter().any(|it| is_published(reference, it)) {
             self.due_at = None;

@@ -1,10 +1,11 @@
 //! A manager's part in keeping the images that no registry has on more than one node.
 //!
 //! It copies a build when that ends. `leader` replaces lost copies, and `handover` saves those of a
-//! departing node. [`swarmr_protocol::image::copies`] chooses the nodes.
+//! departing node. `restore` loads a lost one from a backup. [`swarmr_protocol::image::copies`] chooses the nodes.
 
 mod handover;
 mod leader;
+mod restore;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -13,6 +13,7 @@ use swarmr_spec::build::{self, BuilderScope};
 use swarmr_spec::service::Platform;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, image};
 use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::TaskState;
 use swarmr_state::{ClusterVersion, Node, State};
 
 use super::{ImageHolder, ImageOrigin, NeededImages, select_holder, without_superseded};
@@ -71,6 +72,9 @@ pub struct ImageUse {
     pub task_nodes: BTreeSet<NodeId>,
     /// The nodes that their volumes would fail over to.
     pub replica_nodes: BTreeSet<NodeId>,
+    /// Whether a task may be waiting for the image's backup. The leader looks for an image whenever
+    /// its use changes.
+    is_awaited: bool,
     namespaces: BTreeSet<String>,
 }
 
@@ -131,6 +135,11 @@ impl ImageUse {
         }
         let tasks = state.tasks_of(service).filter(|it| it.is_wanted());
         self.task_nodes.extend(tasks.filter_map(|it| it.node));
+        if state.image_backups(&self.reference).next().is_some() {
+            let mut tasks = state.tasks_of(service);
+            self.is_awaited |=
+                tasks.any(|it| it.is_wanted() && it.status.state < TaskState::Running);
+        }
         for volume in state.slot_volumes(service, spec).iter().flatten() {
             if let Some(protection) = state.protection(&volume.name) {
                 self.replica_nodes.extend(protection.replicas.keys());

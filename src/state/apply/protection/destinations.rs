@@ -51,6 +51,7 @@ impl State {
             meta: Meta::new(index, at),
             spec,
             cluster_backup,
+            images: [].into(),
             access,
         };
         self.destinations.insert(name, Arc::new(destination));

@@ -95,6 +95,10 @@ impl State {
                 run,
                 outcome,
             } => self.record_cluster_backup(at, &destination, run, outcome),
+            ProtectionChange::ReportImages {
+                destination,
+                images,
+            } => self.record_image_backups(&destination, images),
             ProtectionChange::Report { node, report } => {
                 if self.accepts_report(node, &report) {
                     match report {

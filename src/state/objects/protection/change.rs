@@ -9,6 +9,7 @@ use swarmr_spec::protection::{
 };
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 
+use super::ImageBackups;
 use crate::State;
 use crate::objects::drill::DrillStep;
 
@@ -32,6 +33,11 @@ pub enum ProtectionChange {
     /// Records that a volume has the content of a backup, so its lineage replaces the earlier ones.
     BackupRestored {
         name: String,
+    },
+    /// The leader's report on the built images that the state needs at a destination.
+    ReportImages {
+        destination: String,
+        images: ImageBackups,
     },
     /// Replaces a destination's credentials. Its location cannot change.
     UpdateDestination {
@@ -238,6 +244,7 @@ impl ProtectionChange {
             Self::Drill { .. }
             | Self::CreateReadOnlyDestination { .. }
             | Self::TakeOverDestination { .. }
+            | Self::ReportImages { .. }
             | Self::BackupRestored { .. } => true,
             Self::Plan(changes) => changes
                 .iter()
@@ -255,6 +262,7 @@ impl ProtectionChange {
             self,
             Self::RepositoryPrepared { .. }
                 | Self::ReportClusterBackup { .. }
+                | Self::ReportImages { .. }
                 | Self::Report { .. }
                 | Self::Plan(_)
         )

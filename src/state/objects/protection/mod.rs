@@ -8,6 +8,7 @@ mod change;
 mod copies;
 mod declared;
 mod failover;
+mod images;
 mod lineage;
 mod policy;
 mod repository;
@@ -33,6 +34,7 @@ pub use change::{
 pub use copies::CopyBackup;
 pub use declared::DeclaredVolume;
 pub use failover::FailoverPlan;
+pub use images::{ImageBackup, ImageBackups};
 pub use lineage::{BackupContext, DestinationAccess, Timeline};
 pub use repository::{RepositoryAccess, UnpreparedRepository};
 
@@ -47,6 +49,8 @@ pub struct Destination {
     pub cluster_backup: BackupStatus,
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: DestinationAccess,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub images: ImageBackups,
 }
 
 /// The settings, replicas and backups of one volume.
