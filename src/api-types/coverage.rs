@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::Timestamp;
 use swarmr_spec::nullable::is_default;
+use swarmr_spec::protection::PATH_BACKUP_LABEL;
 
 use crate::protection::VolumeBackups;
 
@@ -49,6 +50,9 @@ pub struct Coverage {
     /// The name of a volume or an image, or else the path in the container.
     pub name: String,
     pub services: Vec<String>,
+    /// The stack whose files hold the setting of a path.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stack: String,
     /// The node that has the data. For an image, all that have a copy.
     pub nodes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,7 +67,7 @@ pub struct Coverage {
     pub backup_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<VolumeBackups>,
-    /// Whether the cluster was restored, but not yet this data, although tasks do not wait for it.
+    /// Whether its tasks may have started without the backed-up data, on other nodes or in a restored cluster.
     #[serde(skip_serializing_if = "is_default")]
     pub awaits_restore: bool,
 }
@@ -88,6 +92,12 @@ impl Coverage {
                     "run swarmr volume update {name} --backup to=DESTINATION, or --backup off if it is disposable"
                 )
             }
+            DataKind::BindMount if !self.stack.is_empty() => format!(
+                "add {PATH_BACKUP_LABEL}{name}=to=DESTINATION to its deploy.labels, or =off if it is disposable"
+            ),
+            DataKind::AnonymousVolume if !self.stack.is_empty() => format!(
+                "mount a named volume there, or if it is disposable, add {PATH_BACKUP_LABEL}{name}=off to its deploy.labels"
+            ),
             DataKind::BindMount => format!(
                 "run {}, or with {name}:off if it is disposable",
                 set("to=DESTINATION")
@@ -96,7 +106,7 @@ impl Coverage {
                 "mount a named volume there, or if it is disposable, run {}",
                 set("off")
             ),
-            DataKind::Image => "run swarmr backup run, or push it to a registry".to_owned(),
+            DataKind::Image => "push it to a registry, or build it with swarmr".to_owned(),
             _ => format!("back it up by other means, and run {}", set("off")),
         }
     }

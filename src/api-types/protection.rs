@@ -235,6 +235,9 @@ pub struct FailoverPlan {
     pub snapshot_at: Timestamp,
     /// The time from `SnapshotAt` until now, which is the most that can be lost.
     pub lost: Nanos,
+    /// The time of a backup that has later writes than the replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newer_backup: Option<Timestamp>,
 }
 
 /// The last failover of a volume.
@@ -418,6 +421,12 @@ pub fn render_failover(
         to_id: plan.to,
         snapshot_at: plan.snapshot_at,
         lost: (now - plan.snapshot_at).max(Nanos(0)),
+        newer_backup: plan
+            .volumes
+            .iter()
+            .filter_map(|it| state.protection(it)?.backed_up_at())
+            .max()
+            .filter(|at| *at > plan.snapshot_at),
     }
 }
 

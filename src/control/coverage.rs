@@ -13,7 +13,7 @@ use swarmr_spec::protection::Setting;
 use swarmr_spec::volume::NameScope;
 use swarmr_spec::{NodeId, Timestamp, build};
 use swarmr_state::objects::volume::{BindProgress, VolumeUse};
-use swarmr_state::{Service, State};
+use swarmr_state::{Service, State, Task};
 
 use crate::daemon::Control;
 
@@ -83,7 +83,9 @@ pub async fn of_image(control: &dyn Control, state: &State, image: ImageUse) -> 
         kind: DataKind::Image,
         name: image.reference,
         services: vec![image.service],
-        nodes: holders.into_iter().map(|it| it.hostname).collect(),
+        nodes: Vec::from_iter(BTreeSet::from_iter(
+            holders.into_iter().map(|it| it.hostname),
+        )),
         last_backup,
         ..Coverage::default()
     })
@@ -108,11 +110,16 @@ impl Rows<'_> {
                 .tasks_of(service.id)
                 .filter(|task| task.node.is_some_and(|it| state.node(it).is_some()))
         };
-        let is_running = placed().any(|task| !task.has_ended());
+        let is_live = |task: &Task| task.is_wanted() && !task.has_ended();
+        let is_running = placed().any(|task| is_live(task));
         let mut nodes = BTreeSet::new();
-        for task in placed().filter(|task| !is_running || !task.has_ended()) {
+        for task in placed().filter(|task| !is_running || is_live(task)) {
             nodes.insert(task.node);
-            for used in state.task_volumes(task).iter().filter(|it| it.writable) {
+            for used in state
+                .task_volumes(task)
+                .iter()
+                .filter(|it| it.writable || it.is_local())
+            {
                 self.add_volume(service, used, task.node);
             }
         }
@@ -173,6 +180,7 @@ impl Rows<'_> {
             .is_some_and(|(record, mount)| record.host_path.as_ref() == Some(&mount.source));
         let row = Coverage {
             name: target.to_owned(),
+            stack: service.spec.stack().unwrap_or_default().to_owned(),
             services: vec![service.name().to_owned()],
             disposable: service.spec.path_backup(target) == Some(Setting::Off),
             ..row(
@@ -208,16 +216,14 @@ fn row(state: &State, kind: DataKind, name: &str, node: Option<NodeId>) -> Cover
         return row;
     };
     row.disposable = record.settings().backup == Some(Setting::Off);
-    row.awaits_restore = record.awaits_restore;
+    row.awaits_restore = record.awaits_restore || !record.abandoned_copies.is_empty();
     if kind == DataKind::Volume || state.volume_binding(name).is_none() {
         row.backups = render_backups(name, state);
     }
     if row.backups.is_some() {
         name.clone_into(&mut row.backup_name);
         row.last_backup = match kind {
-            DataKind::Volume => record.backup.last_success.filter(|_| {
-                record.backup.completed_run >= record.oldest_valid_epoch || record.is_restored()
-            }),
+            DataKind::Volume => record.backed_up_at(),
             _ => node.and_then(|node| record.copies.get(&node)?.last_success),
         };
     }

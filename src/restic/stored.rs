@@ -20,6 +20,7 @@ const RUN: &str = "run=";
 const PREVIOUS_RUN: &str = "previous-run=";
 const ORDER: &str = "order=";
 const NODE: &str = "node=";
+const DESTINATION: &str = "destination=";
 const COMPANION: &str = "with=";
 const IMAGE: &str = "image=";
 const EMPTY: &str = "empty";
@@ -46,6 +47,7 @@ pub struct BackupLabel {
     pub position: Option<Position>,
     pub order: Option<i64>,
     pub node: String,
+    pub destination: Option<String>,
     pub companions: Vec<String>,
     pub images: BTreeSet<Digest>,
     pub is_empty: bool,
@@ -87,6 +89,11 @@ impl BackupLabel {
             ]);
         }
         tags.extend(self.order.map(|order| format!("{ORDER}{order}")));
+        tags.extend(
+            self.destination
+                .iter()
+                .map(|name| format!("{DESTINATION}{name}")),
+        );
         if !self.node.is_empty() {
             // A comma would start another tag.
             tags.push(format!("{NODE}{}", self.node.replace(',', "-")));
@@ -139,6 +146,8 @@ pub struct StoredBackup {
     pub order: i64,
     /// The host name of the node that made it.
     pub node: Option<String>,
+    /// The name of the destination in the state that it holds.
+    pub destination: Option<String>,
     /// The other volumes of the same snapshot. `None` if they were not recorded.
     pub companions: Option<Vec<String>>,
     /// The built images that a backup of the state needs.
@@ -217,6 +226,7 @@ impl StoredBackup {
             position: tags.position(),
             order: order.unwrap_or(listed.time.0),
             node: tags.get(NODE),
+            destination: tags.get(DESTINATION),
             companions: order.map(|_| tags.all(COMPANION).map(str::to_owned).collect()),
             images: tags.all(IMAGE).filter_map(|it| it.parse().ok()).collect(),
             is_empty: tags.has(EMPTY),

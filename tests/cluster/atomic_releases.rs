@@ -636,3 +636,29 @@ fn a_rotation_that_was_rolled_back_does_not_override_the_file() -> Result<()> {
     assert!(output.contains("Creating secret shop_key.2"), "{output}");
     Ok(())
 }
+
+#[test]
+fn a_database_stays_on_the_old_network_of_tasks_that_await_a_migration() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let networks_of_db = |network: &str| {
+        let mut file = application("once", "web", 1);
+        file["services"]["db"] = quick("db:1");
+        for service in file["services"].as_object_mut().unwrap().values_mut() {
+            service["networks"] = json!([network]);
+        }
+        file["networks"] = json!({network: {}});
+        deploy(node, &file)?.ok()?;
+        let tasks = running(&node.api(), "shop_db")?;
+        anyhow::Ok(tasks[0]["NetworksAttachments"].as_array().unwrap().len())
+    };
+    assert_eq!(
+        [
+            networks_of_db("old")?,
+            networks_of_db("new")?,
+            networks_of_db("new")?
+        ],
+        [1, 2, 1]
+    );
+    Ok(())
+}

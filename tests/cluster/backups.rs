@@ -446,6 +446,8 @@ fn extended_a_client_of_a_namespace_reaches_only_its_own_backups() {
     refused(&as_client("backup destination rm offsite"), 5, &[]).unwrap();
     refused(&as_client("backup ls"), 2, &["namespace team"]).unwrap();
 
+    // A restic that is still running would create the directory again.
+    run(manager, "backup run");
     fs::rename(offsite.path("backups"), offsite.path("away")).unwrap();
     for words in [
         "backup run",
@@ -617,7 +619,7 @@ fn extended_each_copy_of_an_unbound_volume_and_a_bind_mount_is_backed_up() {
     fs::write(offsite.path("media/row"), "picture").unwrap();
     run(
         manager,
-        "service create -d --name web --mode global --mount src=uploads,dst=/uploads web:1",
+        "service create -d --name web --mode global --mount src=uploads,dst=/uploads,ro web:1",
     );
     run(
         manager,
@@ -674,18 +676,23 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
             && output.stdout.contains("backed up volume db"),
         "{output}"
     );
-    manager.kill().unwrap();
-
     let spare = Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap();
     let new = &spare[0];
-    run(
-        new,
-        &format!(
-            "restore --listen-addr {0} --advertise-addr {0} --from {1}",
-            new.address(),
-            offsite.arguments()
-        ),
+    new.start().unwrap();
+    let restore = format!(
+        "restore --listen-addr {0} --advertise-addr {0} --from {1} --password-file {2}",
+        new.address(),
+        offsite.path("moved"),
+        offsite.path("password")
     );
+    fs::rename(offsite.path("backups"), offsite.path("moved")).unwrap();
+    let early = swarmr(new, &restore);
+    assert!(
+        !early.succeeded() && early.stderr.contains("is running"),
+        "{early}"
+    );
+    manager.kill().unwrap();
+    run(new, &restore);
     let own = id(new).unwrap();
     for old in run(new, "node ls -q").lines().filter(|it| *it != own) {
         run(new, &format!("node rm --force {old}"));
@@ -705,4 +712,62 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
     assert_eq!(lineages(), 2);
     run(new, "volume restore db --from offsite --stop --force");
     assert_eq!(read_row(new, "db"), "later");
+}
+
+#[test]
+fn extended_tasks_that_leave_their_unbound_volume_are_reported_until_it_is_restored() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let _offsite = Offsite::create(manager);
+    let constraint = "node.role==worker";
+    run(
+        manager,
+        &format!(
+            "service create -d --name web --replicas 2 --constraint {constraint} --mount src=uploads,dst=/data web:1"
+        ),
+    );
+    converged(manager, "web", 2).unwrap();
+    fs::write(row(&local[1], "uploads"), "photo").unwrap();
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "uploads");
+    run(
+        manager,
+        &format!(
+            "service update -q --constraint-rm {constraint} --constraint-add node.role==manager web"
+        ),
+    );
+    let is_reported = || run(manager, "status").contains("may lack the data");
+    eventually("status warns", WAIT_LIMIT, || {
+        ensure!(is_reported());
+        Ok(())
+    })
+    .unwrap();
+    run(
+        manager,
+        "volume restore uploads --from offsite --node self --stop",
+    );
+    assert_eq!(read_row(manager, "uploads"), "photo");
+    assert!(!is_reported());
+}
+
+#[test]
+fn extended_a_lost_volume_returns_to_the_backup_that_was_last_restored() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    create_database(manager, worker, "db");
+    let _offsite = Offsite::create(manager);
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    let good = wait_for_first_backup(&local, "db");
+    fs::write(row(worker, "db"), "mistake").unwrap();
+    back_up(&local, "db");
+    run(
+        manager,
+        &format!("volume restore db --from offsite --time {good} --stop --force"),
+    );
+    let lost = id(worker).unwrap();
+    worker.kill().unwrap();
+    run(manager, &format!("node rm --force {lost}"));
+    run(manager, "volume restore --lost");
+    assert_eq!(read_row(manager, "db"), "first");
 }

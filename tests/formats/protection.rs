@@ -10,7 +10,7 @@ use swarmr_state::objects::protection::{
     AssignedBackup, AssignedProtection, AssignedReplica, AssignedReplication, BackupContext,
     BackupOutcome, BackupRun, BackupStatus, CopyBackup, Destination, DestinationAccess, Failover,
     ImageBackup, ImageBackups, PlannedProtection, ProtectionChange, ProtectionReport, Replica,
-    RepositoryAccess, SettingChange, SnapshotGroup, Timeline, VolumeProtection,
+    RepositoryAccess, RestoredBackup, SettingChange, SnapshotGroup, Timeline, VolumeProtection,
 };
 use swarmr_state::objects::volume::NamespaceIdentity;
 use swarmr_state::{Meta, Op};
@@ -179,7 +179,13 @@ fn changes() -> Vec<ProtectionChange> {
         ProtectionChange::TakeOverDestination {
             name: destination(),
         },
-        ProtectionChange::BackupRestored { name: volume() },
+        ProtectionChange::BackupRestored {
+            name: volume(),
+            backup: Some(RestoredBackup {
+                id: "0a".to_owned(),
+                time: SNAPSHOT_AT,
+            }),
+        },
         ProtectionChange::Drill {
             stack: "shop".to_owned(),
             step: DrillStep::Request,
@@ -353,6 +359,7 @@ fn protection_formats_are_compatible_with_releases() {
         copies: [(node(1), CopyBackup::default())].into(),
         host_path: Some("/srv".to_owned()),
         awaits_restore: true,
+        abandoned_copies: [node(2)].into(),
         backup: BackupStatus {
             verified_snapshot: Some(SNAPSHOT_AT),
             is_scheduled: true,

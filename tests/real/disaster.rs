@@ -175,6 +175,7 @@ fn rebuild(hosts: &Hosts) -> Result<()> {
     let orders = server.query("select name from orders order by name")?;
     ensure!(orders == ["after the first backup", "first"], "{orders:?}");
     server.check_integrity()?;
+    storage.run_block(new[0], "take-over")?;
     // The page comes from a volume, and the token from a secret.
     let certificate = new[0].folder().join("ca.pem");
     fs::write(&certificate, root_certificate)?;

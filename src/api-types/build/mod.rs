@@ -71,10 +71,10 @@ pub struct BuildRequest {
     /// precedence over the cluster's credentials.
     #[serde(skip_serializing_if = "is_default")]
     pub registry_auth: BTreeMap<String, BuildSecret>,
-    /// Additional contexts, by the name of the image or stage that each stands for.
+    /// Additional contexts, by the name of the image or stage that each replaces.
     #[serde(skip_serializing_if = "is_default")]
     pub contexts: BTreeMap<String, NamedContext>,
-    /// The references of earlier builds, by the name of the image that each stands for. Unlike
+    /// The references of earlier builds, by the name of the image that each replaces. Unlike
     /// contexts, these never replace a stage.
     #[serde(skip_serializing_if = "is_default")]
     pub bases: BTreeMap<String, String>,

@@ -131,6 +131,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/volumes/a/undelete"),
     ("POST", "/swarmr/v1/volumes/a/purge"),
     ("GET", "/swarmr/v1/deleted-volumes"),
+    ("GET", "/swarmr/v1/coverage"),
     ("GET", "/swarmr/v1/backup-destinations"),
     ("POST", "/swarmr/v1/backup-destinations"),
     ("POST", "/swarmr/v1/backup-destinations/a/update"),

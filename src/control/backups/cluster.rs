@@ -54,6 +54,8 @@ pub async fn read_cluster_backup(
     let read = spawn_blocking(move || read_archive(archive)).await;
     let read = read.unwrap_or_else(|error| Err(error.into()));
     let mut read = read.map_err(BackupError::Read)?;
+    read.state
+        .relocate_destination(chosen.destination.as_deref(), spec);
     read.state.prepare_disaster_recovery();
     Ok(read)
 }
@@ -117,6 +119,7 @@ pub(super) async fn back_up(
     let label = BackupLabel {
         time,
         node,
+        destination: Some(destination.name.clone()),
         identity: timeline
             .as_ref()
             .map(ToString::to_string)

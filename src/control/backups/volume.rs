@@ -31,6 +31,10 @@ pub async fn newest_backups(
             .ok_or_else(|| BackupError::NoMatch(format!("volume {volume} has no backup policy")))?;
         let repository = VolumeRepository::read(state, &policy.destination, volume).await?;
         let eligible = repository.eligible(state, None);
+        if let Some(base) = repository.base_backup(state, &eligible) {
+            found.push((repository.access, base));
+            continue;
+        }
         let reader = repository.reader(state);
         let lineages = Lineage::candidates(&eligible, reader.as_ref());
         let present = lineages
@@ -81,6 +85,12 @@ impl VolumeRepository {
             }
         };
         let eligible = self.eligible(state, time);
+        if is_lost && let Some(base) = self.base_backup(state, &eligible) {
+            let warning = format!(
+                "volume {volume} was last restored from this backup, and has had none since"
+            );
+            return Ok((base, vec![warning]));
+        }
         let lineages = Lineage::candidates(&eligible, self.reader(state).as_ref());
         let lost = Vec::from_iter(
             lineages
@@ -141,6 +151,22 @@ impl VolumeRepository {
             .filter(|backup| time.is_none_or(|time| backup.time <= time))
             .cloned()
             .collect()
+    }
+
+    /// Returns the backup that a bound volume was restored from, unless it has been backed up since.
+    /// The later ones hold data that the user has rejected.
+    fn base_backup(&self, state: &State, eligible: &[StoredBackup]) -> Option<StoredBackup> {
+        let record = state.protection(&self.access.volume)?;
+        let base = record.base_backup()?;
+        // A restored state does not know of the run that stored it.
+        let reader = self.reader(state);
+        let mut positions = self.backups.iter().filter_map(|it| it.position.as_ref());
+        if positions.any(|it| {
+            Some(&it.timeline) == reader.as_ref() && it.epoch >= record.oldest_valid_epoch
+        }) {
+            return None;
+        }
+        eligible.iter().find(|it| it.id == base.id).cloned()
     }
 
     /// Returns the cluster whose backups are this one's own.

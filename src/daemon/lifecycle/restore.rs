@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use futures::future::join_all;
 use swarmr_control::daemon::{LifecycleError, RestoreRequest};
 use swarmr_manager::authority;
 use swarmr_manager::force_new_cluster::{self, Left};
+use swarmr_manager::peers::ask;
 use swarmr_net::identity::{NodeIdentity, NodeKey};
 use swarmr_net::in_words;
-use swarmr_net::quic::{Credentials, Endpoint};
+use swarmr_net::quic::{Credentials, Endpoint, Pool, PoolOptions};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::{Availability, NodeId, Role};
 use swarmr_state::command::AddNode;
 use swarmr_state::{Cluster, ClusterVersion, State};
@@ -18,6 +22,8 @@ use super::{ResolvedAddresses, bind, failed};
 use crate::node::fresh_id;
 use crate::storage::disk::Settings;
 use crate::{Daemon, STOP_DEADLINE};
+
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Daemon {
     pub(crate) async fn restore_cluster(
@@ -45,6 +51,7 @@ impl Daemon {
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
         let endpoint = bind(|| Endpoint::bind(addresses.listen, credentials.clone())).await?;
+        check_old_cluster_is_down(&endpoint, &request.state, &addr).await?;
         let me = AddNode {
             id,
             role: Role::Manager,
@@ -113,6 +120,39 @@ impl Daemon {
         self.locked.store(false, Ordering::Relaxed);
         self.original.send_replace(None);
         Ok(())
+    }
+}
+
+/// Fails if one of the backup's managers leads a quorum, because the restored cluster would depose it.
+async fn check_old_cluster_is_down(
+    endpoint: &Endpoint,
+    state: &State,
+    own_addr: &str,
+) -> Result<(), LifecycleError> {
+    let pool = Pool::new(endpoint, PoolOptions::default());
+    // Only a leader with a quorum answers this.
+    let request = ControlRequest::IsMember { raft_id: 0 };
+    let managers = Vec::from_iter(
+        state
+            .nodes()
+            .filter(|it| it.is_manager() && it.addr != own_addr),
+    );
+    let calls = Vec::from_iter(
+        managers
+            .iter()
+            .map(|it| ask(&pool, it.id, &it.addr, &request, LEADER_TIMEOUT)),
+    );
+    let responses = join_all(calls).await;
+    match responses
+        .iter()
+        .position(|it| matches!(it, Ok(ControlResponse::Member(_))))
+    {
+        Some(leader) => Err(LifecycleError::Unsafe(format!(
+            "the backup's cluster is running, with its leader at {}, and a restore would replace it: \
+             stop its managers first, or rehearse on a network that cannot reach them",
+            managers[leader].addr
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn change(
     })
 }
 
-/// Returns the nodes on which a task can write to its own copy.
+/// Returns the nodes on which a task uses its own copy.
 pub(super) fn in_use(state: &State, users: &Users<'_>, name: &str) -> BTreeSet<NodeId> {
     if state.level() < ClusterVersion::FIFTH
         || state.volume_binding(name).is_some()
@@ -53,10 +53,7 @@ pub(super) fn in_use(state: &State, users: &Users<'_>, name: &str) -> BTreeSet<N
     {
         return BTreeSet::new();
     }
-    let writers = users
-        .mounts(name)
-        .iter()
-        .filter(|it| it.is_writable && is_on_disk(it, name));
+    let writers = users.mounts(name).iter().filter(|it| is_on_disk(it, name));
     let binders = users.binds.get(name).map(|(service, _)| *service);
     writers
         .map(|it| it.service)

@@ -14,7 +14,6 @@ use super::copies;
 pub(super) struct Mounted<'a> {
     pub(super) service: &'a Service,
     pub(super) affinity: Affinity,
-    pub(super) is_writable: bool,
 }
 
 /// What refers to one volume.
@@ -60,7 +59,6 @@ impl<'a> Users<'a> {
                     references.mounts.push(Mounted {
                         service,
                         affinity: declared.used.affinity,
-                        is_writable: declared.used.writable,
                     });
                     let settings = references
                         .settings

@@ -208,8 +208,8 @@ impl<'a> Chooser<'a> {
         let Some((since, policy)) = since.zip(self.state.replication_policy(&record.name)) else {
             return false;
         };
-        let patience = Nanos(policy.every.0.saturating_mul(FAILING_INTERVALS));
-        let deadline = since + patience.min(REPLACE_AFTER);
+        let grace = Nanos(policy.every.0.saturating_mul(FAILING_INTERVALS));
+        let deadline = since + grace.min(REPLACE_AFTER);
         if deadline > self.now {
             plan.wake(deadline);
         }

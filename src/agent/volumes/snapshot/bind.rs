@@ -1,5 +1,6 @@
 //! Snapshots of bind mounts. Each has a directory like a volume's, beside the engine's volumes.
 
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -50,6 +51,14 @@ fn prepare(name: &str, source: &Path, home: &Path) -> Result<Sources, SnapshotEr
     if !paths.data.is_dir() || home.starts_with(&paths.data) {
         let problem = "it must be a directory that does not contain the engine's data";
         return Err(file_error(source)(io::Error::other(problem)));
+    }
+    // Another directory at the same target is other data, with a lineage of its own.
+    let link = home.join("source");
+    if fs::read_link(&link).ok().as_deref() != Some(source) {
+        fs::remove_dir_all(home)
+            .and_then(|()| fs::create_dir_all(home.join("_data")))
+            .and_then(|()| symlink(source, &link))
+            .map_err(file_error(home))?;
     }
     let origin = Origin {
         volume: EngineVolume::local(name),

@@ -72,7 +72,7 @@ fn variable(rest: &mut &str, args: &BTreeMap<String, String>) -> Option<String> 
     Some(result.to_owned())
 }
 
-/// Matches a pattern in which `*` stands for any text.
+/// Matches a pattern in which `*` matches any text.
 fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let (Some(first), Some(last)) = (parts.next(), parts.next_back()) else {

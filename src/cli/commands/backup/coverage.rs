@@ -51,10 +51,10 @@ pub(in crate::commands) async fn mounts(context: &Context) -> Result<Vec<Coverag
     select(context, context.client.mount_coverage().await)
 }
 
-/// Names everything in scope that has neither a backup nor a policy.
+/// Names everything in scope that has no backup.
 pub(super) async fn warn_of_gaps(context: &Context) -> Result<(), Failure> {
     for row in select(context, context.client.coverage().await)? {
-        if row.lacks_backup() && row.backups.is_none() {
+        if row.lacks_backup() {
             context.say(&format!(
                 "warning: {row} is not backed up: {}",
                 row.advice()

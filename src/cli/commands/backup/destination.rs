@@ -60,7 +60,7 @@ pub(crate) struct UpdateArgs {
     /// Destination name
     name: String,
     /// Write backups to a read-only destination, whose cluster is gone
-    #[arg(long, required_unless_present = credentials::GROUP, conflicts_with = credentials::GROUP)]
+    #[arg(long,  conflicts_with = credentials::GROUP)]
     take_over: bool,
     #[command(flatten)]
     credentials: CredentialFlags,
@@ -118,6 +118,10 @@ async fn update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
         take_over: args.take_over,
         credentials: args.credentials.read()?,
     };
+    if request == DestinationUpdate::default() {
+        return Err(Failure::usage("nothing to update")
+            .next("Give new credentials, such as --password-file, or --take-over."));
+    }
     context.say(&format!("{name}: testing the credentials"));
     context.client.update_destination(name, &request).await?;
     context.print(&format!("{name}\n"))

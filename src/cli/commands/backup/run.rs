@@ -164,6 +164,13 @@ async fn subjects(context: &Context, names: &[String]) -> Result<Vec<Subject>, F
         let qualified = names.iter().map(|name| scope.qualify_checked(name));
         return qualified.map(|name| name.map(Subject::Volume)).collect();
     }
+    for row in coverage::mounts(context).await? {
+        if row.awaits_restore {
+            context.say(&format!(
+                "warning: {row} may lack data that is only in its earlier backups"
+            ));
+        }
+    }
     let mut subjects = Vec::new();
     // The state comes first, because its request takes the destination over after a restore.
     if scope.name().is_none() {

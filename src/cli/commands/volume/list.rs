@@ -75,10 +75,11 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
 }
 
 fn row(volume: &Volume, copy: &VolumeCopy, now: Timestamp) -> Data {
-    // Replicas and backups are taken only of the copy that the volume is bound to.
+    // Replicas and backups are of the bound copy. An unbound volume has backups of the copies in use.
     let bound = Some(volume).filter(|it| it.node_id == Some(copy.node_id));
     let replica = bound.map(|volume| replica_age(volume, now));
-    let backup = bound.map(|volume| backup_age(volume, now));
+    let in_use = Some(volume).filter(|it| it.node_id.is_none() && !copy.tasks.is_empty());
+    let backup = bound.or(in_use).map(|volume| backup_age(volume, now));
     format::row([
         ("Name", volume.name.clone().into()),
         ("Driver", copy.driver.clone().into()),

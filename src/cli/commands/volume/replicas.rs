@@ -100,6 +100,9 @@ pub(super) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
     let plan = client
         .plan_failover(name, node.as_deref(), args.force)
         .await?;
+    if let Some(time) = plan.newer_backup {
+        context.say(&format!("warning: the backup of {time} is newer than the replica, so \"swarmr volume restore\" loses fewer writes"));
+    }
     if !args.yes {
         context.print(&describe(&plan))?;
         let failure = Failure::new(Exit::Denied, "nothing was changed: a failover loses writes");

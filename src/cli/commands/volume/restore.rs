@@ -92,7 +92,7 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
             row.kind, row.name
         );
         failures.push(Failure::error(message).next(format!(
-            "Restore one of \"swarmr backup ls {}\" with --id and --node, or go on without it.",
+            "Restore one of \"swarmr backup ls {}\" with --source, --id and --node, or go on without it.",
             row.backup_name
         )));
     }

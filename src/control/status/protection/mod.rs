@@ -57,9 +57,10 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
 /// Lists the data that would be lost with its node.
 fn describe_coverage(state: &State, report: &mut StatusReport) {
     for row in coverage::of_mounts(state) {
-        if row.awaits_restore {
+        if row.awaits_restore && row.backups.is_some() {
             report.warnings.push(format!(
-                "{row} has not been restored: swarmr backup ls {} lists its backups",
+                "{row} may lack the data that was backed up on another host: restore one of swarmr backup ls {0}, \
+                 or accept it with swarmr backup run {0}",
                 row.backup_name
             ));
         }

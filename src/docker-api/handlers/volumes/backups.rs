@@ -14,7 +14,9 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::ArchiveMessage;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{NodeId, Timestamp};
-use swarmr_state::objects::protection::{Destination, ProtectionChange};
+use swarmr_state::objects::protection::{
+    Destination, DestinationAccess, ProtectionChange, RestoredBackup,
+};
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{ClusterVersion, State};
 
@@ -31,6 +33,19 @@ pub(crate) async fn run(api: &Api, req: &BufferedRequest, name: &str) -> Handler
         name: name.to_owned(),
         verify: req.query.strict_flag("verify")?,
     };
+    // An admin's request for any backup takes a destination over after a restore.
+    let state = api.read().await?;
+    let destination = state
+        .backup_policy(name)
+        .and_then(|it| state.destination(&it.destination));
+    if let Some(destination) = destination
+        && matches!(destination.access, DestinationAccess::Restored { .. })
+        && api.caller.role() == ClientRole::Admin
+    {
+        let name = destination.name.clone();
+        api.propose(operation(ProtectionChange::TakeOverDestination { name }))
+            .await?;
+    }
     request(api, change).await
 }
 
@@ -154,6 +169,10 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     transfer.send(&begin).await?;
     transfer.ready().await?;
 
+    let own_backup = (source == name).then(|| RestoredBackup {
+        id: backup.id.clone(),
+        time: backup.time,
+    });
     let started = RestoreEvent::Started {
         backup,
         node: state.volume_host(name, node),
@@ -164,7 +183,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
     tokio::spawn(async move {
         let last = match complete(transfer, &client, &started, request.stop).await {
             Ok(mut restored) => {
-                record_restore(&api, name, restored.node_id).await;
+                record_restore(&api, name, restored.node_id, own_backup).await;
                 restored.warnings.extend(warnings);
                 RestoreEvent::Restored(restored)
             }
@@ -181,12 +200,12 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
 }
 
 /// If this fails, a later restore at worst asks which lineage is meant.
-async fn record_restore(api: &Api, name: String, node: NodeId) {
+async fn record_restore(api: &Api, name: String, node: NodeId, backup: Option<RestoredBackup>) {
     let state = api.control.local_state();
     if state.level() >= ClusterVersion::FIFTH
         && state.volume_node(&name).is_none_or(|bound| bound == node)
         && let Err(error) = api
-            .propose(operation(ProtectionChange::BackupRestored { name }))
+            .propose(operation(ProtectionChange::BackupRestored { name, backup }))
             .await
     {
         tracing::warn!(?error, "cannot record that a backup was restored");

@@ -6,7 +6,9 @@ use swarmr_spec::{NodeId, Timestamp};
 
 use crate::apply::not_found;
 use crate::apply::volumes::volume_error;
-use crate::objects::protection::{BackupOutcome, BackupRun, BackupStatus, CopyBackup};
+use crate::objects::protection::{
+    BackupOutcome, BackupRun, BackupStatus, CopyBackup, RestoredBackup, VolumeProtection,
+};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::{ClusterVersion, State};
 
@@ -85,6 +87,7 @@ impl State {
             return Err(volume_error(name, problem));
         };
         self.start_cluster_backup(index, at, &policy.destination, verify)?;
+        self.edit_protection(name, VolumeProtection::accept_copies);
         for member in self.protection_group(name) {
             if self.backup_policy(&member).as_ref() == Some(&policy) {
                 self.start_volume_backup(index, at, &member, &policy.destination, verify);
@@ -130,11 +133,23 @@ impl State {
         is_started
     }
 
-    pub(super) fn record_restore(&mut self, index: u64, name: &str) {
+    pub(super) fn record_restore(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        backup: Option<RestoredBackup>,
+    ) {
+        // A disaster recovery must know of the restore. A backup of the volume itself could displace
+        // the later ones, which are needed if the wrong one was chosen.
+        if let Some(policy) = self.backup_policy(name) {
+            self.start_scheduled_cluster_backup(index, at, &policy.destination, false);
+        }
         self.create_protection(index, name);
         self.edit_protection(name, |record| {
             record.restored_epoch = Some(record.oldest_valid_epoch);
-            record.awaits_restore = false;
+            record.restored_backup = backup;
+            record.accept_copies();
         });
         self.touched.mark_all_assignments(index);
     }

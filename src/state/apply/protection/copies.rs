@@ -7,6 +7,9 @@ use swarmr_spec::{NodeId, Timestamp};
 use crate::State;
 use crate::objects::protection::{BackupOutcome, VolumeProtection};
 
+/// Bounds the record of a volume whose nodes keep being replaced.
+const ABANDONED_MAX: usize = 100;
+
 impl State {
     pub(super) fn set_copies(
         &mut self,
@@ -16,7 +19,25 @@ impl State {
         nodes: &BTreeSet<NodeId>,
         host_path: Option<String>,
     ) {
+        let record = self.protection(name).into_iter();
+        let backed_up = record
+            .flat_map(|it| &it.copies)
+            .filter(|(_, copy)| copy.last_success.is_some());
+        let is_gone = |node: &NodeId| self.node(*node).is_none_or(|it| it.status.has_left());
+        // Tasks do not wait for an unbound volume, so after the loss of its node they start on empty copies.
+        let abandoned: Vec<NodeId> = backed_up
+            .map(|(node, _)| *node)
+            .filter(|node| !nodes.is_empty() || is_gone(node))
+            .collect();
+        let is_unbound = self.volume_binding(name).is_none();
         self.edit_protection(name, |record| {
+            record.awaits_restore &= is_unbound;
+            if record.abandoned_copies.len() < ABANDONED_MAX {
+                record.abandoned_copies.extend(abandoned);
+            }
+            record
+                .abandoned_copies
+                .retain(|node| is_unbound && !nodes.contains(node));
             record
                 .copies
                 .retain(|node, _| nodes.contains(node) && record.host_path == host_path);
@@ -67,6 +88,12 @@ impl State {
 }
 
 impl VolumeProtection {
+    /// Ends the warning that the tasks may lack backed-up data.
+    pub(super) fn accept_copies(&mut self) {
+        self.awaits_restore = false;
+        self.abandoned_copies.clear();
+    }
+
     /// Records the success of the last run that all copies have completed.
     fn complete_run(&mut self, at: Timestamp, warning: Option<String>) {
         let copies = || self.copies.values();

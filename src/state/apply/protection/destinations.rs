@@ -72,6 +72,25 @@ impl State {
         }
     }
 
+    /// Gives the destination that a state was read from the location and the credentials that have just
+    /// worked. A backup of format level 4 does not record its `name`.
+    pub fn relocate_destination(&mut self, name: Option<&str>, spec: &DestinationSpec) {
+        let found = self
+            .destinations()
+            .find(|it| it.spec.location == spec.location)
+            .or_else(|| self.destination(name?))
+            .or_else(|| {
+                self.destinations()
+                    .next()
+                    .filter(|_| self.destinations.len() == 1)
+            });
+        if let Some(mut destination) = found.cloned() {
+            Arc::make_mut(&mut destination).spec = spec.clone();
+            self.destinations
+                .insert(destination.name.clone(), destination);
+        }
+    }
+
     /// Prepares a state that was read from a destination for its restore. The old cluster may be alive,
     /// so backups stop until a takeover.
     pub fn prepare_disaster_recovery(&mut self) {
@@ -93,6 +112,7 @@ impl State {
                 self.unbound_protection(name).is_some() && !self.bind_only_copy(name);
             self.edit_protection(name, |record| {
                 record.backup.run = None;
+                record.backup.error = None;
                 record.awaits_restore = awaits_restore;
             });
         }

@@ -37,7 +37,9 @@ impl State {
                 self.take_over_destination(&name);
                 self.start_cluster_backup(index, at, &name, false)?;
             }
-            ProtectionChange::BackupRestored { name } => self.record_restore(index, &name),
+            ProtectionChange::BackupRestored { name, backup } => {
+                self.record_restore(index, at, &name, backup)
+            }
             ProtectionChange::UpdateDestination { name, spec } => {
                 self.update_destination(index, at, &name, spec)?;
             }

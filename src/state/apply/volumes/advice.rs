@@ -17,6 +17,12 @@ impl State {
         if problem == VolumeProblem::Down {
             options.push("bring the node back".to_owned());
         }
+        if let Ok(plan) = self.failover_plan(name, None, false)
+            && self.protection(name).and_then(|it| it.backed_up_at()) > Some(plan.snapshot_at)
+        {
+            let advice = self.backup_advice(name, node, &problem);
+            options.extend(advice.map(|it| format!("{it}, which is newer than its replica")));
+        }
         options.extend(self.replica_advice(name));
         if self.failover_plan(name, None, false).is_err() {
             match self.backup_advice(name, node, &problem) {

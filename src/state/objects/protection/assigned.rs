@@ -282,7 +282,14 @@ impl State {
             return None;
         }
         let repository = self.repository_access(&policy.destination, &record.name)?;
-        let group = group(policy.max_pause);
+        let mut group = group(policy.max_pause);
+        // No snapshot can be taken of such a volume, which must fail alone.
+        let copy = self.reported_copy(&record.name, node);
+        if copy.is_some_and(|it| {
+            it.shared || it.host_path.is_some() || !matches!(it.driver.as_str(), "" | "local")
+        }) {
+            group.volumes = vec![record.name.clone()];
+        }
         let same = assigned
             .iter()
             .position(|it| it.group == group && it.run == run && it.retention == policy.retention);

@@ -33,6 +33,8 @@ pub enum ProtectionChange {
     /// Records that a volume has the content of a backup, so its lineage replaces the earlier ones.
     BackupRestored {
         name: String,
+        /// `None` if it is the backup of another volume.
+        backup: Option<super::RestoredBackup>,
     },
     /// The leader's report on the built images that the state needs at a destination.
     ReportImages {
@@ -232,7 +234,7 @@ impl ProtectionChange {
             Self::UpdateVolume { name, .. }
             | Self::Failover { name, .. }
             | Self::RequestSync { name }
-            | Self::BackupRestored { name }
+            | Self::BackupRestored { name, .. }
             | Self::ContentReplaced { name, .. }
             | Self::RequestBackup { name, .. } => Some(name),
             _ => None,

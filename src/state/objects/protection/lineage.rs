@@ -89,7 +89,34 @@ pub struct BackupContext {
     pub is_scheduled: bool,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredBackup {
+    pub id: String,
+    pub time: Timestamp,
+}
+
 impl VolumeProtection {
+    /// Returns whether a run has succeeded since the volume's content was last replaced.
+    pub const fn has_current_backup(&self) -> bool {
+        self.backup.completed_run >= self.oldest_valid_epoch
+    }
+
+    /// Returns the backup that the volume's content comes from, until it has a newer one.
+    pub fn base_backup(&self) -> Option<&RestoredBackup> {
+        self.restored_backup
+            .as_ref()
+            .filter(|_| self.is_restored() && !self.has_current_backup())
+    }
+
+    /// Returns the time of the newest backup of a bound volume's present content.
+    pub fn backed_up_at(&self) -> Option<Timestamp> {
+        let own = self
+            .backup
+            .last_success
+            .filter(|_| self.has_current_backup());
+        own.or(self.base_backup().map(|it| it.time))
+    }
+
     /// Returns whether the volume's content was last replaced by restoring a backup.
     pub fn is_restored(&self) -> bool {
         self.restored_epoch == Some(self.oldest_valid_epoch)

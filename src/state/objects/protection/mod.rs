@@ -35,7 +35,7 @@ pub use copies::CopyBackup;
 pub use declared::DeclaredVolume;
 pub use failover::FailoverPlan;
 pub use images::{ImageBackup, ImageBackups};
-pub use lineage::{BackupContext, DestinationAccess, Timeline};
+pub use lineage::{BackupContext, DestinationAccess, RestoredBackup, Timeline};
 pub use repository::{RepositoryAccess, UnpreparedRepository};
 
 /// A place outside the cluster that stores backups.
@@ -102,9 +102,15 @@ pub struct VolumeProtection {
     /// Set if the record is that of a bind mount.
     #[serde(skip_serializing_if = "is_default")]
     pub host_path: Option<String>,
-    /// Whether the cluster was restored, and tasks may have started without the data of `copies`.
+    /// Whether tasks may have started without the backed-up data, because the cluster was restored.
     #[serde(skip_serializing_if = "is_default")]
     pub awaits_restore: bool,
+    /// The nodes whose copies have backups, but no tasks any more.
+    #[serde(skip_serializing_if = "is_default")]
+    pub abandoned_copies: BTreeSet<NodeId>,
+    /// The backup that was restored at `restored_epoch`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restored_backup: Option<RestoredBackup>,
 }
 
 /// A recent snapshot of a volume on another node.

@@ -2,6 +2,7 @@
 //! operations together with their description. It writes nothing.
 
 mod files;
+mod network_moves;
 mod prune;
 mod services;
 

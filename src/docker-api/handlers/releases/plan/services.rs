@@ -8,6 +8,7 @@ use swarmr_compose::order::{dependencies_first, volume_owners_first};
 use swarmr_compose::same;
 use swarmr_control::admission;
 use swarmr_http_server::error::ApiError;
+use swarmr_spec::protection::{PATH_BACKUP_LABEL, Setting};
 use swarmr_spec::{RequestId, ServiceId, ServiceSpec, validate};
 use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::convergence::Phase;
@@ -26,6 +27,7 @@ impl Planner<'_> {
         specs: &mut [ServiceSpec],
         logins: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
+        self.bridge_network_moves(specs);
         // The scheduler places new services in the order of their IDs.
         volume_owners_first(specs);
         let ids: BTreeSet<ServiceId> = specs
@@ -123,6 +125,7 @@ impl Planner<'_> {
                 "service {name} gets new tasks, which must listen on the new port of its route"
             ));
         }
+        self.warn_of_ended_backups(&service.spec, &admitted);
         // An order that admission has filled in is not the user's setting.
         let as_written = ServiceSpec {
             update_config: new.update_config,
@@ -140,6 +143,28 @@ impl Planner<'_> {
         let starts_tasks = service.is_redeployed_by(&admitted);
         self.effects.push(update(service, admitted, login));
         Ok(starts_tasks)
+    }
+
+    /// A policy that was set with `service update` ends with a deployment whose file lacks it.
+    fn warn_of_ended_backups(&mut self, old: &ServiceSpec, new: &ServiceSpec) {
+        for mount in new.mounts() {
+            let target = &mount.target;
+            let setting = |spec: &ServiceSpec| {
+                let mount = spec.mounts().find(|it| it.target == *target)?;
+                mount
+                    .protection()
+                    .backup
+                    .or_else(|| spec.path_backup(target))
+            };
+            if let (Some(Setting::On(policy)), None) = (setting(old), setting(new)) {
+                let key = if mount.is_bind() {
+                    format!("the label {PATH_BACKUP_LABEL}{target} under deploy.labels")
+                } else {
+                    "x-swarmr.backup of its volume".to_owned()
+                };
+                self.preview.warnings.push(format!("{target} of service {} loses its backup policy; to keep it, set {key} to {policy}", new.name));
+            }
+        }
     }
 
     /// Returns the spec as the service's own endpoints would store it.
