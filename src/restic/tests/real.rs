@@ -76,9 +76,12 @@ async fn extended_lock_of_a_killed_run_is_removed() {
         wait_until("it has a lock", is_locked).await;
         killed.kill().unwrap();
         killed.wait().unwrap();
+        // Only the removal of a backup needs an exclusive lock.
         fixture.back_up(&label("a", 1)).await.unwrap();
+        fixture.back_up(&label("a", 2)).await.unwrap();
         assert_eq!(fixture.maintain("a", false).await, Ok(None));
         assert_eq!(fixture.lock_count(), 0);
+        assert_eq!(fixture.repository.list().await.unwrap().len(), 1);
     }
 }
 
