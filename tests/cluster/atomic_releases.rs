@@ -595,6 +595,13 @@ fn a_release_fails_when_its_migration_loses_its_node() -> Result<()> {
 
 #[test]
 fn a_rotation_is_refused_while_a_rollback_could_undo_it() -> Result<()> {
+    ["old", "other"]
+        .into_iter()
+        .try_for_each(check_rotation_during_release)
+}
+
+/// `content` is that of the secret in the running release.
+fn check_rotation_during_release(content: &str) -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
     let file = |image: &str| {
@@ -603,7 +610,9 @@ fn a_rotation_is_refused_while_a_rollback_could_undo_it() -> Result<()> {
         json!({"services": {"web": web}, "secrets": {"key": {"content": "old"}}})
     };
     deploy(node, &file("web:1"))?.ok()?;
-    stack(node, "deploy -d", &file("pulls-for-600:2"))?.ok()?;
+    let mut slow = file("pulls-for-600:2");
+    slow["secrets"]["key"]["content"] = json!(content);
+    stack(node, "deploy -d", &slow)?.ok()?;
     let path = node.state_dir().with_file_name("value");
     fs::write(&path, "new")?;
     let rotate = || node.swarmr(&["secret", "update", "shop_key", &path.to_string_lossy()]);

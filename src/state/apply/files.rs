@@ -14,6 +14,7 @@ use crate::objects::files::{File, FileSpec, Files, payload_digest};
 use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::release_progress::SavedService;
 use crate::objects::service::Rollout;
 use crate::objects::service::Service;
 use crate::store::file_followers::references_file_by_name;
@@ -253,11 +254,18 @@ impl State {
     /// Fails while a release updates a service that mounts one of `versions`, because the failure of that
     /// update would bring the revoked value back.
     fn check_no_release_updates(&self, versions: &BTreeSet<FileId>) -> Result<(), Rejected> {
+        let may_restore = |service: &Service, saved: Option<&Option<SavedService>>| {
+            if mounts_any(&service.spec, versions) {
+                service.rollout.as_ref().is_some_and(Rollout::is_update)
+            } else {
+                // The release has moved the service to another secret, so the rotation would not reach it.
+                matches!(saved, Some(Some(saved)) if mounts_any(&saved.target.spec, versions))
+            }
+        };
         for service in self.services.values() {
             if let Some(active) = service.spec.stack().and_then(|it| self.active_release(it))
                 && active.progress.changed.contains(&service.id)
-                && service.rollout.as_ref().is_some_and(Rollout::is_update)
-                && mounts_any(&service.spec, versions)
+                && may_restore(service, active.progress.undo.services.get(service.name()))
             {
                 let problem = format!(
                     "release {} is updating service {}, and its rollback would restore the old value: try again after it, or end it with \"swarmr stack rollback {}\"",
