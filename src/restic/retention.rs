@@ -21,6 +21,8 @@ pub struct Expiry<'a> {
     pub retention: Retention,
     /// The time of the newest backup that was verified.
     pub verified: Option<Timestamp>,
+    /// The time of a backup with writes that a failover has lost.
+    pub before_failover: Option<Timestamp>,
 }
 
 impl Expiry<'_> {
@@ -55,7 +57,10 @@ impl Expiry<'_> {
         kept.extend(self.newest_of_periods(&attempts));
         attempts
             .iter()
-            .filter(|it| !kept.contains(it.id.as_str()) && Some(it.time) != self.verified)
+            .filter(|it| {
+                !kept.contains(it.id.as_str())
+                    && ![self.verified, self.before_failover].contains(&Some(it.time))
+            })
             .map(|it| it.id.clone())
             .collect()
     }

@@ -693,6 +693,11 @@ fn extended_an_emptied_volume_fails_alone_and_a_restored_cluster_writes_only_aft
     );
     manager.kill().unwrap();
     run(new, &restore);
+    manager.start().unwrap();
+    super::helpers::settled(&[manager], 1).unwrap();
+    run(manager, "network create --driver overlay during-rehearsal");
+    assert!(!manager.state_dir().join("raft.before").exists());
+    manager.kill().unwrap();
     let own = id(new).unwrap();
     for old in run(new, "node ls -q").lines().filter(|it| *it != own) {
         run(new, &format!("node rm --force {old}"));
@@ -770,4 +775,84 @@ fn extended_a_lost_volume_returns_to_the_backup_that_was_last_restored() {
     run(manager, &format!("node rm --force {lost}"));
     run(manager, "volume restore --lost");
     assert_eq!(read_row(manager, "db"), "first");
+}
+
+#[test]
+fn extended_tasks_wait_for_the_only_copy_of_a_shared_volume() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    let _offsite = Offsite::create(manager);
+    let own = id(manager).unwrap();
+    run(manager, &format!("node update --availability pause {own}"));
+    run(
+        manager,
+        "service create -d --name web --replicas 2 --mount src=uploads,dst=/data web:1",
+    );
+    converged(manager, "web", 2).unwrap();
+    fs::write(row(worker, "uploads"), "photo").unwrap();
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "uploads");
+    run(manager, &format!("node update --availability active {own}"));
+    let lost = id(worker).unwrap();
+    worker.kill().unwrap();
+    run(manager, &format!("node rm --force {lost}"));
+    run(manager, "volume restore --lost");
+    converged(manager, "web", 2).unwrap();
+    assert_eq!(read_row(manager, "uploads"), "photo");
+}
+
+#[test]
+fn extended_retention_keeps_the_backup_that_a_failover_went_back_from() {
+    let local = cluster(1, 2).unwrap();
+    let manager = &local[0];
+    let worker = &local[1];
+    create_database(manager, worker, "db");
+    let _offsite = Offsite::create(manager);
+    run(
+        manager,
+        &format!(
+            "volume update db --replicate every=1h,max-pause=20s --backup {ON_REQUEST},keep-last=1"
+        ),
+    );
+    wait_for_first_backup(&local, "db");
+    run(manager, "volume sync db");
+    fs::write(row(worker, "db"), "second").unwrap();
+    let newer = back_up(&local, "db");
+    let failover = swarmr(manager, "volume failover db --yes --force");
+    assert!(
+        failover.succeeded() && failover.stderr.contains("is newer than the replica"),
+        "{failover}"
+    );
+    assert_eq!(read_row(manager, "db"), "first");
+    let newest = back_up(&local, "--verify db");
+    let kept = backup_times(manager, "db");
+    assert!(kept.contains(&newer) && kept.contains(&newest), "{kept:?}");
+}
+
+#[test]
+fn extended_a_deployment_ends_backups_only_if_its_file_turns_them_off() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let offsite = Offsite::create(manager);
+    let [file, media] = ["compose.yaml", "media"].map(|name| offsite.path(name));
+    fs::create_dir(&media).unwrap();
+    let policies_after_deploying = |volume: &str| {
+        let web = format!("{{image: 'web:1', volumes: ['db:/db', '{media}:/media']}}");
+        fs::write(
+            &file,
+            format!("services: {{web: {web}}}\nvolumes: {{db: {volume}}}"),
+        )
+        .unwrap();
+        run(manager, &format!("stack deploy -c {file} shop"));
+        let service = manager.api().get("/services/shop_web").unwrap();
+        service["Spec"].to_string().matches("to=offsite").count()
+    };
+    assert_eq!(policies_after_deploying("{}"), 0);
+    run(
+        manager,
+        "service update -q --volume-backup shop_db:to=offsite --volume-backup /media:to=offsite shop_web",
+    );
+    assert_eq!(policies_after_deploying("{}"), 2);
+    assert_eq!(policies_after_deploying("{x-swarmr: {backup: 'off'}}"), 1);
 }

@@ -211,6 +211,7 @@ impl Upload {
             label: &self.label,
             retention: backup.retention,
             verified: self.context.verified_snapshot,
+            before_failover: self.context.backup_before_failover,
         }
     }
 }

@@ -140,6 +140,7 @@ pub(super) async fn back_up(
         label: &label,
         retention,
         verified: status.verified_snapshot,
+        before_failover: None,
     };
     let content = Content::File {
         file: &archive,

@@ -4,8 +4,11 @@
 use std::time::Duration;
 
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_spec::NodeId;
+use swarmr_state::State;
 use swarmr_state::command::Op;
 use swarmr_state::objects::cluster::FormerManager;
+use swarmr_state::objects::protection::DestinationAccess;
 use tokio_util::sync::CancellationToken;
 
 use crate::peers::ask;
@@ -21,7 +24,9 @@ pub(super) async fn run(store: Store, term: u64, term_ended: CancellationToken) 
     loop {
         let state = states.borrow_and_update().clone();
         let previous = state.cluster().map(|it| it.former_managers.clone());
-        let previous = previous.unwrap_or_default();
+        let previous = previous
+            .filter(|_| !may_be_rehearsal(&state, store.here()))
+            .unwrap_or_default();
         let request = ControlRequest::Superseded {
             term,
             managers: state.manager_addrs(),
@@ -37,6 +42,17 @@ pub(super) async fn run(store: Store, term: u64, term_ended: CancellationToken) 
             () = tokio::time::sleep(RETRY_INTERVAL), if !previous.is_empty() => {}
         }
     }
+}
+
+/// A cluster that was restored on a new address leaves the old one alone until it takes over the backups.
+fn may_be_rehearsal(state: &State, leader: NodeId) -> bool {
+    let is_new = state
+        .node(leader)
+        .is_some_and(|node| Some(node.meta.created_at) >= state.recovered_at());
+    is_new
+        && state
+            .destinations()
+            .any(|destination| matches!(destination.access, DestinationAccess::Restored { .. }))
 }
 
 async fn notify(store: &Store, previous: &FormerManager, request: &ControlRequest) {

@@ -61,6 +61,7 @@ impl History {
             label: &label,
             retention,
             verified: None,
+            before_failover: None,
         }
         .expired(true)
         .join(" ")
@@ -109,6 +110,7 @@ fn periods_keep_their_newest_backup_and_the_verified_one_stays() {
         label: &next,
         retention,
         verified: Some(label("", 7).time),
+        before_failover: None,
     };
     assert_eq!(expiry.expired(true).join(" "), "12 10 9 8 6 5 3 2 1");
     assert_eq!(expiry.expired(false).join(" "), "10 9 8 6 5 3 2 1");

@@ -85,6 +85,7 @@ impl Fixture {
             label: &label,
             retention: keep_last(1),
             verified: None,
+            before_failover: None,
         };
         self.repository.maintain(expiry, verify).await
     }

@@ -101,7 +101,7 @@ pub(super) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
         .plan_failover(name, node.as_deref(), args.force)
         .await?;
     if let Some(time) = plan.newer_backup {
-        context.say(&format!("warning: the backup of {time} is newer than the replica, so \"swarmr volume restore\" loses fewer writes"));
+        context.say(&format!("warning: the backup of {time} is newer than the replica, so \"swarmr volume restore\" loses fewer writes; after a failover, that backup is kept"));
     }
     if !args.yes {
         context.print(&describe(&plan))?;

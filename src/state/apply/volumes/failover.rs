@@ -253,6 +253,10 @@ impl State {
                 self.abandon_move(index, at, id, "the volume failed over to a replica");
             }
             let identity = self.volume_binding(name).and_then(|it| it.identity);
+            let newer_backup = self
+                .protection(name)
+                .and_then(|record| record.backed_up_at())
+                .filter(|time| *time > plan.snapshot_at && self.level() >= ClusterVersion::FIFTH);
             let progress = BindProgress::Used;
             self.bind(index, at, name, plan.to, BindCause::Failover, progress);
             self.edit_volume(index, at, name, |volume| {
@@ -268,7 +272,10 @@ impl State {
                 }
             });
             self.mark_outdated(index, at, name, [plan.from]);
-            self.edit_protection(name, |record| record.last_failover = Some(failover));
+            self.edit_protection(name, |record| {
+                record.last_failover = Some(failover);
+                record.backup_before_failover = newer_backup.or(record.backup_before_failover);
+            });
         }
     }
 

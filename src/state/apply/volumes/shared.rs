@@ -1,9 +1,30 @@
 //! The recovery of a volume that several tasks share without a binding.
 
+use swarmr_spec::NodeId;
+
 use crate::State;
+use crate::objects::node::Node;
 use crate::objects::volume::{BindCause, BindProgress};
 
 impl State {
+    /// Binds the backed-up volumes of which a node that has just failed or been removed had the only copy in use.
+    pub(in crate::apply) fn bind_copies_of_lost_node(&mut self, id: NodeId, before: Option<&Node>) {
+        let has_failed = |node: &Node| node.is_down() || node.is_engine_down();
+        if before.is_none_or(has_failed) || self.node(id).is_some_and(|node| !has_failed(node)) {
+            return;
+        }
+        for (name, record) in &self.protections.clone() {
+            if record.copies.contains_key(&id)
+                && self.volume_binding(name).is_none()
+                && self
+                    .volume_tasks(name)
+                    .all(|(task, _)| task.node == Some(id) || task.has_ended())
+            {
+                self.bind_only_copy(name);
+            }
+        }
+    }
+
     /// Binds a volume of which one copy was backed up, so that its tasks wait for that data instead of
     /// starting on empty volumes. Returns whether it could.
     pub(in crate::apply) fn bind_only_copy(&mut self, name: &str) -> bool {

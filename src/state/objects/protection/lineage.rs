@@ -87,6 +87,8 @@ pub struct BackupContext {
     /// Whether the volume's content comes from a backup.
     pub is_restored: bool,
     pub is_scheduled: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_before_failover: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +145,7 @@ impl State {
                 .map_or(record.backup.verified_snapshot, |it| it.verified_snapshot),
             is_restored: record.is_restored() && record.copies.len() <= 1,
             is_scheduled: record.backup.is_scheduled,
+            backup_before_failover: record.backup_before_failover,
         }
     }
 }

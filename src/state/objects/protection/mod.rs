@@ -111,6 +111,9 @@ pub struct VolumeProtection {
     /// The backup that was restored at `restored_epoch`.
     #[serde(skip_serializing_if = "is_default")]
     pub restored_backup: Option<RestoredBackup>,
+    /// The time of the last backup that has writes which a failover lost. Retention keeps it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub backup_before_failover: Option<Timestamp>,
 }
 
 /// A recent snapshot of a volume on another node.

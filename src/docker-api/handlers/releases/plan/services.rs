@@ -97,6 +97,7 @@ impl Planner<'_> {
             ));
         }
         let (old, mut new) = comparable(spec, &service.spec, &self.network_names);
+        self.keep_backup_policies(&old, &mut new);
         if !same(&old, &new) {
             admission::namespaces::apply_defaults(&mut new, self.state)?;
         }
@@ -125,7 +126,7 @@ impl Planner<'_> {
                 "service {name} gets new tasks, which must listen on the new port of its route"
             ));
         }
-        self.warn_of_ended_backups(&service.spec, &admitted);
+
         // An order that admission has filled in is not the user's setting.
         let as_written = ServiceSpec {
             update_config: new.update_config,
@@ -145,25 +146,59 @@ impl Planner<'_> {
         Ok(starts_tasks)
     }
 
-    /// A policy that was set with `service update` ends with a deployment whose file lacks it.
-    fn warn_of_ended_backups(&mut self, old: &ServiceSpec, new: &ServiceSpec) {
-        for mount in new.mounts() {
-            let target = &mount.target;
-            let setting = |spec: &ServiceSpec| {
-                let mount = spec.mounts().find(|it| it.target == *target)?;
-                mount
-                    .protection()
-                    .backup
-                    .or_else(|| spec.path_backup(target))
-            };
-            if let (Some(Setting::On(policy)), None) = (setting(old), setting(new)) {
-                let key = if mount.is_bind() {
-                    format!("the label {PATH_BACKUP_LABEL}{target} under deploy.labels")
-                } else {
-                    "x-swarmr.backup of its volume".to_owned()
-                };
-                self.preview.warnings.push(format!("{target} of service {} loses its backup policy; to keep it, set {key} to {policy}", new.name));
+    /// Only `off` ends the backups of a mount, so that neither a rollback nor a file that lacks a policy
+    /// from `service update` does.
+    fn keep_backup_policies(&mut self, old: &ServiceSpec, new: &mut ServiceSpec) {
+        let mut kept = Vec::new();
+        for (mount, policy) in old.backed_up_binds() {
+            if new.path_backup(&mount.target).is_none()
+                && new
+                    .mounts()
+                    .any(|other| other.is_bind() && other.target == mount.target)
+            {
+                new.set_path_backup(&mount.target, Some(&Setting::On(policy)));
+                kept.push((
+                    &mount.target,
+                    format!(
+                        "the label {PATH_BACKUP_LABEL}{} under deploy.labels",
+                        mount.target
+                    ),
+                ));
             }
+        }
+        for mount in old.named_volumes() {
+            let Some(policy @ Setting::On(_)) = mount.protection().backup else {
+                continue;
+            };
+            let others = new
+                .swarmr
+                .iter_mut()
+                .flat_map(|extension| &mut extension.containers)
+                .flat_map(|container| &mut container.container_spec.mounts);
+            let same_volume: Vec<_> = new
+                .task_template
+                .container_spec
+                .mounts
+                .iter_mut()
+                .chain(others)
+                .filter(|other| other.source == mount.source)
+                .collect();
+            if !same_volume.is_empty()
+                && same_volume
+                    .iter()
+                    .all(|other| other.protection().backup.is_none())
+            {
+                for other in same_volume {
+                    other.set_backup(Some(&policy));
+                }
+                kept.push((&mount.target, "x-swarmr.backup of its volume".to_owned()));
+            }
+        }
+        let name = &new.name;
+        for (target, key) in kept {
+            self.preview.warnings.push(format!(
+                "{target} of service {name} keeps a backup policy that the file lacks: set {key} to a policy, or to off"
+            ));
         }
     }
 
