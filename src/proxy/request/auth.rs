@@ -4,9 +4,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, TE, TRAILER, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, SET_COOKIE, TE, TRAILER, UPGRADE};
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use tokio::time::timeout;
 
 use super::admit::ProtocolRequirements;
@@ -64,7 +64,8 @@ impl Resource {
     }
 }
 
-/// Returns the service's response if it denies the request. Otherwise copies its listed headers to `head`.
+/// Returns the service's response if it denies the request. Otherwise copies its listed headers to `head`,
+/// except `Set-Cookie`, which is meant for the client.
 pub(super) async fn denial(
     shared: &Shared,
     exchange: &mut Exchange,
@@ -83,7 +84,11 @@ pub(super) async fn denial(
     remove_all_spellings(&mut head.headers, &auth.headers);
     for name in &auth.headers {
         for value in response.headers().get_all(name) {
-            head.headers.append(name, value.clone());
+            if *name == SET_COOKIE {
+                exchange.auth_cookies.push(value.clone());
+            } else {
+                head.headers.append(name, value.clone());
+            }
         }
     }
     if let Reply::Backend(mut body) = response.into_body() {
@@ -91,6 +96,18 @@ pub(super) async fn denial(
         timeout(DISCARD_TIMEOUT, discard).await.ok();
     }
     Ok(None)
+}
+
+/// Puts the service's cookies before the backend's, so that a renewed session does not undo a sign-out.
+pub(super) fn add_cookies(mut cookies: Vec<HeaderValue>, response: &mut HeaderMap) {
+    if cookies.is_empty() {
+        return;
+    }
+    cookies.extend(response.get_all(SET_COOKIE).iter().cloned());
+    response.remove(SET_COOKIE);
+    for cookie in cookies {
+        response.append(SET_COOKIE, cookie);
+    }
 }
 
 /// A GET request with the client's headers, and without its body.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use tokio::time::Instant;
 
 use crate::access_log::Entry;
@@ -23,6 +23,8 @@ pub(crate) struct Exchange {
     pub(super) started: Instant,
     pub(super) log: Option<Box<Entry>>,
     pub(super) response_options: Option<ResponseOptions>,
+    /// The cookies that the authentication service has set in its approval.
+    pub(super) auth_cookies: Vec<HeaderValue>,
     target: Option<Arc<TargetCounters>>,
     has_response: bool,
     is_sending: bool,
@@ -36,6 +38,7 @@ impl Exchange {
             started: Instant::now(),
             log: None,
             response_options: None,
+            auth_cookies: Vec::new(),
             target: None,
             has_response: false,
             is_sending: false,

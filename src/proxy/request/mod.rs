@@ -43,6 +43,10 @@ pub(crate) async fn handle(
     let response = response.unwrap_or_else(|refusal| refusal.response().map(Reply::Generated));
     let (mut head, reply) = response.into_parts();
     exchange.record_response(head.status);
+    auth::add_cookies(
+        std::mem::take(&mut exchange.auth_cookies),
+        &mut head.headers,
+    );
 
     // This includes the proxy's own responses, which are the first that many clients get.
     let response_options = exchange.response_options.take();

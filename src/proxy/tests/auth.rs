@@ -141,3 +141,27 @@ async fn no_spelling_of_a_path_bypasses_the_service() {
         assert_eq!(fixture.get(host, path, "").await.status, status, "{path}");
     }
 }
+
+#[tokio::test]
+async fn the_cookies_of_an_approval_reach_the_client_if_they_are_listed() {
+    for (listed, expected) in [("Set-Cookie", "a=1 b=2 a=0"), ("Other", "a=0")] {
+        let (auth_listener, auth_address) = listen().await;
+        let (web_listener, web_address) = listen().await;
+        let mut route = protected("a.test", web_address, &[auth_address]);
+        route.options.forward_auth.as_mut().unwrap().headers = vec![listed.to_owned()];
+        let fixture = TestProxy::new(vec![route]).await;
+        let mut client = fixture.begin(GET).await;
+        let (mut service, _) = RawConnection::accept(&auth_listener).await;
+        service
+            .send("HTTP/1.1 204 OK\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n\r\n")
+            .await;
+        let (mut web, request) = RawConnection::accept(&web_listener).await;
+        assert_eq!(request.header("set-cookie"), "");
+        web.send("HTTP/1.1 204 OK\r\nSet-Cookie: a=0\r\n\r\n").await;
+        let head = client.read_through("\r\n\r\n").await.to_lowercase();
+        let cookies = head
+            .lines()
+            .filter_map(|line| line.strip_prefix("set-cookie: "));
+        assert_eq!(Vec::from_iter(cookies).join(" "), expected);
+    }
+}
