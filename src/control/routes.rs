@@ -41,7 +41,7 @@ pub fn list_routes(
         let source = route.certificate_source();
         let certificate = source.map(|source| describe(state, &host, &source, now));
         let mut problems = backend_problems(state, &group);
-        let auth_problem = group.first().and_then(|it| state.auth_service_problem(it));
+        let auth_problem = group.first().and_then(|it| state.auth_outage(it));
         problems.extend(auth_problem.map(|why| format!("All requests are refused: {why}.")));
         problems.extend(outdated_node.clone());
         if route.redirects() {

@@ -40,7 +40,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
 }
 
 fn auth_problem(state: &State, route: &AssignedRoute) -> Option<String> {
-    let why = state.auth_service_problem(route)?;
+    let why = state.auth_outage(route)?;
     let address = route.route.address();
     Some(format!("route {address} refuses all requests: {why}"))
 }

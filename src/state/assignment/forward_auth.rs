@@ -128,6 +128,23 @@ fn member_backends(selector: &AssignedSelector, port: u16) -> Vec<RouteBackend> 
 }
 
 impl State {
+    /// Explains why no task answers for the authentication service of a route that names one.
+    pub fn auth_outage(&self, protected: &AssignedRoute) -> Option<String> {
+        let auth = protected.route.forward_auth.as_ref()?;
+        let name = &auth.service;
+        self.auth_service_problem(protected).or_else(|| {
+            let has_task = match self.selector_service(name) {
+                Some(selector) => {
+                    !member_backends(&self.assigned_selector(selector)?, auth.port).is_empty()
+                }
+                None => self
+                    .tasks_of(self.service_named(name)?.id)
+                    .any(|task| task.is_serving() && self.is_on_live_node(task)),
+            };
+            (!has_task).then(|| format!("its authentication service {name} has no ready task"))
+        })
+    }
+
     /// Explains why [`Assignment::auth_route`] finds no service for a route that names one.
     pub fn auth_service_problem(&self, protected: &AssignedRoute) -> Option<String> {
         let name = &protected.route.forward_auth.as_ref()?.service;

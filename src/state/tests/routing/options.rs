@@ -29,6 +29,8 @@ fn auth_backends(log: &Log) -> Option<usize> {
     let web = routes.find(|it| it.service_name == "web").unwrap();
     let auth = assignment.auth_route(web);
     assert_eq!(auth.is_none(), state.auth_service_problem(web).is_some());
+    let is_out = auth.as_ref().is_none_or(|auth| auth.backends.is_empty());
+    assert_eq!(is_out, state.auth_outage(web).is_some());
     auth.map(|auth| {
         assert_eq!(auth.route.port, 9091);
         auth.backends.len()
