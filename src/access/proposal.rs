@@ -186,7 +186,10 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
             force: false,
         } if policy.may_drain(*task) => Ok(()),
         Op::DeleteTask { task, .. } => policy.task(*task),
-        Op::SetTaskMetadata { task, metadata } => policy.task_metadata(*task, metadata),
+        Op::SetTaskMetadata { task, metadata } => {
+            policy.task_metadata(*task, metadata)?;
+            policy.relabelled_task(*task, metadata)
+        }
         Op::InitCluster(_)
         | Op::WriteNamespace { .. }
         | Op::RemoveNamespace { .. }
@@ -307,6 +310,8 @@ fn ingress(spec: &NetworkSpec, policy: &Policy<'_>) -> Result<(), Denied> {
 fn selector_service(spec: &SelectorServiceSpec, policy: &Policy<'_>) -> Result<(), Denied> {
     let references = policy.own("selector service", &spec.name)?;
     references.map_or(Ok(()), |it| it.selector_service(spec))?;
+    let namespace = policy.state.namespace_of(&spec.name);
+    policy.authentication(namespace, |name| name == spec.name)?;
     if spec.api_server {
         Err(Denied::admin_required(
             "all pods reach the Kubernetes API through it",

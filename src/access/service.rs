@@ -30,7 +30,31 @@ impl Policy<'_> {
         // References come first, because the other reasons can describe the volumes that they name.
         let references = self.own("service", &spec.name)?;
         references.map_or(Ok(()), |it| it.service(spec))?;
-        reasons(spec, self).into_result()
+        reasons(spec, self).into_result()?;
+        let namespace = self.state.namespace_of(&spec.name);
+        self.authentication(namespace, |name| self.state.answers_for(spec, name))
+    }
+
+    /// Refuses control over who may use the routes of a service with host access. `is_affected`
+    /// receives the names of the authentication services in `namespace`.
+    pub(crate) fn authentication(
+        &self,
+        namespace: &str,
+        is_affected: impl Fn(&str) -> bool,
+    ) -> Result<(), Denied> {
+        for (name, protected) in self.state.protected_services() {
+            if self.state.namespace_of(protected.name()) != namespace || !is_affected(name) {
+                continue;
+            }
+            let mut specs = self.state.specs_in_use(protected).into_iter();
+            if specs.any(|spec| reasons(spec, self).into_result().is_err()) {
+                return Err(Denied::admin_required(format!(
+                    "it authenticates a route of service {}, which is reserved for admins",
+                    protected.name()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that an operator may act on an existing service and its tasks. It must be allowed to

@@ -356,7 +356,7 @@ impl State {
     }
 
     /// Returns a service's current spec and the specs of its unfinished tasks.
-    pub(crate) fn specs_in_use<'a>(&self, service: &'a Service) -> Vec<&'a ServiceSpec> {
+    pub fn specs_in_use<'a>(&self, service: &'a Service) -> Vec<&'a ServiceSpec> {
         let mut versions = BTreeSet::from([service.spec_version]);
         if service.specs.len() > 1 {
             let live = self.tasks_of(service.id).filter(|task| !task.has_ended());

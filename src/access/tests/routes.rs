@@ -230,3 +230,26 @@ fn user_ops_require_admin_and_internal_ops_are_denied() {
         assert_eq!(allowed(&op), [false; 3], "{op:?}");
     }
 }
+
+#[test]
+fn the_authentication_service_of_a_reserved_route_is_reserved() {
+    for (spec, is_reserved) in [(plain(), false), (privileged(), true)] {
+        let mut cluster = Cluster::with(&[routed(spec, "a.test=80,forward-auth=other:80")]);
+        // Each authenticates the other.
+        let login = create_other(plain(), "b.test=80,forward-auth=web:80");
+        let selector = Op::WriteSelectorService {
+            version: None,
+            spec: serde_json::from_value(json!({"Name": "other"})).unwrap(),
+        };
+        let mut verdicts = vec![cluster.authorize(&login), cluster.authorize(&selector)];
+        cluster.apply(login);
+        verdicts.push(Policy::new(&cluster.0).existing_service(cluster.0.service(OTHER).unwrap()));
+        for verdict in verdicts {
+            if is_reserved {
+                assert_denied(verdict, "authenticates a route of service web");
+            } else {
+                assert_eq!(verdict, Ok(()));
+            }
+        }
+    }
+}

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::selector::LabelSelector;
 use swarmr_spec::service::Protocol;
-use swarmr_spec::{NetworkId, ServiceId};
+use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
 use super::{AssignedRoute, AssignedSelector, Assignment, NetworkService, RouteBackend};
 use crate::State;
@@ -128,6 +129,24 @@ fn member_backends(selector: &AssignedSelector, port: u16) -> Vec<RouteBackend> 
 }
 
 impl State {
+    /// Returns whether tasks of `spec` would answer for the service or selector service `name`. The
+    /// caller compares the namespaces.
+    pub fn answers_for(&self, spec: &ServiceSpec, name: &str) -> bool {
+        spec.name == name
+            || self.task_selector(name).is_some_and(|selector| {
+                let stored = self.service_named(&spec.name).into_iter();
+                let mut current = stored.flat_map(|service| self.possible_labels(service));
+                self.spec_labels(spec, spec).satisfy(selector)
+                    || current.any(|labels| labels.satisfy(selector))
+            })
+    }
+
+    /// Returns the selector of a selector service that selects tasks.
+    pub fn task_selector(&self, name: &str) -> Option<&LabelSelector> {
+        let spec = &self.selector_service(name)?.spec;
+        spec.selects_tasks().then_some(&spec.selector)
+    }
+
     /// Explains why no task answers for the authentication service of a route that names one.
     pub fn auth_outage(&self, protected: &AssignedRoute) -> Option<String> {
         let auth = protected.route.forward_auth.as_ref()?;

@@ -143,6 +143,18 @@ impl State {
             .is_some_and(|it| it.satisfy(selector))
     }
 
+    /// Like [`Self::selects`], if the task had this metadata.
+    pub fn would_select(
+        &self,
+        selector: &LabelSelector,
+        task: &Task,
+        metadata: &TaskMetadata,
+    ) -> bool {
+        let metadata = Some(metadata);
+        self.task_labels(task)
+            .is_some_and(|labels| TaskLabels { metadata, ..labels }.satisfy(selector))
+    }
+
     pub(crate) fn task_labels(&self, task: &Task) -> Option<TaskLabels<'_>> {
         let service = self.service_or_departed(task.service)?;
         Some(TaskLabels {

@@ -123,6 +123,12 @@ impl State {
                 .any(|owner| self.namespace_of(owner.name) == self.namespace_of(name))
     }
 
+    /// Returns the name of each authentication service with each service whose routes it protects.
+    pub fn protected_services(&self) -> impl Iterator<Item = (&str, &Arc<Service>)> {
+        let users = self.route_index.auth_users.iter();
+        users.filter_map(|(name, id)| Some((name.as_str(), self.service(*id)?)))
+    }
+
     /// Returns the services that have routes, ordered by ID.
     pub fn routed_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         let ids = self.route_index.routes.keys();
