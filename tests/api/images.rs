@@ -78,3 +78,44 @@ async fn images_are_listed_with_their_nodes_and_removed_from_all() {
         refused.message()
     );
 }
+
+#[tokio::test]
+async fn a_namespace_leaves_no_image_to_the_next_one_of_its_name() {
+    let engine = FakeEngine::start().await;
+    let other = image("1", &["swarmr.internal/teams/web:1"]);
+    let server = server(&engine, [vec![other], vec![], vec![]]);
+    let build = || {
+        for images in server.control.images.lock().unwrap().values_mut() {
+            images.push(image("2", &["swarmr.internal/team/web:1"]));
+        }
+    };
+    let create = "/swarmr/v1/namespaces/create";
+    let spec = json!({"Name": "team"});
+    server.post(create, &spec).await.expect(201);
+    build();
+    server
+        .http_request("DELETE", "/swarmr/v1/namespaces/team", "")
+        .await;
+    let list = server
+        .get("/swarmr/v1/images")
+        .await
+        .expect(200)
+        .json()
+        .to_string();
+    assert!(
+        list.contains("teams/web") && !list.contains("team/web"),
+        "{list}"
+    );
+
+    build();
+    let refusal = server
+        .post(create, &spec)
+        .await
+        .expect(409)
+        .json()
+        .to_string();
+    assert!(
+        refusal.contains("image rm swarmr.internal/team/web:1"),
+        "{refusal}"
+    );
+}

@@ -41,6 +41,9 @@ pub fn visible<'a>(
         }
         _ => return None,
     };
+    if is_of_predecessor(event, namespace, state) {
+        return None;
+    }
     let mut visible_event = has_access(namespace).then_some(Cow::Borrowed(event))?;
     if attribute(PREEMPTED_BY).is_some_and(|by| !has_access(state.namespace_of(by))) {
         visible_event.to_mut().actor.attributes.remove(PREEMPTED_BY);
@@ -51,4 +54,15 @@ pub fn visible<'a>(
         }
     }
     Some(visible_event)
+}
+
+/// Returns whether an event belongs to an earlier namespace of the same name.
+fn is_of_predecessor(event: &Event, namespace: &str, state: &State) -> bool {
+    // The time of a container's event comes from its node's clock, which may be behind.
+    let task = event.actor.attributes.get("com.docker.swarm.task.id");
+    namespace != DEFAULT
+        && state
+            .namespace(namespace)
+            .is_some_and(|current| event.time_nano < current.meta.created_at.0)
+        && task.and_then(|id| state.task(id.parse().ok()?)).is_none()
 }

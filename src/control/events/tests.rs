@@ -174,6 +174,14 @@ fn an_event_keeps_its_namespace_when_that_is_removed() {
         ]
     );
     assert!(events.iter().all(|it| audience(it, &state) == ["lab"]));
+
+    let again = swarmr_state::Command::new(at(1_000), namespace("lab"));
+    state.apply(state.index() + 1, again);
+    assert!(
+        events
+            .iter()
+            .all(|event| audience(event, &state).is_empty())
+    );
 }
 
 #[test]

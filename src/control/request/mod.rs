@@ -8,6 +8,7 @@ pub mod caller;
 mod conditional;
 pub(crate) mod denials;
 pub mod idempotency;
+mod namespace_images;
 mod namespace_volumes;
 mod release;
 mod sessions;
@@ -130,8 +131,14 @@ impl RequestContext {
         }
         admission::check(&op, &self.control.local_state())?;
         self.check_unreported_volumes(&op).await?;
+        self.check_leftover_images(&op).await?;
         let origin = self.origin(&op, &write);
-        self.commit(op, origin, &write).await
+        let removed = namespace_images::removed_namespace(&op);
+        let reply = self.commit(op, origin, &write).await?;
+        if let Some(namespace) = removed {
+            self.remove_images_of(&namespace).await;
+        }
+        Ok(reply)
     }
 
     /// Returns the origin for the audit log. Leases and Events are written too often to have one.

@@ -46,7 +46,7 @@ impl RequestContext {
 }
 
 /// Kubernetes' own namespaces are left out, because its API cannot start without them.
-fn created_namespace(op: &Op) -> Option<&str> {
+pub(super) fn created_namespace(op: &Op) -> Option<&str> {
     match op {
         Op::WriteNamespace {
             version: None,

@@ -74,9 +74,39 @@ impl<'a> BuilderScope<'a> {
     }
 }
 
+/// Returns a node's labels without `namespace` in [`BUILDER_LABEL`], or `None` if that does not list it.
+pub fn without_builder_for(labels: &Labels, namespace: &str) -> Option<Labels> {
+    let scope =
+        BuilderScope::of(labels).filter(|scope| scope.0 != "true" && scope.includes(namespace))?;
+    let listed = scope.0.split(',').map(str::trim);
+    let others = Vec::from_iter(listed.filter(|name| !name.is_empty() && *name != namespace));
+    let mut labels = labels.clone();
+    match others[..] {
+        [] => labels.remove(BUILDER_LABEL),
+        // Without a comma, these would not be read as names.
+        [name @ ("true" | "false")] => labels.insert(BUILDER_LABEL.to_owned(), format!("{name},")),
+        _ => labels.insert(BUILDER_LABEL.to_owned(), others.join(",")),
+    };
+    Some(labels)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_builder_that_loses_a_namespace_gains_no_other() {
+        let labels = |value: &str| Labels::from([(BUILDER_LABEL.to_owned(), value.to_owned())]);
+        for (before, after) in [
+            ("true", None),
+            ("shops", None),
+            ("shop,", Some(Labels::new())),
+            ("a, shop,b", Some(labels("a,b"))),
+            ("shop,true", Some(labels("true,"))),
+        ] {
+            assert_eq!(without_builder_for(&labels(before), "shop"), after);
+        }
+    }
 
     #[test]
     fn internal_names_stay_in_their_namespace() {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::build::without_builder_for;
 use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, NamespaceSpec};
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ServiceSpec, Timestamp};
 
 use super::{Applied, not_found, written_meta};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::document::DocumentKey;
 use crate::objects::level::ClusterVersion;
@@ -16,6 +16,7 @@ use crate::objects::meta::Meta;
 use crate::objects::namespace::{Namespace, prefix_of};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::{Rollout, Service};
+use crate::{Node, State};
 
 /// The most objects that an error lists.
 const LISTED_MAX: usize = 10;
@@ -94,6 +95,9 @@ impl State {
             });
         }
         self.namespaces.remove(name);
+        if self.level() >= ClusterVersion::FIFTH {
+            self.release_builders(index, at, name);
+        }
         self.change_document(index, at, DocumentKey::new("namespaces", "", name), None);
         self.documents.forget_namespace(name);
         if self.namespaces.is_empty() {
@@ -101,6 +105,24 @@ impl State {
         }
         self.namespaces_changed(index);
         Ok(Reply::Done)
+    }
+
+    /// Keeps a later namespace of the same name from inheriting the right to build.
+    fn release_builders(&mut self, index: u64, at: Timestamp, namespace: &str) {
+        let builders = self.nodes().filter_map(|node| {
+            Some((
+                node.clone(),
+                without_builder_for(&node.spec.labels, namespace)?,
+            ))
+        });
+        for (before, labels) in Vec::from_iter(builders) {
+            let mut node = Node::clone(&before);
+            node.spec.labels = labels;
+            node.spec_written = index;
+            node.meta.write(index, at);
+            self.nodes.insert(before.id, Arc::new(node));
+            self.nodes_changed(index, &[(before.id, Some(before))]);
+        }
     }
 
     /// Quotas and weights decide which tasks are placed, and labels which peers a policy allows.
