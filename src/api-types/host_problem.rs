@@ -6,6 +6,7 @@ use crate::alert_kind::{
 };
 use swarmr_spec::Nanos;
 use swarmr_state::Node;
+use swarmr_state::objects::condition::Condition;
 
 /// One problem of a host, and its remedy.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub(crate) fn problem_messages(node: &Node) -> Vec<String> {
     let all = impairments(node)
         .into_iter()
         .chain(all)
+        .chain(failing_activities(&node.description.condition))
         .chain(network_remarks(node));
     all.map(|HostProblem { what, next, .. }| format!("{what}: {next}"))
         .collect()
@@ -81,15 +83,18 @@ pub fn others(node: &Node) -> Vec<HostProblem> {
         ),
         next: "move it to another location",
     });
-    // These are merged, because an alert is identified by its kind and its node.
+    shortage.into_iter().chain(keys).collect()
+}
+
+/// Merges a node's failing activities, because an alert is identified by its kind and its node.
+pub fn failing_activities(condition: &Condition) -> Option<HostProblem> {
     let loops = condition.failing_loops.iter();
     let loops: Vec<_> = loops.map(|(it, error)| format!("{it} ({error})")).collect();
-    let loops = (!loops.is_empty()).then(|| HostProblem {
+    (!loops.is_empty()).then(|| HostProblem {
         kind: LOOP_FAILING,
         what: format!("it keeps failing at {}", loops.join(", and at ")),
         next: "see the node's log for details: journalctl -u swarmr",
-    });
-    shortage.into_iter().chain(keys).chain(loops).collect()
+    })
 }
 
 /// Returns a node's network problems, merged into at most one of each kind, because an alert is

@@ -27,6 +27,7 @@ use swarmr_spec::{
 };
 use swarmr_state::assignment::Assignment;
 use swarmr_state::backup::Backup;
+use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::protection::FailoverPlan;
 use swarmr_state::objects::standalone::AttachRequest;
 use swarmr_state::{Node, Op, Origin, Rejected, Reply, Service, State};
@@ -342,6 +343,15 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the status of autopilot; `None` if it is disabled.
     fn autopilot(&self, _state: &State) -> Option<String> {
         None
+    }
+
+    /// Records the outcome of an attempt of a background activity. An error is a problem of this node
+    /// until an attempt succeeds. `activity` completes the phrase "it keeps failing at".
+    fn record_attempt(&self, _activity: &str, _error: Option<&str>) {}
+
+    /// Returns this node's own problems, which the cluster may not have been able to record.
+    fn condition(&self) -> Condition {
+        Condition::default()
     }
 
     /// Returns the loops that keep failing, if this node is the leader.

@@ -272,9 +272,9 @@ fn an_audit_log_that_cannot_be_written_is_reported_until_it_can() {
     let folder = local[0].state_dir().join("audit");
     let is_reported = |expected: bool| {
         eventually("the status follows the audit log", WAIT_LIMIT, || {
-            let warnings = node.api().get("/swarmr/v1/status")?["warnings"].to_string();
-            let is_listed = warnings.contains("keeps failing at writing the audit log");
-            ensure!(is_listed == expected, "{warnings}");
+            let problems = node.api().get("/swarmr/v1/status")?["problems"].to_string();
+            let is_listed = problems.contains("keeps failing at writing the audit log");
+            ensure!(is_listed == expected, "{problems}");
             Ok(())
         })
         .unwrap();

@@ -224,12 +224,16 @@ impl Agent {
         work.tasks.spawn_critical(
             volumes
                 .clone()
-                .expire_deleted(outputs.node_description.subscribe()),
+                .expire_deleted(outputs.node_description.clone()),
         );
         volumes.fetch_images_with(parts.supervisor.shared.image_fetcher());
         work.tasks
             .spawn_critical(volumes.clone().receive_transfers());
-        work.tasks.spawn_critical(volumes.clone().run_replicas());
+        work.tasks.spawn_critical(
+            volumes
+                .clone()
+                .run_replicas(outputs.node_description.clone()),
+        );
         work.tasks.spawn_critical(volumes.clone().run_backups());
         work.tasks.spawn_critical(volumes.clone().recover());
         work.spawn_until_stopped(monitor::routes::run(
@@ -384,7 +388,7 @@ impl Components {
                 assignment: assignment.subscribe(),
                 progress: progress.subscribe(),
                 drained: routes.drained.subscribe(),
-                node_description: watcher.node_description.subscribe(),
+                node_description: watcher.node_description.clone(),
                 signals: signals.clone(),
                 engine: watcher.state.subscribe(),
                 memory: Arc::new(Memory::new(config.memory_dir.clone())),
@@ -498,7 +502,7 @@ impl Components {
             storage: shared.storage.clone(),
             statuses: shared.statuses.clone(),
             assignment: shared.assignment.clone(),
-            description: shared.node_description.clone(),
+            description: shared.node_description.subscribe(),
             evictions: self.evictions.clone(),
         };
         group.spawn_until_stopped(evictor.run());

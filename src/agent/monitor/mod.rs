@@ -5,6 +5,7 @@ pub(crate) mod engine;
 pub(crate) mod eviction;
 pub(crate) mod resources;
 pub(crate) mod routes;
+mod writable;
 
 use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::node::NodeDescription;

@@ -34,6 +34,7 @@ impl ResourceMonitor {
         // An engine that hangs must not delay the measurements.
         tokio::join!(
             self.find_directories(&directories),
+            super::writable::run(directories.subscribe(), &self.description),
             self.measure(&directories)
         );
     }

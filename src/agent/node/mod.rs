@@ -1,5 +1,6 @@
 //! Facts about this host and its container engine.
 
+pub(crate) mod activity;
 pub(crate) mod clock_check;
 pub(crate) mod disk;
 pub(crate) mod engine;

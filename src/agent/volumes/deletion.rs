@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use super::catalog::sizes;
 use super::trash::{Entry, Manifest, Trash};
 use super::{Purpose, Volumes, data_directory};
+use crate::node::activity::record_attempt;
 use crate::node::disk::Disk;
 
 /// Interval at which a trash that is not empty is checked for expired entries and a low disk.
@@ -294,12 +295,13 @@ impl Volumes {
     /// Purges the entries whose retention has passed, and the oldest ones while the disk is low.
     pub(crate) async fn expire_deleted(
         self: Arc<Self>,
-        node_description: watch::Receiver<NodeDescription>,
+        node_description: watch::Sender<NodeDescription>,
     ) {
         let sweeping = async {
             loop {
                 // A clock that has jumped ahead must not shorten the retention.
                 let is_clock_wrong = node_description.borrow().condition.clock_ahead.is_some();
+                let mut failure = None;
                 let delay = match self.sweep(is_clock_wrong).await {
                     Ok(Sweep::Empty) => None,
                     Ok(Sweep::RemovedOne) => Some(EVICTION_INTERVAL),
@@ -308,9 +310,15 @@ impl Volumes {
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot purge deleted volumes");
+                        failure = Some(error.to_string());
                         Some(SWEEP_INTERVAL * 30)
                     }
                 };
+                record_attempt(
+                    &node_description,
+                    "purging deleted volumes",
+                    failure.as_deref(),
+                );
                 let timer = async {
                     match delay {
                         Some(delay) => sleep(delay).await,

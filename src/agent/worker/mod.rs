@@ -81,7 +81,7 @@ pub(crate) struct Shared {
     pub(crate) progress: watch::Receiver<Progress>,
     /// The newest assignment whose removed backends get no more requests from the proxy.
     pub(crate) drained: watch::Receiver<Stamp>,
-    pub(crate) node_description: watch::Receiver<NodeDescription>,
+    pub(crate) node_description: watch::Sender<NodeDescription>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) signals: Arc<Signals>,
     pub(crate) memory: Arc<Memory>,

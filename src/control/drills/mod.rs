@@ -32,6 +32,8 @@ const PASS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(30);
 
+const ACTIVITY: &str = "running a drill, or removing its objects";
+
 /// Runs the drills that are due while this manager is the leader, until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(run(&*control)).await;
@@ -48,6 +50,7 @@ async fn run(control: &dyn Control) {
             || !Leftovers::find(&state, None).is_empty();
         drop(state);
         if !has_work {
+            control.record_attempt(ACTIVITY, None);
             let delay = next.map(|next| (next - now).to_std());
             tokio::select! {
                 changed = states.changed() => if changed.is_err() { return },
@@ -57,7 +60,10 @@ async fn run(control: &dyn Control) {
             && let Err(error) = Box::pin(pass(control, now)).await
         {
             tracing::warn!(%error, "cannot run a drill, or remove its objects");
+            control.record_attempt(ACTIVITY, Some(&error.to_string()));
             sleep(RETRY_DELAY).await;
+        } else {
+            control.record_attempt(ACTIVITY, None);
         }
         sleep(PASS_INTERVAL).await;
     }

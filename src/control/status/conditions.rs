@@ -1,11 +1,12 @@
 //! Host problems that nodes report, for the status report and for inspecting a node.
 
 use swarmr_api_types::host_problem::{
-    HostProblem, clock_skew, impairments, network_remarks, others,
+    HostProblem, clock_skew, failing_activities, impairments, network_remarks, others,
 };
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_protocol::status::Consensus;
 use swarmr_state::State;
+use swarmr_state::objects::condition::Condition;
 
 use super::alerts::{CLOCK_OFF, DISK_FULL};
 use super::name;
@@ -30,8 +31,10 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         {
             report.warning(kind, name, &format!("node {name}: {what}"), next);
         }
-        for HostProblem { kind, what, next } in
-            impairments(node).into_iter().chain(network_remarks(node))
+        for HostProblem { kind, what, next } in impairments(node)
+            .into_iter()
+            .chain(failing_activities(condition))
+            .chain(network_remarks(node))
         {
             let what = format!("node {name}: {}", with_host_names(&what, state));
             report.problem(kind, (name, None), what, next.to_owned());
@@ -43,6 +46,24 @@ pub(crate) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         let next = "check the leader's clock first; job schedules and certificates depend on it";
         report.warning(CLOCK_OFF, name, &what, next);
     }
+}
+
+/// Adds the failures of this node that `recorded` lacks. A manager with a broken disk cannot record
+/// them, and a worker has no state.
+pub(super) fn describe_unrecorded(
+    mut own: Condition,
+    recorded: Option<&Condition>,
+    report: &mut StatusReport,
+) {
+    own.failing_loops.retain(|activity, _| {
+        recorded.is_none_or(|recorded| !recorded.failing_loops.contains_key(activity))
+    });
+    report
+        .problems
+        .extend(failing_activities(&own).map(|problem| StatusProblem {
+            what: format!("this node: {}", problem.what),
+            next: problem.next.to_owned(),
+        }));
 }
 
 /// Replaces node IDs with host names, which agents do not know.
@@ -75,7 +96,6 @@ mod tests {
     use swarmr_spec::Nanos;
     use swarmr_spec::{NodeId, Role, Timestamp};
     use swarmr_state::command::NodeObservation;
-    use swarmr_state::objects::condition::Condition;
     use swarmr_state::testing::{add_node, begun_by};
     use swarmr_state::{Command, Op};
 

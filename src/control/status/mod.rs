@@ -81,6 +81,13 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
         report.autopilot = context.control.autopilot(&state);
         loops::describe(&state, &context.control.failing_loops(), &mut report);
     }
+    if scope == Scope::Cluster {
+        let node = context.here().and_then(|id| state.node(id));
+        let recorded = node
+            .filter(|node| !node.is_down())
+            .map(|node| &node.description.condition);
+        conditions::describe_unrecorded(context.control.condition(), recorded, &mut report);
+    }
     // Only a worker adds its own renewal failure, because a manager's report already covers all
     // nodes.
     let renewal_error = context.control.certificate_trouble();

@@ -37,6 +37,7 @@ use swarmr_protocol::upgrade::{ArtifactChunk, DaemonHealth, UpgradeReport, Upgra
 use swarmr_protocol::volume::{DeletionRequest, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::condition::Condition;
 use swarmr_state::objects::protection::FailoverPlan;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
@@ -499,6 +500,18 @@ impl Control for Daemon {
         };
         let decision = swarmr_plan::choose_managers(state, &voters, self.cluster_time(state));
         decision.map(|decision| decision.to_string())
+    }
+
+    fn record_attempt(&self, activity: &str, error: Option<&str>) {
+        if let Some(node) = self.node.borrow().as_ref() {
+            node.agent.record_attempt(activity, error);
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        let node = self.node.borrow().clone();
+        node.map(|node| node.agent.describe().condition)
+            .unwrap_or_default()
     }
 
     fn failing_loops(&self) -> Vec<FailingLoop> {

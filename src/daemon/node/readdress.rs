@@ -76,8 +76,12 @@ fn update(node: &Arc<Node>, engine: &Engine, addresses: &[HostAddress]) {
     let mut settings = node.settings();
     let listen = settings.listen;
     readdress(&mut settings, addresses);
-    if settings.listen != listen {
-        tracing::error!(%listen, "the --listen-addr address no longer exists on this host: restart the daemon");
+    let error = (settings.listen != listen)
+        .then_some("the --listen-addr address no longer exists on this host: restart the daemon");
+    node.agent
+        .record_attempt("listening for other nodes", error);
+    if let Some(error) = error {
+        tracing::error!(%listen, "{error}");
         return;
     }
     if let Err(error) = node.update_settings(|settings| readdress(settings, addresses)) {

@@ -155,6 +155,7 @@ pub async fn follow<F: TlsFrontEnd>(
     let mut current: Option<ListenerConfig> = None;
     let mut listening: Option<(DropGuard, JoinHandle<()>)> = None;
     let mut retry: Option<Instant> = None;
+    let activity = format!("listening for {}", spec.clients);
     loop {
         let cluster = states.borrow_and_update().cluster().cloned();
         let desired = cluster.and_then(|cluster| ListenerConfig::of(&context, &spec, &cluster));
@@ -166,11 +167,15 @@ pub async fn follow<F: TlsFrontEnd>(
                 let _ = accepting.await;
             }
             retry = None;
+            if desired != current {
+                context.control.record_attempt(&activity, None);
+            }
             if let Some(desired) = &desired {
                 match desired.bind().await {
                     Ok((socket, acceptor)) => {
                         let address = SocketAddr::new(desired.ip, desired.settings.0);
                         tracing::info!(%address, "listening for {}", spec.clients);
+                        context.control.record_attempt(&activity, None);
                         let stop = context.shutdown.child_token();
                         let roles = [ClientRole::Viewer, ClientRole::Operator, ClientRole::Admin];
                         let pools = roles.map(|role| (role, Connections::new((spec.known)(role))));
@@ -187,6 +192,9 @@ pub async fn follow<F: TlsFrontEnd>(
                     }
                     Err(error) => {
                         tracing::warn!(%error, "cannot listen for {}", spec.clients);
+                        context
+                            .control
+                            .record_attempt(&activity, Some(&error.to_string()));
                         retry = Some(Instant::now() + BIND_RETRY_DELAY);
                     }
                 }

@@ -38,6 +38,8 @@ const VOLUME_RETRY: Duration = Duration::from_secs(30);
 const BATCH: usize = 128;
 const BATCH_BYTES: usize = 512 << 10;
 
+const ACTIVITY: &str = "maintaining Kubernetes objects";
+
 /// Creates the built-in objects, for which the requests of a listener wait.
 pub(crate) async fn prepare(api: Arc<Api>) {
     while let Err(error) = bootstrap::run(&api).await {
@@ -65,6 +67,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         };
         let _ = timeout(FOLLOWER_INTERVAL, created).await;
         Box::pin(run_while_enabled(&api)).await;
+        api.context.control.record_attempt(ACTIVITY, None);
     }
 }
 
@@ -85,6 +88,7 @@ async fn run_while_enabled(api: &Api) {
         }
         let leader = api.context.control.consensus().leader;
         if leader.is_none() || leader != api.context.here() {
+            api.context.control.record_attempt(ACTIVITY, None);
             sleep(FOLLOWER_INTERVAL).await;
             continue;
         }
@@ -103,7 +107,10 @@ async fn run_leader_pass(
     volumes_tried: &mut BTreeMap<String, Instant>,
     settled_services: &mut Option<ServiceInputs>,
 ) -> (Duration, Duration) {
-    let is_complete = bootstrap::run(api).await.is_ok();
+    let mut failure = bootstrap::run(api)
+        .await
+        .err()
+        .map(|error| error.to_string());
     let state = api.local_state();
     let registry = api.registry(&state);
     let mut pass = Pass::new(&state, &registry, api.context.control.cluster_time(&state));
@@ -124,7 +131,6 @@ async fn run_leader_pass(
     });
     let pause = PASS_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
     let mut wake_after = pass.wake_after;
-    let mut has_failed = !is_complete;
     for write in batches(pass.writes) {
         match commit(api, write).await {
             Ok(()) => {}
@@ -132,7 +138,7 @@ async fn run_leader_pass(
             Err(WriteError::Rejected(_) | WriteError::Inadmissible(_)) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot commit the maintenance of Kubernetes objects");
-                has_failed = true;
+                failure = Some(error.to_string());
                 break;
             }
         }
@@ -145,7 +151,10 @@ async fn run_leader_pass(
             claims::remove_volume(api, &claim).await;
         }
     }
-    if has_failed {
+    api.context
+        .control
+        .record_attempt(ACTIVITY, failure.as_deref());
+    if failure.is_some() {
         (RETRY_DELAY, Duration::ZERO)
     } else {
         (pause, wake_after)

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::Timestamp;
+use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::protection::{AssignedProtection, AssignedReplication};
 use swarmr_state::objects::volume::AssignedVolume;
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
@@ -35,6 +36,7 @@ use super::conflict::Conflict;
 use super::records::CopyError;
 use super::snapshot::SnapshotUse;
 use crate::backoff::Backoff;
+use crate::node::activity::record_attempt;
 
 pub(super) use spare::copy_locally;
 pub(super) use store::DIRECTORY;
@@ -177,11 +179,11 @@ impl Volumes {
     }
 
     /// Receives, promotes and retires this node's replicas until the agent stops.
-    pub(crate) async fn run_replicas(self: Arc<Self>) {
+    pub(crate) async fn run_replicas(self: Arc<Self>, description: watch::Sender<NodeDescription>) {
         let running = async {
             tokio::join!(
                 self.pull_replicas(),
-                self.maintain_store(),
+                self.maintain_store(&description),
                 self.delete_replica_garbage(),
                 self.discard_unsent_snapshots(),
             )
@@ -190,12 +192,13 @@ impl Volumes {
     }
 
     /// Runs promotions and the retention. They take turns, because both remove trees from generations.
-    async fn maintain_store(&self) {
+    async fn maintain_store(&self, description: &watch::Sender<NodeDescription>) {
         let mut changes = self.replicas.desired.subscribe();
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let desired = changes.borrow_and_update().clone();
             let mut is_done = true;
+            let mut failure = None;
             if let Some(desired) = desired {
                 is_done = self.promote_all(&desired).await;
                 match self.retire_replicas(&desired).await {
@@ -203,10 +206,12 @@ impl Volumes {
                     Err(ReplicaError::NoDirectory) => is_done = false,
                     Err(error) => {
                         tracing::warn!(%error, "cannot remove old replicas");
+                        failure = Some(error.to_string());
                         is_done = false;
                     }
                 }
             }
+            record_attempt(description, "removing old replicas", failure.as_deref());
             let woken = async {
                 tokio::select! {
                     _ = changes.changed() => {}

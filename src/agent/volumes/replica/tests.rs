@@ -411,7 +411,11 @@ impl Pair {
         let retention = Some(ClusterSpec::VOLUME_RETENTION);
         holder.volumes.assign_copies(retention, &[]);
         for node in [&source, &holder] {
-            tokio::spawn(node.volumes.clone().run_replicas());
+            tokio::spawn(
+                node.volumes
+                    .clone()
+                    .run_replicas(watch::Sender::new(NodeDescription::default())),
+            );
         }
         Self {
             replication: AssignedReplication {

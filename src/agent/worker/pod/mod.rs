@@ -40,6 +40,7 @@ use self::ephemeral::Pull;
 use self::idle::Idleness;
 use super::readiness::PortWait;
 use super::{Worker, sleep_until};
+use crate::node::activity::TaskActivity;
 use crate::task::config::stage_of;
 use crate::task::config::{DesiredTask, TaskConfig};
 use crate::task::disruptions::{DisruptedTask, DisruptedTasks};
@@ -56,6 +57,7 @@ pub(super) struct PodWorker {
     config: Arc<TaskConfig>,
     /// When to update the in-memory files from `config`, if they may be out of date.
     refresh_at: Option<Instant>,
+    refreshing: TaskActivity,
     /// See [`is_plain`].
     is_plain: bool,
     members: Vec<Member>,
@@ -140,6 +142,10 @@ impl PodWorker {
             base.shared.statuses.set_dead(base.task, true);
         }
         let mut worker = Self {
+            refreshing: TaskActivity::new(
+                base.shared.node_description.clone(),
+                "updating secrets and configs",
+            ),
             disrupted: base.shared.statuses.disrupted(),
             base,
             assigned: config.clone(),

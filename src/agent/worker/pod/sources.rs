@@ -53,6 +53,7 @@ impl PodWorker {
         {
             results.push(self.publish_directory(volume).await.map(drop));
         }
+        let mut failure = None;
         for result in results {
             let error = match result {
                 // A directory keeps its files while a new version is not available.
@@ -66,7 +67,9 @@ impl PodWorker {
             };
             tracing::warn!(task = %config.task, error, "cannot update the task's secrets and configs; retrying");
             self.refresh_at = Some(Instant::now() + RETRY);
+            failure = Some(format!("task {}: {error}", config.task));
         }
+        self.refreshing.record(failure.as_deref());
     }
 
     async fn retain_payloads(&mut self) -> Result<(), LaunchError> {

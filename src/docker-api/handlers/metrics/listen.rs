@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use crate::Body;
 use crate::context::Api;
 
+const ACTIVITY: &str = "listening for requests for metrics";
 /// Idle timeout. Prometheus keeps its connection open between scrapes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Delay before binding again if the port is in use.
@@ -45,10 +46,13 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
             match TcpListener::bind(address).await {
                 Ok(listener) => {
                     tracing::info!(%address, "serving /metrics");
+                    api.control.record_attempt(ACTIVITY, None);
                     return accept(&api, &tasks, listener).await;
                 }
                 Err(error) => {
                     tracing::warn!(%address, %error, "cannot serve /metrics on this address");
+                    api.control
+                        .record_attempt(ACTIVITY, Some(&format!("{address}: {error}")));
                     sleep(BIND_RETRY_DELAY).await;
                 }
             }

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::has_users;
 use crate::server::{self, RequestSource, Server};
 
+const ACTIVITY: &str = "opening a local port for the web UI";
 /// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
 const DEFAULT_PORT: u16 = 2374;
 /// Delay before binding again after a failure.
@@ -35,6 +36,9 @@ pub(crate) async fn listen(
     let mut next_try = Instant::now();
     loop {
         let needs_listener = listener.is_none() && has_users(&api);
+        if !needs_listener {
+            api.control.record_attempt(ACTIVITY, None);
+        }
         tokio::select! {
             () = api.shutdown.cancelled() => return,
             Ok(()) = states.changed(), if listener.is_none() => {}
@@ -42,6 +46,7 @@ pub(crate) async fn listen(
                 Ok(open) => listener = Some(open),
                 Err(error) => {
                     tracing::warn!(%error, "cannot open a local port for the web UI");
+                    api.control.record_attempt(ACTIVITY, Some(&error.to_string()));
                     next_try = Instant::now() + BIND_RETRY_DELAY;
                 }
             },
