@@ -5,6 +5,7 @@ mod api_versions;
 mod build_endpoint;
 mod clients;
 mod containers;
+mod dependencies;
 mod disaster;
 mod disruptions;
 mod doctor;

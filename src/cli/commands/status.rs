@@ -19,24 +19,42 @@ pub(crate) struct StatusArgs {
     /// Output format: json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
+    /// Exit with 1 unless the cluster is healthy
+    #[arg(long)]
+    check: bool,
 }
 
 pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "status"], &[]);
-    match args.format.as_deref() {
-        None => {
-            let report: StatusReport = context.client.get(&target).await?;
-            context.print(&render_status(&report))
-        }
-        Some("json") => {
-            let report: Data = context.client.get(&target).await?;
-            context.print(&SafeText::exact(report.to_pretty_json() + "\n"))
-        }
+    let data: Data = context.client.get(&target).await?;
+    let json = data.to_pretty_json();
+    let report: StatusReport = serde_json::from_str(&json)
+        .map_err(|error| Failure::error(format!("cannot read the daemon's status: {error}")))?;
+    let printed = context.print(&match args.format.as_deref() {
+        None => render_status(&report),
+        Some("json") => SafeText::exact(json + "\n"),
         Some(template) => {
-            let report: Data = context.client.get(&target).await?;
-            let text = Template::parse(template)?.render_object(&report, go_types::ANY)?;
-            context.print(&SafeText::exact(text + "\n"))
+            let text = Template::parse(template)?.render_object(&data, go_types::ANY)?;
+            SafeText::exact(text + "\n")
         }
+    });
+    // This comes first, because a closed pipe ends a command with 0.
+    if args.check {
+        check_health(&report)?;
+    }
+    printed
+}
+
+fn check_health(report: &StatusReport) -> Result<(), Failure> {
+    if report.role == "worker" {
+        Err(
+            Failure::error("a worker does not know whether the cluster is healthy")
+                .next("run this on a manager"),
+        )
+    } else if report.is_healthy() {
+        Ok(())
+    } else {
+        Err(Failure::error("the cluster is not healthy"))
     }
 }
 
