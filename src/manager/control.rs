@@ -58,7 +58,7 @@ pub(crate) async fn answer(
         }
         ControlRequest::SteadyTime => not_leader(store),
         ControlRequest::NeededImages => match store.read().await {
-            Ok(state) => ControlResponse::NeededImages(NeededImages::of(&state)),
+            Ok(state) => ControlResponse::NeededImages(NeededImages::for_node(&state, from)),
             Err(unavailable) => ControlResponse::Refused(unavailable.to_string()),
         },
         ControlRequest::Ping

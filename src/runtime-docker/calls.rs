@@ -20,7 +20,7 @@ use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_runtime::disruption::{Disruption, RunningContainer};
-use swarmr_runtime::images::ImageConfig;
+use swarmr_runtime::images::{ImageConfig, PullEvent};
 use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::probe::{Exec, ExecOutcome, NetworkProbe};
 use swarmr_runtime::traffic::TrafficWatch;
@@ -109,6 +109,10 @@ impl Runtime for Docker {
             .try_for_each(|_progress| async { Ok(()) })
             .await
             .map_err(|error| runtime_error(Call::Pull, error))
+    }
+
+    async fn watch_pulls(&self) -> Result<BoxStream<'static, PullEvent>, RuntimeError> {
+        Ok(images::pulls(&*self.client().await?))
     }
 
     async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
@@ -226,6 +230,17 @@ impl Runtime for Docker {
         Ok(u64::try_from(found.size_rw.unwrap_or(0)).unwrap_or(0))
     }
 
+    async fn log_bytes(&self, container: &str) -> u64 {
+        let client = self.client().await.ok();
+        let Some(root) = client.and_then(|client| client.directories.root.clone()) else {
+            return 0;
+        };
+        let directory = root.join("containers").join(container);
+        spawn_blocking(move || logs::bytes_in(&directory))
+            .await
+            .unwrap_or(0)
+    }
+
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
         exit::record(&*self.client().await?, container).await
     }
@@ -266,6 +281,11 @@ impl Runtime for Docker {
         timeout: Duration,
     ) -> Result<(), String> {
         probe::request(container, probe, timeout).await
+    }
+
+    async fn layers_directory(&self) -> Option<PathBuf> {
+        let directories = self.client().await.ok()?.directories.clone();
+        directories.containerd.or(directories.root)
     }
 
     async fn folder(&self) -> Option<PathBuf> {

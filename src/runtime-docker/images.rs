@@ -1,21 +1,22 @@
 //! The `ImageEngine` implementation for the Docker engine.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::future::ready;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::errors::Error;
-use bollard::models::{ImageInspect, ImageSummary, SystemInfo};
+use bollard::models::{EventMessage, ImageInspect, ImageSummary};
 use bollard::query_parameters::{
-    ImportImageOptionsBuilder, ListContainersOptionsBuilder, ListImagesOptionsBuilder,
-    PruneBuildOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+    EventsOptionsBuilder, ImportImageOptionsBuilder, ListContainersOptionsBuilder,
+    ListImagesOptionsBuilder, PruneBuildOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
 };
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Map, Value};
 use swarmr_io::fetch::fetch;
 use swarmr_protocol::image::{HeldImage, ImagePlatform};
-use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageStore, ImageView};
+use swarmr_runtime::images::{Archive, ImageConfig, ImageEngine, ImageStore, ImageView, PullEvent};
 use swarmr_runtime::{ListedContainer, RuntimeError};
 use swarmr_spec::image::{self, check_reference};
 use swarmr_spec::secret::SecretPayload;
@@ -23,12 +24,10 @@ use swarmr_spec::{Digest, Timestamp};
 
 use crate::calls::credentials;
 use crate::error::{Call, runtime_error};
-use crate::{Docker, observe};
+use crate::{Client, Docker, observe};
 
 /// The placeholder that the engine lists for an untagged image.
 const UNTAGGED: &str = "<none>:<none>";
-/// The directory of blobs, below containerd's data directory.
-const CONTAINERD_BLOBS: &str = "io.containerd.content.v1.content/blobs/sha256";
 
 #[async_trait]
 impl ImageEngine for Docker {
@@ -164,17 +163,15 @@ impl ImageEngine for Docker {
     }
 
     async fn store(&self) -> Option<ImageStore> {
-        let client = self.client().await.ok()?;
-        for store in &client.image_stores {
-            let directory = match store {
-                ImageStore::Overlay2 { root } => root.join("image/overlay2/layerdb"),
-                ImageStore::Containerd { blobs } => blobs.clone(),
-            };
-            if tokio::fs::try_exists(directory).await.unwrap_or(false) {
-                return Some(store.clone());
-            }
-        }
-        None
+        let store = self.client().await.ok()?.directories.image_store()?;
+        let directory = match &store {
+            ImageStore::Overlay2 { root } => root.join("image/overlay2/layerdb"),
+            ImageStore::Containerd { blobs } => blobs.clone(),
+        };
+        tokio::fs::try_exists(directory)
+            .await
+            .ok()?
+            .then_some(store)
     }
 
     async fn prune_build_cache(&self, unused_for: Duration) -> Result<u64, RuntimeError> {
@@ -190,24 +187,21 @@ impl ImageEngine for Docker {
     }
 }
 
-/// Returns the places where an engine may keep its images. It does not report containerd's directory,
-/// which is in its own unless it uses the system's containerd.
-pub(crate) fn possible_stores(info: &SystemInfo) -> Vec<ImageStore> {
-    let Some(root) = info.docker_root_dir.as_deref().map(PathBuf::from) else {
-        return Vec::new();
-    };
-    let mut status = info.driver_status.iter().flatten().flatten();
-    if status.any(|text| text.starts_with("io.containerd.snapshotter")) {
-        let store = |directory: &Path| ImageStore::Containerd {
-            blobs: directory.join(CONTAINERD_BLOBS),
-        };
-        let own = root.join("containerd/daemon");
-        vec![store(&own), store(Path::new("/var/lib/containerd"))]
-    } else if info.driver.as_deref() == Some("overlay2") {
-        vec![ImageStore::Overlay2 { root }]
-    } else {
-        Vec::new()
-    }
+pub(crate) fn pulls(client: &Client) -> BoxStream<'static, PullEvent> {
+    let filters = HashMap::from([("type", vec!["image"]), ("event", vec!["pull"])]);
+    let options = EventsOptionsBuilder::default().filters(&filters).build();
+    let messages = client.bollard.events(Some(options));
+    messages
+        .take_while(|message| ready(message.is_ok()))
+        .filter_map(|message| ready(message.ok().and_then(pull_event)))
+        .boxed()
+}
+
+fn pull_event(message: EventMessage) -> Option<PullEvent> {
+    Some(PullEvent {
+        reference: message.actor?.id?,
+        at: Timestamp(message.time_nano?),
+    })
 }
 
 impl Docker {

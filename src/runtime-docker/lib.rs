@@ -9,6 +9,7 @@
 
 mod calls;
 mod create_body;
+mod directories;
 mod disruptions;
 mod error;
 mod exit;
@@ -32,9 +33,9 @@ use arc_swap::ArcSwapOption;
 use bollard::API_DEFAULT_VERSION;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::confinement::Confinement;
-use swarmr_runtime::images::ImageStore;
 use swarmr_state::objects::node::NodeDescription;
 
+use directories::Directories;
 use error::Call;
 
 /// bollard's own timeout in seconds, set longer than any of the agent's deadlines.
@@ -67,8 +68,7 @@ struct Client {
     /// Whether the engine's default settings let a container's log grow without limit.
     has_unbounded_logs: bool,
     confinement: Result<Confinement, String>,
-    /// The places where the engine may keep its images.
-    image_stores: Vec<ImageStore>,
+    directories: Directories,
     /// The engine's description at `negotiated_at`.
     description: NodeDescription,
     negotiated_at: Instant,
@@ -125,7 +125,7 @@ impl Docker {
         let driver = info.firewall_backend.take().and_then(|it| it.driver);
         let client = Arc::new(Client {
             bollard,
-            image_stores: images::possible_stores(&info),
+            directories: Directories::find(&info).await,
             minor: version.minor_version,
             isolates_bridges: driver.is_some_and(|driver| driver.starts_with("nftables")),
             has_unbounded_logs: info.logging_driver.as_deref() == Some(logs::JSON_FILE)

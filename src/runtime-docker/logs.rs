@@ -1,5 +1,8 @@
 //! The logs of containers: their default rotation, and reading them.
 
+use std::fs;
+use std::path::Path;
+
 use bollard::container::LogOutput;
 use bollard::models::HostConfigLogConfig;
 use bollard::query_parameters::LogsOptionsBuilder;
@@ -25,6 +28,20 @@ pub(crate) fn add_rotation(config: &mut HostConfigLogConfig) {
     for (name, value) in ROTATION {
         options.entry(name.to_owned()).or_insert(value.to_owned());
     }
+}
+
+/// Returns the size of the logs in a container's directory, including rotated files and the cache of
+/// remote drivers. Performs blocking I/O.
+pub(crate) fn bytes_in(directory: &Path) -> u64 {
+    let listings = [
+        fs::read_dir(directory),
+        fs::read_dir(directory.join("local-logs")),
+    ];
+    let files = listings.into_iter().flatten().flatten().flatten();
+    files
+        .filter(|file| file.file_name().to_string_lossy().contains(".log"))
+        .filter_map(|file| Some(file.metadata().ok()?.len()))
+        .sum()
 }
 
 /// `tail` is a number of entries, or `all`.

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::disruption::{Disruption, RunningContainer};
-use crate::images::ImageConfig;
+use crate::images::{ImageConfig, PullEvent};
 use crate::probe::{Exec, ExecOutcome, NetworkProbe};
 use crate::traffic::TrafficWatch;
 use crate::{
@@ -115,6 +115,11 @@ impl Runtime for Bounded {
     ) -> Result<LogStream, RuntimeError> {
         let call = self.inner.read_log_tail(container, lines);
         within("read log", self.deadlines.look, call).await
+    }
+
+    async fn log_bytes(&self, container: &str) -> u64 {
+        let call = self.inner.log_bytes(container);
+        timeout(self.deadlines.look, call).await.unwrap_or(0)
     }
 
     async fn writable_layer_bytes(&self, container: &str) -> Result<u64, RuntimeError> {
@@ -238,6 +243,11 @@ impl Runtime for Bounded {
     ) -> Result<(), String> {
         let probed = timeout(limit, self.inner.probe(container, probe, limit)).await;
         probed.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
+    }
+
+    async fn layers_directory(&self) -> Option<PathBuf> {
+        let lookup = self.inner.layers_directory();
+        timeout(self.deadlines.look, lookup).await.ok().flatten()
     }
 
     async fn folder(&self) -> Option<PathBuf> {
@@ -371,6 +381,10 @@ impl Runtime for Bounded {
     async fn writable_mounts(&self) -> Result<Vec<WritableMount>, RuntimeError> {
         let call = self.inner.writable_mounts();
         within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn watch_pulls(&self) -> Result<BoxStream<'static, PullEvent>, RuntimeError> {
+        within("watch", self.deadlines.look, self.inner.watch_pulls()).await
     }
 
     async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {

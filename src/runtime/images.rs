@@ -19,6 +19,13 @@ use crate::{ListedContainer, RuntimeError};
 /// An image archive as a stream of bytes.
 pub type Archive = BoxStream<'static, Result<Bytes, RuntimeError>>;
 
+/// A completed pull, which may have found the image up to date.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PullEvent {
+    pub reference: String,
+    pub at: Timestamp,
+}
+
 /// The images of a container engine.
 #[async_trait]
 pub trait ImageEngine: Send + Sync + fmt::Debug {

@@ -44,7 +44,7 @@ use swarmr_state::objects::task::ContainerStatus;
 use self::container::DesiredContainer;
 use self::counters::Counters;
 use self::disruption::{Disruption, RunningContainer};
-use self::images::ImageConfig;
+use self::images::{ImageConfig, PullEvent};
 use self::probe::{Exec, ExecOutcome, NetworkProbe};
 use self::traffic::TrafficWatch;
 pub use self::volume::{EngineVolume, VolumeUsers, WritableMount};
@@ -92,6 +92,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         policy: PullPolicy,
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError>;
+
+    /// Yields each pull that any client of the engine completes. Ends when the engine goes away.
+    async fn watch_pulls(&self) -> Result<BoxStream<'static, PullEvent>, RuntimeError> {
+        Ok(Box::pin(futures::stream::pending()))
+    }
 
     /// Inspects an image by name or ID. Returns `None` if the engine does not have it.
     async fn inspect_image(&self, image: &str) -> Result<Option<ImageConfig>, RuntimeError> {
@@ -141,6 +146,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(0)
     }
 
+    /// Returns the size of a container's log files in [`folder`](Self::folder), or 0 if it is unknown.
+    async fn log_bytes(&self, _container: &str) -> u64 {
+        0
+    }
+
     /// Returns the engine's record of how a container exited. The default implementation is for
     /// engines that keep no history.
     async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {
@@ -184,6 +194,12 @@ pub trait Runtime: Send + Sync + fmt::Debug {
 
     /// Returns the engine's data directory on this host, if it is known.
     async fn folder(&self) -> Option<PathBuf>;
+
+    /// Returns the directory of images and writable layers. With the containerd image store, it may be
+    /// on another disk than [`folder`](Self::folder).
+    async fn layers_directory(&self) -> Option<PathBuf> {
+        self.folder().await
+    }
 
     /// Subscribes to future events of the cluster's containers. The stream ends when the engine
     /// goes away.

@@ -2,6 +2,9 @@
 
 use crate::Digest;
 
+/// The node label that turns the automatic collection of images off, with the value `false`.
+pub const COLLECTION_LABEL: &str = "io.swarmr.collect-images";
+
 /// The reason why an image reference is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {

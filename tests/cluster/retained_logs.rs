@@ -81,3 +81,30 @@ fn the_logs_of_a_removed_service_are_read_in_order_across_nodes() -> Result<()> 
     assert!(partial.stderr.contains(": it is unreachable"), "{partial}");
     Ok(())
 }
+
+#[test]
+fn the_reason_of_a_failure_outlives_the_task_and_a_restart() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    run(
+        node,
+        "service create -d --no-resolve-image --restart-condition none --name web broken:1",
+    );
+    eventually("the task has failed", WAIT_LIMIT, || {
+        ensure!(run(node, "service ps web").contains("non-zero exit"));
+        Ok(())
+    })?;
+    run(node, "service rm web");
+    let wait_for_reason = || {
+        eventually("the log has the reason", WAIT_LIMIT, || {
+            let output = node.swarmr(&["logs", "--raw", "web"])?;
+            let reason = "swarmr: failed: non-zero exit (1)";
+            ensure!(output.stderr.contains(reason), "{output}");
+            Ok(())
+        })
+    };
+    wait_for_reason()?;
+    node.kill()?;
+    node.start()?;
+    wait_for_reason()
+}

@@ -229,6 +229,7 @@ fn call_format_is_compatible_with_releases() {
         ControlResponse::NeededImages(image::NeededImages {
             required: [text("web:2")].into(),
             history: [text("web:1")].into(),
+            is_collection_off: false,
         }),
         ControlResponse::RetainedLogs(vec![RetainedLog {
             owner: LogOwner {
@@ -272,6 +273,10 @@ fn call_format_is_compatible_with_releases() {
             is_required: true,
             cause: image::copies::StrandedCause::CopyFailed(text("its disk is too full")),
         }]),
+        ControlResponse::NeededImages(image::NeededImages {
+            is_collection_off: true,
+            ..Default::default()
+        }),
     ];
     check_all_variants(&mut group, ("protocol/control.rs", "Ask"), &requests);
     check_all_variants(&mut group, ("protocol/control.rs", "Answer"), &responses);

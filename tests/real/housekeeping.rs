@@ -145,6 +145,83 @@ fn tasks_get_log_rotation_and_oom_scores_and_unused_images_are_pruned() -> Resul
     cluster.hosts.explain(steps())
 }
 
+#[test]
+fn extended_collection_can_be_turned_off_and_spares_what_the_user_pulled() -> Result<()> {
+    let cluster = SmallCluster::start(1, 400 << 20)?;
+    let host = &cluster.hosts[0];
+    let label = |value: &str| {
+        let node = host.name();
+        cluster.sh(&format!(
+            "swarmr node update --label-add io.swarmr.collect-images={value} {node}"
+        ))
+    };
+    let wait_for_unused = |count: usize| {
+        eventually("the unused images are listed", WAIT_LIMIT, || {
+            let listed = swarmr(host, "image prune --dry-run")?;
+            ensure!(listed.lines().skip(1).count() == count, "{listed}");
+            Ok(())
+        })
+    };
+    let steps = || {
+        ensure!(label("no").is_err());
+        label("false")?;
+        (1..=2).try_for_each(|version| cluster.release(version, 1000))?;
+        let container = cluster.inspect("app")?;
+        let pulled = container["Config"]["Image"].as_str().context("no image")?;
+        let registry = cluster.repository.trim_end_matches("/private");
+        host.docker(&["login", "-u", "ann", "-p", "correct-horse", registry])?
+            .ok()?;
+        host.docker(&["pull", pulled])?.ok()?;
+        swarmr(host, "service rm app")?;
+        wait_for_unused(1)?;
+
+        let fill = "fallocate -l 280M /var/lib/swarmr/filler";
+        // A node checks its disk every 10 s.
+        cluster.sh(&format!("{fill} && sleep 15 && rm /var/lib/swarmr/filler"))?;
+        wait_for_unused(1)?;
+        eventually("the manager accepts writes", WAIT_LIMIT, || label("true"))?;
+        cluster.sh(fill)?;
+        wait_for_unused(0)?;
+        host.docker(&["image", "inspect", pulled])?.ok().map(drop)
+    };
+    cluster.hosts.explain(steps())
+}
+
+#[test]
+fn extended_a_low_disk_evicts_the_task_whose_layer_or_log_fills_it() -> Result<()> {
+    let cluster = SmallCluster::start(1, 600 << 20)?;
+    let create = |options: &str, script: &str| {
+        let command = format!("{IMAGE_TOOLS} sh -c '{script}; exec sleep 9999'");
+        cluster.sh(&format!(
+            "{CREATE} --restart-condition none {options} {command}"
+        ))
+    };
+    let steps = || {
+        create(
+            "-q --name modest --scratch data:/data",
+            "head -c 80000000 /dev/zero >/data/file",
+        )?;
+        let modest = cluster.inspect("modest")?["Id"].take();
+        for (name, script) in [
+            ("layer", "head -c 300000000 /dev/zero >/file"),
+            // The engine's log takes six bytes for each of these.
+            ("log", "head -c 50000000 /dev/zero"),
+        ] {
+            eventually("the manager accepts writes", WAIT_LIMIT, || {
+                create(&format!("-d --name {name} --log-opt max-size=1g"), script)
+            })?;
+            eventually("the task is evicted", WAIT_LIMIT, || {
+                let tasks = cluster.sh(&format!("swarmr service ps --no-trunc {name}"))?;
+                ensure!(tasks.contains("the node's disk is low"), "{tasks}");
+                Ok(())
+            })?;
+        }
+        ensure!(cluster.inspect("modest")?["Id"] == modest);
+        Ok(())
+    };
+    cluster.hosts.explain(steps())
+}
+
 /// What a host uses.
 #[derive(Debug)]
 struct Usage {

@@ -158,6 +158,7 @@ impl Agent {
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
         let logs = Arc::new(RetainedLogs::new(
             runtime.clone(),
+            statuses.clone(),
             config.clock.clone(),
             config.state_dir.join("agent/logs"),
         ));
@@ -491,6 +492,10 @@ impl Components {
         };
         group.spawn_until_stopped(engine.run());
         let resources = ResourceMonitor {
+            scratch_dir: shared
+                .storage
+                .as_ref()
+                .map(|storage| storage.directory().to_owned()),
             runtime: shared.runtime.clone(),
             engine: shared.engine.clone(),
             state_dir: config.state_dir.clone(),
@@ -498,6 +503,8 @@ impl Components {
         };
         group.spawn_until_stopped(resources.run());
         let evictor = Evictor {
+            logs: shared.logs.clone(),
+            collector: shared.collector.clone(),
             runtime: shared.runtime.clone(),
             storage: shared.storage.clone(),
             statuses: shared.statuses.clone(),

@@ -192,6 +192,21 @@ impl Records {
         }
     }
 
+    /// Makes an image the user's own, which is never collected.
+    pub(super) async fn untrack_unless_used_since(&self, id: Digest, since: Timestamp) {
+        let _writing = self.writing.lock().await;
+        let used_at = self
+            .content
+            .lock()
+            .brought
+            .get(&id)
+            .map(|record| record.used_at);
+        if used_at.is_some_and(|used_at| used_at < since) {
+            self.content.lock().brought.remove(&id);
+            self.save().await;
+        }
+    }
+
     /// Drops the records of an image that is no longer in the engine.
     pub(super) async fn forget(&self, id: Digest) {
         let _writing = self.writing.lock().await;

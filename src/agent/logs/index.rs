@@ -8,6 +8,8 @@ use swarmr_spec::Timestamp;
 use crate::node::disk::Amount;
 
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
+/// Even a low disk keeps the reasons of the latest failures.
+const BUDGET_BYTES_MIN: u64 = 256 << 10;
 /// Limits the number of parts, so that a list of all fits into one response to a manager. Each part
 /// counts as at least this fraction of the budget.
 const PARTS_MAX: u64 = 4_000;
@@ -18,7 +20,9 @@ const BLOCK_BYTES: u64 = 4 << 10;
 /// never so much that they make it low.
 pub(super) fn budget(disk: Amount, used: u64) -> u64 {
     let spare = (disk.free + used).saturating_sub(disk.threshold);
-    BUDGET_BYTES_MAX.min(disk.total / 20).min(spare / 2)
+    (disk.total / 20)
+        .min(spare / 2)
+        .clamp(BUDGET_BYTES_MIN, BUDGET_BYTES_MAX)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

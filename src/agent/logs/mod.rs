@@ -28,6 +28,7 @@ use swarmr_runtime::{
 use swarmr_spec::container::{LABEL_CONTAINER, LABEL_SANDBOX};
 use swarmr_spec::service::STACK_LABEL;
 use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::task::TaskState;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -36,6 +37,8 @@ use tokio_util::sync::CancellationToken;
 use self::index::{Index, PartId, budget};
 use crate::node::disk::Disk;
 use crate::task::config::stage_of;
+use crate::task::record::exit_text;
+use crate::task::status_table::TaskStatusTable;
 
 const RETENTION: Nanos = Nanos::from_secs(7 * 24 * 3600);
 /// A part is closed at this size. It must fit into one response to a manager.
@@ -49,6 +52,7 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct RetainedLogs {
     runtime: Arc<dyn Runtime>,
+    statuses: Arc<TaskStatusTable>,
     store: Arc<LogStore>,
     copies: Semaphore,
 }
@@ -80,11 +84,13 @@ enum CopyError {
 impl RetainedLogs {
     pub(crate) fn new(
         runtime: Arc<dyn Runtime>,
+        statuses: Arc<TaskStatusTable>,
         clock: Arc<dyn Clock>,
         directory: PathBuf,
     ) -> Self {
         Self {
             runtime,
+            statuses,
             store: Arc::new(LogStore {
                 directory,
                 clock,
@@ -102,9 +108,12 @@ impl RetainedLogs {
     /// log cannot be retained, because that may be what frees a full disk.
     pub(crate) async fn remove_container(&self, container: &str) -> Result<(), RuntimeError> {
         let view = self.runtime.inspect(container).await?;
-        if let Some(owner) = view.as_ref().and_then(owner_of) {
+        let Some((owner, view)) = view.as_ref().and_then(owner_of).zip(view) else {
+            return self.runtime.remove(container).await;
+        };
+        if view.phase != Phase::Created {
             let _permit = self.copies.acquire().await;
-            match timeout(COPY_TIMEOUT, self.copy(owner)).await {
+            match timeout(COPY_TIMEOUT, self.copy(owner.clone())).await {
                 Ok(Ok(())) => {}
                 Ok(Err(CopyError::Engine(error))) if error.is_passing() => return Err(error),
                 // Many log drivers cannot be read.
@@ -113,7 +122,54 @@ impl RetainedLogs {
                 Err(_) => tracing::warn!(container, "timed out; only a part of a log is retained"),
             }
         }
-        self.runtime.remove(container).await
+        let failure = self.failure_of(&owner, &view.phase).await;
+        self.runtime.remove(container).await?;
+        // A full disk has room for this only now.
+        if let Some((at, reason)) = failure
+            && let Err(error) = self.append_failure(owner, at, &reason).await
+        {
+            tracing::warn!(container, %error, "cannot retain the reason of a failure");
+        }
+        Ok(())
+    }
+
+    /// Returns when and why a container or its task has failed.
+    async fn failure_of(&self, owner: &LogOwner, phase: &Phase) -> Option<(Timestamp, String)> {
+        let record = self.statuses.record_of(owner.task);
+        if let Some(failed) = record.filter(|record| record.state == TaskState::Failed) {
+            return Some((failed.at, failed.err));
+        }
+        // The containers of a pod restart without failing their task.
+        let Phase::Exited {
+            code: code @ 1..,
+            out_of_memory: true,
+            error,
+        } = phase
+        else {
+            return None;
+        };
+        let exit = self.runtime.exit_record(&owner.container_id).await.ok()?;
+        Some((exit.finished_at, exit_text(None, *code, true, error)))
+    }
+
+    /// Ends a log with the reason of a failure, which would otherwise be lost with the task history.
+    /// It has a part of its own, which is deleted last.
+    async fn append_failure(&self, owner: LogOwner, at: Timestamp, reason: &str) -> io::Result<()> {
+        let mut part = PartBuilder {
+            number: u32::MAX,
+            ..PartBuilder::default()
+        };
+        let reason = reason.trim_start_matches("task: ").replace('\n', " ");
+        part.push(&LogEntry {
+            is_stderr: true,
+            bytes: format!("{at} swarmr: failed: {reason}\n").into(),
+        });
+        let header = Header {
+            owner,
+            part: part.describe(at),
+        };
+        self.blocking(move |store| store.add(header, &part.frames))
+            .await
     }
 
     async fn copy(&self, owner: LogOwner) -> Result<(), CopyError> {
@@ -304,7 +360,7 @@ impl PartBuilder {
 
 /// Identifies a task's container by its labels. Returns `None` if it cannot have a log.
 fn owner_of(view: &ContainerView) -> Option<LogOwner> {
-    if view.phase == Phase::Created || view.labels.contains_key(LABEL_SANDBOX) {
+    if view.labels.contains_key(LABEL_SANDBOX) {
         return None;
     }
     let label = |name: &str| view.labels.get(name).cloned().unwrap_or_default();

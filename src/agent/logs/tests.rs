@@ -2,7 +2,7 @@
 
 use swarmr_io::clock::SystemClock;
 use swarmr_runtime::fake::FakeRuntime;
-use swarmr_spec::{ServiceId, TaskId};
+use swarmr_spec::{NodeId, ServiceId, TaskId};
 
 use super::*;
 use crate::node::disk::Amount;
@@ -13,6 +13,7 @@ impl RetainedLogs {
     pub(crate) fn for_tests(runtime: Arc<dyn Runtime>, directory: &Path) -> Arc<Self> {
         Arc::new(Self::new(
             runtime,
+            TaskStatusTable::new(NodeId::from_bits(1), Default::default()),
             Arc::new(SystemClock),
             directory.join("logs"),
         ))

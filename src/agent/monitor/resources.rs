@@ -25,6 +25,8 @@ pub(crate) struct ResourceMonitor {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) engine: watch::Receiver<EngineState>,
     pub(crate) state_dir: PathBuf,
+    /// May have a disk of its own.
+    pub(crate) scratch_dir: Option<PathBuf>,
     pub(crate) description: watch::Sender<NodeDescription>,
 }
 
@@ -51,12 +53,14 @@ impl ResourceMonitor {
             epoch = engine.borrow().epoch;
             let of_engine = [
                 self.runtime.folder().await,
+                self.runtime.layers_directory().await,
                 self.runtime.volumes_directory().await,
             ];
             let all = of_engine
                 .into_iter()
                 .flatten()
-                .chain([self.state_dir.clone()]);
+                .chain([self.state_dir.clone()])
+                .chain(self.scratch_dir.clone());
             directories.send_replace(all.collect());
         }
     }

@@ -331,11 +331,14 @@ impl Meter {
             if engine.is_none() {
                 engine = self.runtime.folder().await;
             }
-            let dirs = [engine.clone(), Some(self.state_dir.clone())];
+            let layers = self.runtime.layers_directory().await;
+            let dirs = [engine.clone(), layers, Some(self.state_dir.clone())];
             let seen = spawn_blocking(move || dirs.map(|it| it.as_deref().and_then(disk)));
-            if let Ok([engine, state]) = seen.await {
+            if let Ok([engine, layers, state]) = seen.await {
                 let mut readings = self.readings();
-                readings.engine_disk = engine;
+                let of_engine = engine.into_iter().chain(layers);
+                readings.engine_disk =
+                    of_engine.min_by_key(|disk| disk.total_bytes - disk.used_bytes);
                 readings.state_disk = state;
             }
             sleep(DISK_SAMPLE_INTERVAL).await;

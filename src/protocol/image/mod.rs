@@ -17,7 +17,8 @@ pub use self::holder::{
     without_superseded,
 };
 pub use self::platform::ImagePlatform;
-use swarmr_spec::{Digest, ServiceSpec, Timestamp};
+use swarmr_spec::image::COLLECTION_LABEL;
+use swarmr_spec::{Digest, NodeId, ServiceSpec, Timestamp};
 use swarmr_state::State;
 use swarmr_state::objects::release::ReleaseStatus;
 
@@ -112,9 +113,22 @@ pub struct NeededImages {
     pub required: BTreeSet<String>,
     /// Those of older revisions and releases.
     pub history: BTreeSet<String>,
+    /// Whether the requesting node may remove images only for `image prune`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_collection_off: bool,
 }
 
 impl NeededImages {
+    pub fn for_node(state: &State, node: NodeId) -> Self {
+        let label = state
+            .node(node)
+            .and_then(|node| node.spec.labels.get(COLLECTION_LABEL));
+        Self {
+            is_collection_off: label.is_some_and(|value| value == "false"),
+            ..Self::of(state)
+        }
+    }
+
     pub fn of(state: &State) -> Self {
         let mut needed = Self::default();
         for service in state.services() {

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, quoted};
+use crate::image::COLLECTION_LABEL;
 use crate::local_network::LocalNetworkSpec;
 use crate::network::{IpamConfig, Subnet, is_nodes_own};
 use crate::subnet6::Subnet6;
@@ -187,6 +188,14 @@ pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
     let mut findings = Findings::default();
     findings.labels(&spec.labels);
     for (name, value) in &spec.labels {
+        if name == COLLECTION_LABEL && !matches!(value.as_str(), "true" | "false") {
+            findings.add(
+                "Labels",
+                quoted(&format!("{name}={value}")),
+                "expected true or false",
+                "use false to turn the collection of images off",
+            );
+        }
         if name.starts_with(taint::LABEL_PREFIX) && Taint::from_label(name, value).is_none() {
             findings.add(
                 "Labels",

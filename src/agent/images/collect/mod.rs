@@ -2,23 +2,25 @@
 //! the build cache. `policy` (pure) decides what may go, and when.
 
 mod policy;
+mod user_pulls;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use swarmr_io::clock::Clock;
 use swarmr_net::tick;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
 use swarmr_runtime::images::ImageView;
 use swarmr_runtime::{ListedContainer, RuntimeError};
 use swarmr_spec::{Digest, Timestamp, build, image};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::policy::{Candidate, Goal, Need};
+use self::user_pulls::OwnPulls;
 use super::Images;
 use crate::logs::RetainedLogs;
 use crate::node::disk::Disk;
@@ -34,7 +36,7 @@ pub(crate) struct ImageCollector {
     logs: Arc<RetainedLogs>,
     statuses: Arc<TaskStatusTable>,
     clock: Arc<dyn Clock>,
-    engine_directory: OnceCell<PathBuf>,
+    own_pulls: OwnPulls,
     /// Held during a collection.
     collecting: Mutex<()>,
 }
@@ -66,7 +68,7 @@ impl ImageCollector {
             logs,
             statuses,
             clock,
-            engine_directory: OnceCell::new(),
+            own_pulls: OwnPulls::default(),
             collecting: Mutex::default(),
         }
     }
@@ -81,7 +83,8 @@ impl ImageCollector {
                 }
             }
         };
-        stop.run_until_cancelled(collecting).await;
+        stop.run_until_cancelled(join(collecting, self.spare_user_pulls()))
+            .await;
     }
 
     /// Runs `obtain`, which pulls or copies `reference`, and records the image that it brings. Makes
@@ -100,6 +103,7 @@ impl ImageCollector {
             self.free_space(policy::expected_bytes(brought.values(), reference))
                 .await;
         }
+        let _own_pull = self.own_pulls.begin(reference);
         let mut result = obtain().await;
         if result.as_ref().is_err_and(policy::is_out_of_space)
             && self.collect_and_log(Goal::Everything).await
@@ -170,7 +174,7 @@ impl ImageCollector {
 
     /// Collects if `incoming` more bytes would take the disk above its high-water mark. Returns whether
     /// they would not, afterwards.
-    async fn free_space(&self, incoming: u64) -> bool {
+    pub(crate) async fn free_space(&self, incoming: u64) -> bool {
         let is_needed = || async {
             self.disk()
                 .await
@@ -185,8 +189,7 @@ impl ImageCollector {
     }
 
     async fn disk(&self) -> Option<Disk> {
-        let find = || async { self.logs.runtime().folder().await.ok_or(()) };
-        Disk::measure(self.engine_directory.get_or_try_init(find).await.ok()?).await
+        Disk::measure(&self.logs.runtime().layers_directory().await?).await
     }
 
     /// Returns whether anything was removed.
@@ -203,7 +206,9 @@ impl ImageCollector {
     async fn collect(&self, goal: Goal, dry_run: bool) -> Result<Collected, CollectError> {
         let _collecting = self.collecting.lock().await;
         let started_at = self.clock.now();
-        let mut candidates = self.candidates().await?;
+        let Some(mut candidates) = self.candidates(goal).await? else {
+            return Ok(Collected::default());
+        };
         if goal != Goal::Unreferenced {
             candidates.retain(|it| !it.awaits_deployment(started_at));
         }
@@ -287,7 +292,8 @@ impl ImageCollector {
     }
 
     /// Returns the images that no service requires and no user has named, in the order of removal.
-    async fn candidates(&self) -> Result<Vec<Candidate>, CollectError> {
+    /// Returns `None` if the collection is automatic, and that is turned off.
+    async fn candidates(&self, goal: Goal) -> Result<Option<Vec<Candidate>>, CollectError> {
         let Images {
             engine,
             records,
@@ -303,10 +309,14 @@ impl ImageCollector {
             }
         }
         tracked.extend(records.brought());
-        if tracked.is_empty() {
-            return Ok(Vec::new());
+        let is_automatic = goal != Goal::Unreferenced;
+        if tracked.is_empty() && !is_automatic {
+            return Ok(Some(Vec::new()));
         }
         let needed = peers.needed_images().await.ok_or(CollectError::NoManager)?;
+        if is_automatic && needed.is_collection_off {
+            return Ok(None);
+        }
         let mut candidates = Vec::new();
         for (id, record) in tracked {
             match engine.find(&id.to_string()).await? {
@@ -319,7 +329,7 @@ impl ImageCollector {
             }
         }
         candidates.sort_by_key(|it| it.record.used_at);
-        Ok(candidates)
+        Ok(Some(candidates))
     }
 
     /// Returns the images that swarmr has built, here or elsewhere. The engine's tags are the only record

@@ -341,6 +341,7 @@ mod tests {
         let needed = NeededImages {
             required: texts(required).into_iter().collect(),
             history: texts(history).into_iter().collect(),
+            is_collection_off: false,
         };
         Candidate::new(view, record, Provenance::default(), &needed)
     }

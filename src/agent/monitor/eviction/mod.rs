@@ -1,4 +1,6 @@
-//! Evicts the tasks that exceed a limit on disk space, or whose scratch volumes fill swarmr's disk.
+//! Evicts the tasks that exceed a limit on disk space, or that fill one of the node's disks (`low_disk`).
+
+mod low_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +10,6 @@ use swarmr_net::tick;
 use swarmr_runtime::Runtime;
 use swarmr_spec::{ServiceSpec, TaskId};
 use swarmr_state::assignment::Assignment;
-use swarmr_state::objects::condition::{Scarce, Shortage};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::EVICTED;
 use swarmr_volume::TreeUsage;
@@ -16,7 +17,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::node::disk::Disk;
+use crate::images::ImageCollector;
+use crate::logs::RetainedLogs;
 use crate::task::pod::record::PodRecord;
 use crate::task::status_table::TaskStatusTable;
 use crate::task::workload::termination::MESSAGE_VOLUME;
@@ -30,6 +32,8 @@ const EVICTION_SETTLE_TIME: Duration = Duration::from_secs(15);
 
 pub(crate) struct Evictor {
     pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) logs: Arc<RetainedLogs>,
+    pub(crate) collector: Option<Arc<ImageCollector>>,
     pub(crate) storage: Option<Arc<TaskStorage>>,
     pub(crate) statuses: Arc<TaskStatusTable>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
@@ -46,13 +50,6 @@ struct TaskUsage {
     layers: BTreeMap<String, u64>,
 }
 
-/// The free amount below which swarmr's disk is low, for the resource that is.
-#[derive(Debug, Clone, Copy)]
-struct Pressure {
-    resource: Scarce,
-    threshold: u64,
-}
-
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Reason {
     #[error("scratch volume {name} uses {}, and its limit is {}", mib(*used), mib(*limit))]
@@ -61,8 +58,10 @@ enum Reason {
     Container { name: String, used: u64, limit: u64 },
     #[error("the task uses {} of ephemeral storage, and its containers' limits total {}", mib(*used), mib(*limit))]
     Task { used: u64, limit: u64 },
-    #[error("the node's disk is low, and this task's scratch volumes use the most: {} in {} files", mib(.0.bytes), .0.inodes)]
-    LowDisk(TreeUsage),
+    #[error("the node's disk is low, and this task uses the most: {} in its containers, logs and scratch volumes", mib(*.0))]
+    LowDisk(u64),
+    #[error("the node's disk is low on inodes, and this task's scratch volumes use the most: {0}")]
+    LowInodes(u64),
 }
 
 fn mib(bytes: u64) -> String {
@@ -72,10 +71,17 @@ fn mib(bytes: u64) -> String {
 impl Evictor {
     pub(crate) async fn run(self) {
         let mut delay = CHECK_INTERVAL;
+        let mut relief_due_at = Instant::now();
         loop {
             tick::sleep(delay).await;
             let started_at = Instant::now();
-            let reasons = self.check().await;
+            let mut reasons = self.check_limits().await;
+            let pressures = self.pressures();
+            if reasons.is_empty() && !pressures.is_empty() && started_at >= relief_due_at {
+                reasons.extend(self.relieve(&pressures).await);
+                // This measures every container, and a disk can stay low for days.
+                relief_due_at = Instant::now() + EVICTION_SETTLE_TIME;
+            }
             delay = CHECK_INTERVAL
                 .max(started_at.elapsed() * IDLE_FACTOR)
                 .min(EVICTION_SETTLE_TIME * 4);
@@ -94,7 +100,7 @@ impl Evictor {
         }
     }
 
-    async fn check(&self) -> BTreeMap<TaskId, Reason> {
+    async fn check_limits(&self) -> BTreeMap<TaskId, Reason> {
         let mut reasons = BTreeMap::new();
         let Some(assignment) = self.assignment.borrow().clone() else {
             return reasons;
@@ -109,8 +115,6 @@ impl Evictor {
         if specs.is_empty() {
             return reasons;
         }
-        let pressure = self.pressure().await;
-        let mut scratch = Vec::new();
         for task in &assignment.tasks {
             let Some(spec) = specs.get(&(task.service, task.spec_version)) else {
                 continue;
@@ -122,53 +126,20 @@ impl Evictor {
             else {
                 continue;
             };
-            let usage = self.measure(task.id, spec, &pod, pressure.is_some()).await;
+            let usage = self.measure(task.id, spec, &pod).await;
             reasons.extend(exceeded_limit(spec, &usage).map(|reason| (task.id, reason)));
-            scratch.push((task.id, usage.scratch()));
-        }
-        if reasons.is_empty() {
-            reasons.extend(pressure.and_then(|pressure| largest_user(pressure, scratch)));
         }
         reasons
     }
 
-    async fn pressure(&self) -> Option<Pressure> {
-        // A manager needs more space than other nodes, and refuses writes without it.
-        let shortage = self.description.borrow().condition.shortage.clone();
-        if let Some(Shortage { of, wanted, .. }) = shortage {
-            return Some(Pressure {
-                resource: of,
-                threshold: wanted,
-            });
-        }
-        let disk = Disk::measure(self.storage.as_ref()?.directory()).await?;
-        let mut resources = [(Scarce::Bytes, disk.bytes), (Scarce::Files, disk.inodes)].into_iter();
-        let (resource, amount) = resources.find(|(_, amount)| amount.is_low())?;
-        Some(Pressure {
-            resource,
-            threshold: amount.threshold,
-        })
-    }
-
-    /// Measures what has a limit, and with `all_volumes` also the scratch volumes that have none.
-    async fn measure(
-        &self,
-        task: TaskId,
-        spec: &ServiceSpec,
-        pod: &PodRecord,
-        all_volumes: bool,
-    ) -> TaskUsage {
+    /// Measures what has a limit.
+    async fn measure(&self, task: TaskId, spec: &ServiceSpec, pod: &PodRecord) -> TaskUsage {
         let mut usage = TaskUsage::default();
         let has_total_limit = total_limit(spec).is_some();
         for (name, limit) in scratch_volumes(spec) {
-            if let Some(storage) = self.storage.clone()
-                && (all_volumes || has_total_limit || limit.is_some())
-            {
-                let volume = name.to_owned();
-                let measured = spawn_blocking(move || storage.usage(task, &volume));
-                usage
-                    .volumes
-                    .insert(name.to_owned(), measured.await.unwrap_or_default());
+            if has_total_limit || limit.is_some() {
+                let used = self.measure_volume(task, name).await;
+                usage.volumes.insert(name.to_owned(), used);
             }
         }
         let is_engine_up = self.description.borrow().condition.engine_outage.is_none();
@@ -185,14 +156,14 @@ impl Evictor {
         }
         usage
     }
-}
 
-impl TaskUsage {
-    fn scratch(&self) -> TreeUsage {
-        TreeUsage {
-            bytes: self.volumes.values().map(|it| it.bytes).sum(),
-            inodes: self.volumes.values().map(|it| it.inodes).sum(),
-        }
+    async fn measure_volume(&self, task: TaskId, name: &str) -> TreeUsage {
+        let Some(storage) = self.storage.clone() else {
+            return TreeUsage::default();
+        };
+        let name = name.to_owned();
+        let measured = spawn_blocking(move || storage.usage(task, &name));
+        measured.await.unwrap_or_default()
     }
 }
 
@@ -238,20 +209,10 @@ fn exceeded_limit(spec: &ServiceSpec, usage: &TaskUsage) -> Option<Reason> {
             });
         }
     }
-    let used = usage.scratch().bytes + usage.layers.values().sum::<u64>();
+    let scratch: u64 = usage.volumes.values().map(|volume| volume.bytes).sum();
+    let used = scratch + usage.layers.values().sum::<u64>();
     let limit = total_limit(spec)?;
     (used > limit).then_some(Reason::Task { used, limit })
-}
-
-/// Chooses the task whose scratch volumes use the most. If even that is little, something else has
-/// filled the disk, and an eviction would not help.
-fn largest_user(pressure: Pressure, scratch: Vec<(TaskId, TreeUsage)>) -> Option<(TaskId, Reason)> {
-    let amount = |usage: &TreeUsage| match pressure.resource {
-        Scarce::Bytes => usage.bytes,
-        Scarce::Files => usage.inodes,
-    };
-    let (task, usage) = scratch.into_iter().max_by_key(|(_, usage)| amount(usage))?;
-    (amount(&usage) >= pressure.threshold / 4).then_some((task, Reason::LowDisk(usage)))
 }
 
 #[cfg(test)]
@@ -290,19 +251,5 @@ mod tests {
         );
         assert!(reason(0, 31).starts_with("container main uses 31.0 MiB"));
         assert!(reason(20, 11).starts_with("the task uses 31.0 MiB"));
-    }
-
-    #[test]
-    fn a_low_disk_evicts_the_largest_user_unless_that_is_small() {
-        let pressure = Pressure {
-            resource: Scarce::Bytes,
-            threshold: 400 << 20,
-        };
-        let victim = |sizes: [u64; 2]| {
-            let scratch = (1..).map(TaskId::from_bits).zip(sizes.map(of_mib));
-            largest_user(pressure, scratch.collect()).map(|(task, _)| task)
-        };
-        assert_eq!(victim([150, 300]), Some(TaskId::from_bits(2)));
-        assert_eq!(victim([99, 1]), None);
     }
 }
