@@ -1,7 +1,7 @@
 //! The steps that a client requests of one host. Each can be repeated.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -17,7 +17,7 @@ use tokio::process::Command;
 use crate::process::{Launcher, Process};
 use crate::store::{Record, Store, digest_of};
 use crate::tool::blocking;
-use crate::trial::{Trial, installed_path};
+use crate::trial::{Trial, installed_path, is_on_trial};
 use crate::{package, subcommand};
 
 /// The file in the state directory by which a host refuses upgrades through the cluster.
@@ -109,12 +109,22 @@ impl Host {
 
     async fn inspect(&self) -> Result<NodeInstallation> {
         let daemon = Process::behind(&self.client()).await?;
+        let progress = self.progress().await?;
+        let executable = daemon.executable()?;
+        let installed = installed_path(&executable);
+        let package = package::owner(&installed).await?;
+        let phase = progress.as_ref().map(|progress| progress.phase);
+        if is_on_trial(&executable) && phase != Some(UpgradePhase::Running) {
+            let store = self.store();
+            let running = daemon.path("exe");
+            blocking(move || record_abandoned_trial(&store, &running, &installed)).await?;
+        }
         Ok(NodeInstallation {
-            package: package::owner(&installed_path(&daemon.executable()?)).await?,
+            package,
             level: self.level()?,
             previous: self.store().record()?.previous,
             opt_out_file: self.opt_out_file(),
-            progress: self.progress().await?,
+            progress,
         })
     }
 
@@ -214,6 +224,19 @@ impl Host {
             .map(drop)
             .context("cannot start the process that replaces the daemon")
     }
+}
+
+/// A switch that died during its trial has left the new program running, without recording what a
+/// rollback returns to. That is the program that is still installed.
+fn record_abandoned_trial(store: &Store, running: &Path, installed: &Path) -> Result<()> {
+    let _lock = store.lock()?;
+    let mut record = store.record()?;
+    let digest = digest_of(installed)?;
+    if record.order.is_some_and(|order| order.is_rollback) || digest_of(running)? == digest {
+        return Ok(());
+    }
+    record.previous = Some(store.keep(&record, installed, digest)?);
+    store.save(&record)
 }
 
 /// Whether the latest switch stopped halfway. The caller holds the lock, so none is running.

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::upgrade::{
-    ARTIFACT_BYTES_MAX, ArtifactChunk, CHUNK_BYTES, UpgradeArtifact, UpgradeOrder, UpgradePhase,
-    UpgradeProgress,
+    ARTIFACT_BYTES_MAX, ArtifactChunk, ArtifactFormat, CHUNK_BYTES, UpgradeArtifact, UpgradeOrder,
+    UpgradePhase, UpgradeProgress,
 };
 use swarmr_spec::Digest;
 
@@ -170,6 +170,21 @@ impl Store {
         })
     }
 
+    /// Returns an artifact that restores the installed program, which has this digest.
+    pub(crate) fn keep(
+        &self,
+        record: &Record,
+        installed: &Path,
+        digest: Digest,
+    ) -> Result<UpgradeArtifact> {
+        if let Some(package) = record.package.filter(|package| package.program == digest) {
+            return Ok(package.artifact);
+        }
+        self.import(installed, digest)?;
+        let format = ArtifactFormat::Program;
+        Ok(UpgradeArtifact { digest, format })
+    }
+
     fn commit(&self, partial: &Path, digest: Digest) -> Result<()> {
         verify(partial, digest)?;
         File::open(partial)?.sync_all()?;
@@ -220,8 +235,6 @@ pub(crate) fn verify(path: &Path, expected: Digest) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_protocol::upgrade::ArtifactFormat;
-
     use super::*;
 
     fn digest(content: &str) -> Digest {

@@ -115,16 +115,9 @@ impl<'a> Switch<'a> {
         let daemon = Process::behind(&client).await?;
         let installed = installed_path(&daemon.executable()?);
         let old_program = digest_of(&installed)?;
-        let old_artifact = match journal.record.package {
-            Some(package) if package.program == old_program => package.artifact,
-            _ => {
-                journal.store.import(&installed, old_program)?;
-                UpgradeArtifact {
-                    digest: old_program,
-                    format: ArtifactFormat::Program,
-                }
-            }
-        };
+        let old_artifact = journal
+            .store
+            .keep(&journal.record, &installed, old_program)?;
         Ok(Self {
             health: HealthCheck::before_switch(&client).await?,
             launcher: Launcher::of(&daemon, &host.state_dir).await?,

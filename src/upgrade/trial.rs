@@ -137,6 +137,13 @@ impl Drop for Trial {
     }
 }
 
+/// Returns whether a daemon's `/proc/PID/exe` is a program on trial.
+pub(crate) fn is_on_trial(executable: &Path) -> bool {
+    executable
+        .parent()
+        .is_some_and(|directory| directory.ends_with(DIRECTORY))
+}
+
 /// Returns the path of the installed program, given a daemon's `/proc/PID/exe`.
 pub(crate) fn installed_path(executable: &Path) -> PathBuf {
     let replaced = executable

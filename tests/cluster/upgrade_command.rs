@@ -351,6 +351,39 @@ fn extended_a_host_that_reboots_during_the_trial_starts_the_old_program() {
 }
 
 #[test]
+fn extended_an_upgrade_continues_without_its_client_and_rolls_back_without_its_switch() {
+    let fixture = Fixture::new(1, 1).unwrap();
+    let node = &fixture.local[0];
+    let next = fixture.next_build().unwrap();
+    let artifact = fixture.publish("swarmr").unwrap();
+    // Returns the process of the switch.
+    let interrupt_during_trial = || {
+        let mut command = Command::new(current_binary());
+        command.arg("--socket").arg(node.socket());
+        let mut client = command.args(["upgrade", &artifact]).spawn().unwrap();
+        // A debug build is first uploaded, and hashed several times.
+        let switch = eventually("the trial has started", 4 * WAIT_LIMIT, || {
+            let process = PathBuf::from(format!("/proc/{}", daemon_pid(node)?));
+            let program = fs::read_link(process.join("exe"))?;
+            ensure!(program.ends_with(".swarmr-upgrade/swarmr"), "{program:?}");
+            let stat = fs::read_to_string(process.join("stat"))?;
+            let parent = stat.split(' ').nth(3).context("no parent")?;
+            Ok(Pid::from_raw(parent.parse()?))
+        });
+        client.kill().unwrap();
+        client.wait().unwrap();
+        switch.unwrap()
+    };
+    kill(interrupt_during_trial(), Signal::SIGKILL).unwrap();
+    assert_ends(&fixture.upgrade(&["--rollback"]), 0, "Rolled back 1 node.");
+    fixture.assert_all_run(current_binary());
+
+    interrupt_during_trial();
+    assert_ends(&fixture.upgrade(&[&artifact]), 0, "No node needs");
+    fixture.assert_all_run(&next);
+}
+
+#[test]
 fn extended_a_packaged_program_is_replaced_through_the_package_manager() {
     let fixture = Fixture::new(1, 1).unwrap();
     let node = &fixture.local[0];

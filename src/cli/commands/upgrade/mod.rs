@@ -7,6 +7,7 @@
 mod access;
 pub(crate) mod level;
 mod prepare;
+mod retry;
 mod rollout;
 
 use std::path::PathBuf;

@@ -9,6 +9,7 @@ use swarmr_api_types::upgrade::{
 use swarmr_spec::NodeId;
 
 use super::access::{Access, format_of, identify};
+use super::retry::{is_busy, may_be_restarting, retry};
 use super::{UpgradeArgs, rollout};
 use crate::connect::context::Context;
 use crate::host::artifact::{Architecture, Artifact};
@@ -55,13 +56,17 @@ pub(super) async fn all<'a>(
     artifacts: &'a [Artifact],
     shells: &'a [Shell],
 ) -> Result<Vec<Target<'a>>, Failure> {
-    let mut nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
-    let manager = context.swarm_info().await?.node_id;
+    let read_cluster = || async {
+        let manager = context.swarm_info().await?.node_id;
+        let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+        Ok((nodes, manager))
+    };
+    let (mut nodes, manager) = retry(context, may_be_restarting, read_cluster).await?;
     let survey = Survey {
         context,
         args,
         artifacts,
-        shells: by_node(shells, &nodes).await?,
+        shells: by_node(context, shells, &nodes).await?,
         can_relay: nodes
             .iter()
             .any(|it| it.id.to_string() == manager && has_upgrades(it)),
@@ -102,16 +107,23 @@ pub(super) async fn all<'a>(
 }
 
 async fn by_node<'a>(
+    context: &Context,
     shells: &'a [Shell],
     nodes: &[Node],
 ) -> Result<BTreeMap<String, &'a Shell>, Failure> {
     let mut by_node = BTreeMap::new();
     for shell in shells {
-        let id = shell.node_id().await?;
-        let Some(id) = id.filter(|id| nodes.iter().any(|node| node.id.to_string() == *id)) else {
+        let identify = || async {
+            let message = format!("{}: no daemon responds", shell.address);
+            let membership = shell.membership().await?;
+            let started = membership.filter(|info| info.local_node_state != "pending");
+            started.ok_or_else(|| Failure::new(Exit::Unreachable, message))
+        };
+        let id = retry(context, may_be_restarting, identify).await?.node_id;
+        if !nodes.iter().any(|node| node.id.to_string() == id) {
             let message = format!("{}: no daemon of this cluster runs there", shell.address);
             return Err(Failure::new(Exit::NotFound, message));
-        };
+        }
         by_node.insert(id, shell);
     }
     Ok(by_node)
@@ -221,11 +233,12 @@ impl<'a> Survey<'a> {
         node: &Node,
         access: &Access<'_>,
     ) -> Result<NodeInstallation, Failure> {
-        let installation = access.inspect(self.context).await?;
+        let inspect = || access.inspect(self.context);
+        let installation = retry(self.context, may_be_restarting, inspect).await?;
         match &installation.progress {
             Some(progress) if progress.phase == UpgradePhase::Running => {
                 rollout::follow(self.context, self.args, node, access, progress.attempt).await?;
-                access.inspect(self.context).await
+                retry(self.context, may_be_restarting, inspect).await
             }
             _ => Ok(installation),
         }
@@ -234,10 +247,8 @@ impl<'a> Survey<'a> {
 
 impl<'a> Candidate<'a> {
     async fn prepare(self, context: &Context) -> Result<Target<'a>, Failure> {
-        let program = self
-            .access
-            .prepare(context, self.artifact, self.file)
-            .await?;
+        let prepare = || self.access.prepare(context, self.artifact, self.file);
+        let program = retry(context, is_busy, prepare).await?;
         if program.level.is_none() && !program.is_current && matches!(self.access, Access::Api(_)) {
             let version = &program.version;
             return Err(needs_ssh(&format!(

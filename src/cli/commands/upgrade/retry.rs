@@ -1,0 +1,47 @@
+//! Waits for what an interrupted run has left in progress: a node goes on without its client.
+
+use tokio::time::{Instant, sleep};
+
+use super::rollout::{POLL_INTERVAL, SETTLE_DEADLINE};
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+/// Repeats a request for a limited time while its failure `is_transient`.
+pub(super) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
+    context: &Context,
+    is_transient: fn(&Failure) -> bool,
+    request: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let deadline = Instant::now() + SETTLE_DEADLINE;
+    let mut shown = None;
+    loop {
+        let failure = match request().await {
+            Err(failure) if is_transient(&failure) && Instant::now() < deadline => failure,
+            result => return result,
+        };
+        if shown.as_ref() != Some(&failure.message) {
+            context.say(&format!("Waiting: {}", failure.message));
+            shown = Some(failure.message);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// A manager reports a node that does not answer as a conflict.
+pub(super) fn may_be_restarting(failure: &Failure) -> bool {
+    matches!(
+        failure.exit,
+        Exit::Error | Exit::Conflict | Exit::Unreachable | Exit::OutcomeUnknown | Exit::TimedOut
+    )
+}
+
+/// Nodes report their errors only as text.
+pub(super) fn is_busy(failure: &Failure) -> bool {
+    let reasons = [
+        "another upgrade is in progress",
+        "another client is sending",
+    ];
+    reasons
+        .into_iter()
+        .any(|reason| failure.message.contains(reason))
+}
