@@ -42,7 +42,9 @@ def find_filters(line: str) -> Iterator[tuple[str, str]]:
     """Yields the predicate and the pattern of each filter in a line."""
     yield from PREDICATE.findall(line)
     rest = PREDICATE.sub("", line)
-    for word in PATH_FILTER.findall(rest) + SKIP_FILTER.findall(rest):
+    # The options of apt have `::` too, and unlike the names of tests they have capitals.
+    paths = [word for word in PATH_FILTER.findall(rest) if word.islower()]
+    for word in paths + SKIP_FILTER.findall(rest):
         for pattern in expand_braces(word):
             yield "test", pattern
 

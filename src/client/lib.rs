@@ -44,7 +44,7 @@ use self::connection::Transport;
 pub use self::error::ClientError;
 use self::error::{decode, error_from_response};
 use self::exchange::Content;
-pub use self::ssh::{SshAddress, SshAddressError, serve_relay};
+pub use self::ssh::{SshAddress, SshAddressError, serve_relay, socket_directory};
 use self::stale::Stale;
 pub use self::streamed::Streamed;
 pub use self::target::{filters, target};

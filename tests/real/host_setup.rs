@@ -39,7 +39,7 @@ fn install_script_verifies_the_archive_for_this_architecture() -> Result<()> {
     let host = &hosts[0];
     let publish = r#"mkdir ~/release && cd ~/release && for name in swarmr-9-linux-{amd64,arm64}; do
             mkdir $name && printf '#!/bin/sh\necho %s\n' $name >$name/swarmr && tar -czf $name.tar.gz $name
-        done && sha256sum *.tar.gz >SHA256SUMS"#;
+        done && sha256sum *.tar.gz | sed 's/$/ /' >SHA256SUMS"#;
     host.sh(publish)?.ok()?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/install");
     let install = |prefix: &str| {
@@ -61,7 +61,8 @@ fn install_script_verifies_the_archive_for_this_architecture() -> Result<()> {
 
 fn form_and_extend(hosts: &Hosts) -> Result<()> {
     let client = &hosts[0];
-    let init = "swarmr init --engine fake --task-history-limit 2 ssh://h2";
+    client.sh("mkdir ~/100%")?.ok()?;
+    let init = "TMPDIR=~/100% swarmr init --engine fake --task-history-limit 2 ssh://h2";
     let plan = client.sh(&format!("{init} ssh://h3 --dry-run"))?.ok()?;
     let address = hosts[2].address();
     ensure!(
@@ -120,6 +121,9 @@ fn set_up_bare_hosts(hosts: &Hosts) -> Result<()> {
         "ssh://h3: its firewall drops 2377/udp",
     )?;
     let init = format!("{init} --open-firewall");
+    hosts[2]
+        .sh("ufw allow from 192.0.2.9 && ufw allow in on vpn0")?
+        .ok()?;
 
     let broken = "head -c 4096 $(type -P swarmr) >~/broken && sha256sum ~/broken | cut -d' ' -f1";
     let checksum = client.sh(broken)?.ok()?;
@@ -129,6 +133,9 @@ fn set_up_bare_hosts(hosts: &Hosts) -> Result<()> {
     ensure_fails(&verified, 1, "swarmr does not run there")?;
     hosts.iter().skip(1).try_for_each(ensure_untouched)?;
 
+    let share = r"printf 'ControlMaster auto\nControlPath /run/%%C\n' >~/.ssh/config";
+    let log_in = format!("ssh -oControlPersist=120 {guest}@h2 true </dev/null &>/dev/null");
+    client.sh(&format!("{share} && {log_in}"))?.ok()?;
     client.sh(&init)?.ok()?;
     let nodes = client.sh(LIST_NODES)?.ok()?;
     let expected = "h2 Ready manager\nh3 Ready manager\nh4 Ready manager";

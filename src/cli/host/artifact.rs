@@ -157,7 +157,7 @@ fn published_checksum(path: &Path) -> Result<String, Failure> {
 /// Finds a file's checksum in the output of `sha256sum`.
 pub(crate) fn find_checksum<'a>(list: &'a str, name: &str) -> Option<&'a str> {
     list.lines().find_map(|line| {
-        let (checksum, file) = line.split_once(' ')?;
+        let (checksum, file) = line.trim().split_once([' ', '\t'])?;
         let file = file.trim_start_matches([' ', '*']);
         (file.strip_prefix("./").unwrap_or(file) == name).then_some(checksum)
     })
@@ -205,7 +205,7 @@ mod tests {
         let list = directory.path().join(CHECKSUMS);
         fs::write(&list, format!("{DEB_SHA256}  other.deb\n")).unwrap();
         assert!(refusal(&[]).contains("does not list it"));
-        fs::write(&list, format!("00  b\n{DEB_SHA256} *./a_amd64.deb\n")).unwrap();
+        fs::write(&list, format!("00  b\n{DEB_SHA256} *./a_amd64.deb \t\r\n")).unwrap();
         assert_eq!(Artifact::open(&path, &[]).unwrap().sha256, DEB_SHA256);
         fs::write(&path, b"!<arch>\nchanged").unwrap();
         assert!(refusal(&[]).contains(&format!("expected {DEB_SHA256}")));

@@ -1,8 +1,6 @@
 //! One `ssh` process, and the way in which it reaches the daemon's socket.
 
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
@@ -20,6 +18,7 @@ use tokio::time::timeout;
 
 use super::address::SshAddress;
 use super::relay::{DAEMON, GREETING, Relay};
+use super::socket_directory;
 
 /// Leaves time to type a password. By default, sshd allows as much.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(120);
@@ -122,10 +121,7 @@ impl Session {
 
     /// Needs no program on the host, but an sshd that allows forwarding.
     async fn with_forwarding(address: &SshAddress, show: fn(&str)) -> Result<Self, LoginError> {
-        let directory = tempfile::Builder::new()
-            .prefix("swarmr-ssh-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir()?;
+        let directory = socket_directory()?;
         let socket = address.socket();
         let forward = format!("{}:{socket}", local_socket(&directory).display());
         let options = [

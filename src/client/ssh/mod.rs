@@ -5,6 +5,7 @@
 //! host whose swarmr has no relay.
 
 mod address;
+mod directory;
 mod login;
 mod relay;
 
@@ -18,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 pub use self::address::{SshAddress, SshAddressError};
+pub use self::directory::socket_directory;
 use self::login::{Channel, LoginError, Session};
 pub use self::relay::serve_relay;
 

@@ -10,7 +10,7 @@ mod firewall;
 mod gather;
 mod keepalived;
 mod lego;
-mod restic;
+pub(crate) mod restic;
 
 use clap::Args;
 use swarmr_spec::network::Subnet;

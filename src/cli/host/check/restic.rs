@@ -1,13 +1,21 @@
 //! The check for the restic program, which scheduled backups need.
 
-use super::evaluate::Finding;
+use super::evaluate::{Finding, Level};
 use super::gather::output;
 
 const OLDEST_VERSION: [u32; 2] = [0, 14];
 const EXPECTED: &str = "restic 0.14 or newer, for scheduled backups";
+const DOWNLOAD: &str =
+    "install a release from https://github.com/restic/restic/releases as /usr/local/bin/restic";
 
 pub(super) fn check() -> Finding {
     evaluate(output("restic", &["version"]).as_deref())
+}
+
+/// Returns the warning about another host, given the output of `restic version` there.
+pub(crate) fn warning(output: Option<&str>) -> Option<String> {
+    let Finding { level, got, .. } = evaluate(output);
+    (level != Level::Good).then(|| format!("restic: {got}, expected {EXPECTED}; {DOWNLOAD}"))
 }
 
 /// Evaluates the output of `restic version`, which is `None` if the program is missing.
@@ -17,7 +25,7 @@ fn evaluate(output: Option<&str>) -> Finding {
             "restic",
             "not installed",
             EXPECTED,
-            "apt-get install restic",
+            &format!("apt-get install restic, or {DOWNLOAD}"),
         );
     };
     let version = output.split(' ').nth(1).unwrap_or("unknown version");
@@ -25,13 +33,12 @@ fn evaluate(output: Option<&str>) -> Finding {
     if numbers.as_slice() >= OLDEST_VERSION.as_slice() {
         Finding::good("restic", version)
     } else {
-        Finding::warning("restic", version, EXPECTED, "install a newer restic")
+        Finding::warning("restic", version, EXPECTED, DOWNLOAD)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::evaluate::Level;
     use super::*;
 
     #[test]

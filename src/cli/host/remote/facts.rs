@@ -26,9 +26,15 @@ pub(crate) struct Facts {
     pub(super) has_engine_settings: bool,
     /// Whether the state directory belongs to a member of a cluster.
     pub(super) has_cluster_state: bool,
+    pub(super) lacks_restic: bool,
     /// The members of the group `swarmr`, if it exists.
     pub(super) group: Option<Vec<String>>,
     pub(super) interfaces: Vec<Interface>,
+    /// The interfaces with a default route.
+    pub(super) uplinks: Vec<String>,
+    /// The output of `firewall-cmd --list-all-zones`. Empty unless firewalld runs.
+    pub(super) firewalld: String,
+    pub(super) default_zone: String,
     /// The output of `iptables -S`.
     pub(super) iptables: String,
     /// The output of `nft list ruleset`.
@@ -69,6 +75,10 @@ impl Facts {
                 Some(("has", "engine-socket")) => facts.has_engine_socket = true,
                 Some(("has", "engine-settings")) => facts.has_engine_settings = true,
                 Some(("has", "cluster-state")) => facts.has_cluster_state = true,
+                Some(("lacks", "restic")) => facts.lacks_restic = true,
+                Some(("uplink", name)) => facts.uplinks.push(name.to_owned()),
+                Some(("firewalld", line)) => facts.firewalld.extend([line, "\n"]),
+                Some(("default-zone", name)) => name.clone_into(&mut facts.default_zone),
                 Some(("group", entry)) => {
                     let members = entry.rsplit(':').next().unwrap_or_default();
                     facts.group = Some(members.split(',').map(str::to_owned).collect());

@@ -12,8 +12,14 @@ if [ -d /run/systemd/system ]; then echo "has systemd"; fi
 if [ -S "$1" ]; then echo "has engine-socket"; fi
 if [ -e /etc/docker/daemon.json ]; then echo "has engine-settings"; fi
 if [ -e "$2/node/settings.json" ]; then echo "has cluster-state"; fi
+if ! command -v restic >/dev/null; then echo "lacks restic"; fi
 getent group swarmr | prefix group
 ip -o -4 address 2>/dev/null | prefix address
+ip -o -4 route show default 2>/dev/null | sed -n 's/.* dev \([^ ]*\).*/uplink \1/p'
+if firewall-cmd --state >/dev/null 2>&1; then
+    firewall-cmd --list-all-zones | prefix firewalld
+    firewall-cmd --get-default-zone | prefix default-zone
+fi
 iptables -w 5 -S 2>/dev/null | prefix iptables
 # swarmr's own tables can be large, and filter nothing that matters here.
 nft list tables 2>/dev/null | grep -v ' swarmr' | while read -r _ family name; do

@@ -1,8 +1,9 @@
 //! Other hosts, reached through the user's `ssh`.
 //!
 //! `shell` runs commands on one, and `facts` describes it. `plan` and `firewall` decide without I/O
-//! which steps make it a node, and `preflight` runs `swarmr check` there.
+//! which steps make it a node, `preflight` runs `swarmr check` there, and `change` runs a step.
 
+pub(crate) mod change;
 pub(crate) mod facts;
 mod firewall;
 pub(crate) mod plan;

@@ -14,8 +14,9 @@ use crate::output::failure::{Exit, Failure};
 
 pub(crate) const DEFAULT_VXLAN_PORT: u16 = 4789;
 const PROGRAM: &str = "/usr/local/bin/swarmr";
-/// Waits for the lock, because new cloud machines run their own updates.
-const APT: &str = "DEBIAN_FRONTEND=noninteractive apt-get -q -y -o DPkg::Lock::Timeout=600";
+/// Keeps the host's packages and configuration files, and stops Ubuntu from restarting its services.
+const APT: &str = "DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -q -y \
+    -o APT::Get::Remove=false -o DPkg::Options::=--force-confold -o DPkg::Lock::Timeout=30";
 /// Interfaces that other hosts cannot reach.
 const LOCAL_INTERFACES: [&str; 5] = ["docker", "br-", "swr", "veth", "virbr"];
 
@@ -74,6 +75,8 @@ pub(crate) struct HostPlan {
 pub(crate) struct Change {
     pub(crate) description: String,
     pub(crate) script: String,
+    /// Whether a node works without it, so that its failure is only a warning.
+    pub(crate) is_optional: bool,
 }
 
 /// The way in which a host enters the cluster.
@@ -131,6 +134,7 @@ impl Change {
         Self {
             description: description.into(),
             script: script.into(),
+            is_optional: false,
         }
     }
 }
@@ -193,6 +197,7 @@ fn plan_host(
         }
     }
     install_keepalived(goal, facts, &mut plan);
+    plan.changes.extend(install_restic(goal, facts));
     if goal.grants_access && index == 0 {
         plan.changes.extend(grant_access(facts));
     }
@@ -257,6 +262,24 @@ fn node_address(goal: &Goal, facts: &Facts) -> Result<Ipv4Addr, PlanError> {
     let interface = facts.interfaces.iter().find(|it| it.name == name);
     let address = name.parse().ok().or(interface.map(|it| it.address));
     address.ok_or_else(|| PlanError::UnknownInterface(given.clone()))
+}
+
+/// Returns the interfaces on which the traffic of other nodes arrives.
+pub(super) fn node_interfaces(goal: &Goal, facts: &Facts) -> Vec<String> {
+    let control = Goal {
+        data_path_addr: String::new(),
+        ..goal.clone()
+    };
+    let addresses = [goal, &control].map(|goal| node_address(goal, facts));
+    let names = addresses.into_iter().flatten().flat_map(|address| {
+        let mut interfaces = facts.interfaces.iter();
+        match interfaces.find(|interface| interface.address == address) {
+            Some(interface) => vec![interface.name.clone()],
+            // The address is that of a NAT gateway.
+            None => facts.uplinks.clone(),
+        }
+    });
+    names.collect()
 }
 
 fn advertise_addr(goal: &Goal, facts: &Facts) -> Result<String, PlanError> {
@@ -348,15 +371,30 @@ fn install_keepalived(goal: &Goal, facts: &Facts, plan: &mut HostPlan) {
     {
         return;
     }
-    let script = if facts.has_program("apt-get") {
-        format!("{APT} update && {APT} --no-install-recommends install keepalived")
-    } else if facts.has_program("dnf") {
-        "dnf -y install keepalived".to_owned()
-    } else {
+    let Some(script) = install_script(facts, "keepalived") else {
         let warning = "it cannot hold a floating IP address until you install keepalived there";
         return plan.warnings.push(warning.to_owned());
     };
     plan.changes.push(Change::new("install keepalived", script));
+}
+
+/// Some distributions have no such package.
+fn install_restic(goal: &Goal, facts: &Facts) -> Option<Change> {
+    let script = install_script(facts, "restic")?;
+    (facts.lacks_restic && goal.engine != EngineChoice::Fake).then(|| Change {
+        is_optional: true,
+        ..Change::new("install restic", script)
+    })
+}
+
+fn install_script(facts: &Facts, package: &str) -> Option<String> {
+    if facts.has_program("apt-get") {
+        let install = format!("{APT} --no-install-recommends install {package}");
+        return Some(format!("{APT} update && {install}"));
+    }
+    facts
+        .has_program("dnf")
+        .then(|| format!("dnf -y install {package}"))
 }
 
 fn engine_package(facts: &Facts) -> Result<&'static str, PlanError> {

@@ -3,15 +3,13 @@
 //! A script travels on standard input, so the user's login shell never parses it and no process list
 //! shows it.
 
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use serde::Deserialize;
 use swarmr_api_types::SwarmInfo;
-use swarmr_client::SshAddress;
+use swarmr_client::{SshAddress, socket_directory};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStderr};
@@ -75,9 +73,9 @@ pub(crate) struct Staged {
 /// The result of a script that has ended.
 #[derive(Debug)]
 pub(crate) struct Output {
-    status: ExitStatus,
+    pub(super) status: ExitStatus,
     pub(crate) stdout: String,
-    stderr: String,
+    pub(super) stderr: String,
 }
 
 impl Staged {
@@ -112,10 +110,7 @@ impl Shell {
     }
 
     async fn log_in(context: &Context, address: &SshAddress) -> io::Result<Self> {
-        let control_directory = tempfile::Builder::new()
-            .prefix("swarmr-ssh-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir()?;
+        let control_directory = socket_directory()?;
         let control_path = control_path(&control_directory);
         let options = [
             "-oControlMaster=yes",
@@ -253,10 +248,22 @@ impl Shell {
         }
     }
 
-    /// Returns `None` if the host runs no daemon, or is in no cluster.
-    pub(crate) async fn node_id(&self) -> Result<Option<String>, Failure> {
-        let id = self.membership().await?.map(|it| it.node_id);
-        Ok(id.filter(|id| !id.is_empty()))
+    /// Makes the user's own shared connection refuse new sessions if its login predates their
+    /// membership of the group `swarmr`. Its open sessions continue. Returns whether it did so.
+    pub(crate) async fn retire_stale_connection(&self) -> bool {
+        let ssh = |option: &'static str| async move {
+            let options = [option, "-oControlMaster=no", "-oClearAllForwardings=yes"];
+            let mut command = self.address.command(&options, "id -Gn");
+            let output = timeout(LOGIN_DEADLINE, command.output()).await.ok()?.ok()?;
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            output.status.success().then_some(text)
+        };
+        if self.login.is_root || ssh("-Ocheck").await.is_none() {
+            return false;
+        }
+        let groups = ssh("-oBatchMode=yes").await.unwrap_or_default();
+        let is_member = groups.split_whitespace().any(|group| group == "swarmr");
+        !is_member && ssh("-Ostop").await.is_some()
     }
 
     /// Removes what [`Self::upload`] left on the host. If that fails, the next upload does it.

@@ -255,3 +255,61 @@ fn floating_ips_bring_keepalived_and_open_vrrp() {
     assert!(script.contains("80,443,8099/tcp"), "{script}");
     assert!(script.contains("ufw allow proto vrrp"), "{script}");
 }
+
+#[test]
+fn earlier_ufw_rules_neither_replace_nor_hide_the_new_ones() {
+    let with_rule = |goal: &Goal, rule: &str| {
+        let jump = "iptables -A ufw-before-input -j ufw-user-input\n";
+        let rule = format!("iptables -A ufw-user-input {rule}\n");
+        let hosts = [1, 2].map(|number| host(number, &[DEBIAN, EQUIPPED, UFW, jump, &rule]));
+        plans(goal, &hosts).map(|mut plans| plans.remove(0))
+    };
+    let mut goal = goal();
+    let others = with_rule(&goal, "-s 198.51.100.0/24 -j ACCEPT").unwrap();
+    assert!(others.warnings[0].contains("add --open-firewall"));
+    let peers = with_rule(&goal, "-s 192.0.2.0/24 -j ACCEPT").unwrap();
+    assert!(peers.warnings.is_empty());
+
+    goal.opens_firewall = true;
+    for rule in [
+        "-s 198.51.100.1/32 -j ACCEPT",
+        "-i vpn0 -j ACCEPT",
+        "-i vpn0 -p tcp -m tcp --dport 443 -j ACCEPT",
+    ] {
+        let script = with_rule(&goal, rule).unwrap().changes.remove(0).script;
+        for part in ["2377,2378/udp", "80,443/tcp", "192.0.2.2 to any port 4789"] {
+            assert!(script.contains(part), "{rule}: {script}");
+        }
+    }
+    let error = with_rule(&goal, "-p udp -m udp --dport 4789 -j DROP").unwrap_err();
+    assert!(error.contains("4789/udp; an earlier rule"), "{error}");
+}
+
+#[test]
+fn firewalld_is_opened_in_the_zones_of_the_traffic() {
+    let zones = "uplink eth1\ndefault-zone public\n\
+        firewalld dmz\nfirewalld   sources: 10.0.0.0/8\n\
+        firewalld internal (active)\nfirewalld   interfaces: eth0\nfirewalld   ports: 80/tcp\n\
+        firewalld public\nfirewalld \n\
+        firewalld work\nfirewalld   sources: 192.0.2.2\n";
+    let mut goal = goal();
+    goal.opens_firewall = true;
+    let hosts = [1, 2].map(|number| host(number, &[DEBIAN, EQUIPPED, zones]));
+    let plans = plans(&goal, &hosts).unwrap();
+    let script = &plans[0].changes[0].script;
+    for part in [
+        "--zone=internal --add-port=2377/udp --add-port=2378/udp --add-port=443/tcp &&",
+        "--zone=public --add-port=80/tcp --add-port=443/tcp &&",
+        "--zone=work --add-rich-rule='rule family=ipv4 source address=192.0.2.2 ",
+    ] {
+        assert!(script.contains(part), "{part}: {script}");
+    }
+    assert!(!script.contains("dmz"), "{script}");
+}
+
+#[test]
+fn restic_is_installed_if_possible() {
+    let plans = plans(&goal(), &[host(1, &[DEBIAN, EQUIPPED, "lacks restic\n"])]).unwrap();
+    assert_eq!(steps(&plans[0]), ["install restic"]);
+    assert!(plans[0].changes[0].is_optional);
+}

@@ -14,10 +14,11 @@ use crate::commands::cluster::{get_swarm, token};
 use crate::connect::context::Context;
 use crate::connect::options::Global;
 use crate::host::artifact::Artifact;
+use crate::host::check::restic;
 use crate::host::launch;
 use crate::host::remote::facts::Facts;
 use crate::host::remote::plan::{self, Entry, Goal, HostPlan};
-use crate::host::remote::{Shell, preflight, quote};
+use crate::host::remote::{Shell, change, preflight, quote};
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_writeln, word};
 
@@ -138,6 +139,14 @@ impl<'a> Hosts<'a> {
         closing.await;
         result?;
         let is_dry_run = prepared.hosts.request.ssh.dry_run;
+        if goal.grants_access
+            && !is_dry_run
+            && let Some(first) = prepared.hosts.shells.first()
+            && first.retire_stale_connection().await
+        {
+            let step = "stop sharing your earlier SSH login, which lacks the group swarmr";
+            prepared.report(first, step);
+        }
         Ok((!is_dry_run).then_some(prepared))
     }
 }
@@ -198,9 +207,17 @@ impl Prepared<'_> {
     async fn change(&self, shell: &Shell, plan: &HostPlan) -> Result<(), Failure> {
         for change in &plan.changes {
             self.report(shell, &change.description);
-            shell
-                .run_script(&change.description, &change.script, "")
-                .await?;
+            match change::run(shell, change, |step| self.report(shell, step)).await {
+                Err(failure) if change.is_optional => self.hosts.context.say(&failure.message),
+                result => result?,
+            }
+        }
+        if self.hosts.request.machine.engine_socket().is_some() {
+            let version = shell.run(&["restic", "version"], "").await.ok();
+            if let Some(warning) = restic::warning(version.as_deref()) {
+                let line = format!("{}: warning: {warning}", shell.address);
+                self.hosts.context.say(&line);
+            }
         }
         Ok(())
     }
