@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -56,6 +57,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the address on which this node listens for other nodes and remote clients; `None`
     /// outside a cluster.
     fn listen_ip(&self) -> Option<IpAddr>;
+
+    /// Returns the directory of this node's certificates, if it has one.
+    fn certificate_directory(&self) -> Option<PathBuf> {
+        None
+    }
 
     /// Returns the latest state that this manager has applied, which may be stale. Empty on a worker.
     fn local_state(&self) -> Arc<State>;

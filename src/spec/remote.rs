@@ -197,6 +197,7 @@ impl ClusterExtension {
         }
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));
         found.extend(self.entry_point.iter().flat_map(|it| it.problems(self)));
+        found.extend(self.ui_host_problem());
         let api_port = self.remote_api.as_ref().map(|api| api.port);
         found.extend(self.routing.iter().flat_map(|it| it.problems(api_port)));
         if let Some(api) = &self.kubernetes_api
@@ -211,6 +212,32 @@ impl ClusterExtension {
             found.push(problem(field, api.port.to_string(), allowed));
         }
         found
+    }
+
+    fn ui_host_problem(&self) -> Option<Problem> {
+        let host = self.routing.as_ref()?.ui_host.as_ref()?;
+        let is_name = is_host(host) && host.parse::<IpAddr>().is_err();
+        let (allowed, fix) = match &self.remote_api {
+            _ if !is_name || *host != host.to_lowercase() => (
+                "expected a DNS name in lower case, without a wildcard or port",
+                "use a name such as admin.example.com",
+            ),
+            None => (
+                "the web UI is served on the port of the remote API, which is disabled",
+                "set --api-port 2376, or remove the name with --ui-host \"\"",
+            ),
+            Some(api) if api.names.iter().any(|name| name.eq_ignore_ascii_case(host)) => (
+                "it is also an --api-name, whose clients trust only the cluster's CA",
+                "give the web UI a name of its own",
+            ),
+            Some(_) => return None,
+        };
+        Some(Problem {
+            field: "Swarmr.Routing.UiHost".to_owned(),
+            got: format!("{host:?}"),
+            allowed: allowed.to_owned(),
+            fix: fix.to_owned(),
+        })
     }
 }
 

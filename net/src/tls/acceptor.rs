@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
@@ -20,17 +20,12 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 
 use super::Stream;
+use super::server_certificates::ServerCertificates;
 use crate::identity::{Ca, fingerprint, provider};
-
-/// Lifetime of a certificate that is issued for one handshake.
-const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 /// A TLS acceptor that admits clients with a certificate from the cluster's CA, or with none.
 pub struct TlsAcceptor {
-    ca: Ca,
-    cluster_id: String,
-    /// The key pair for all server certificates. It exists only in this process's memory.
-    key: KeyPair,
+    certificates: ServerCertificates,
     /// Additional addresses and DNS names for the server certificate. Clients reach this manager by
     /// them, but the manager cannot detect them itself.
     names: Vec<String>,
@@ -70,6 +65,25 @@ pub struct HandshakeOptions {
     /// Further addresses and DNS names for the server certificate.
     pub names: Vec<String>,
     pub allows_tls12: bool,
+    /// Keeps the certificates for the configured names across restarts.
+    pub directory: Option<PathBuf>,
+    pub public: Option<PublicCertificate>,
+}
+
+/// A certificate from another CA, for the clients that ask for its host.
+pub struct PublicCertificate {
+    /// In lower case.
+    pub host: String,
+    /// The chain and the private key.
+    pub pem: Vec<u8>,
+}
+
+impl fmt::Debug for PublicCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PublicCertificate")
+            .field("host", &self.host)
+            .finish_non_exhaustive()
+    }
 }
 
 impl TlsAcceptor {
@@ -99,9 +113,7 @@ impl TlsAcceptor {
             .build()
             .map_err(io::Error::other)?;
         Ok(Arc::new(Self {
-            ca,
-            cluster_id: cluster_id.to_owned(),
-            key: KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)?,
+            certificates: ServerCertificates::new(ca, cluster_id)?,
             names,
             verifier,
             cross_signed,
@@ -127,7 +139,7 @@ impl TlsAcceptor {
         let resolver = HandshakeResolver {
             acceptor: self.clone(),
             dialled: stream.local_addr()?.ip().to_canonical(),
-            names: options.names,
+            options,
         };
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)
@@ -147,20 +159,6 @@ impl TlsAcceptor {
             stream: stream.into(),
         })
     }
-
-    /// Issues a certificate for the configured names and those of one handshake.
-    fn certify(&self, mut names: BTreeSet<String>) -> Result<CertifiedKey, String> {
-        names.extend(self.names.iter().cloned());
-        let now = SystemTime::now();
-        let certificate = self
-            .ca
-            .issue_server(&self.key, &self.cluster_id, &names, now, now + VALIDITY)
-            .map_err(|error| error.to_string())?;
-        let key = PrivatePkcs8KeyDer::from(self.key.serialize_der());
-        let chain = std::iter::once(certificate).chain(self.cross_signed.clone());
-        CertifiedKey::from_der(chain.collect(), key.into(), &provider())
-            .map_err(|error| error.to_string())
-    }
 }
 
 /// The certificate resolver for one handshake.
@@ -168,17 +166,44 @@ impl TlsAcceptor {
 struct HandshakeResolver {
     acceptor: Arc<TlsAcceptor>,
     dialled: IpAddr,
-    names: Vec<String>,
+    options: HandshakeOptions,
+}
+
+impl HandshakeResolver {
+    fn certify(&self, requested: Option<&str>) -> io::Result<CertifiedKey> {
+        if let Some(public) = &self.options.public
+            && requested == Some(public.host.as_str())
+        {
+            let chain: Result<_, _> = CertificateDer::pem_slice_iter(&public.pem).collect();
+            let chain = chain.map_err(io::Error::other)?;
+            let key = PrivateKeyDer::from_pem_slice(&public.pem).map_err(io::Error::other)?;
+            return CertifiedKey::from_der(chain, key, &provider()).map_err(io::Error::other);
+        }
+        let configured = self.acceptor.names.iter().chain(&self.options.names);
+        let mut names: BTreeSet<String> = configured.map(|name| name.to_lowercase()).collect();
+        names.insert(self.dialled.to_string());
+        let is_unknown = requested.is_some_and(|name| names.insert(name.to_owned()));
+        let file = self.file().filter(|_| !is_unknown);
+        let certificates = &self.acceptor.certificates;
+        let certificate = certificates.get(&names, file.as_deref(), SystemTime::now())?;
+        let chain = std::iter::once(certificate).chain(self.acceptor.cross_signed.clone());
+        CertifiedKey::from_der(chain.collect(), certificates.key().into(), &provider())
+            .map_err(io::Error::other)
+    }
+
+    /// Each address of the host has a file, apart from the millions of other loopback addresses.
+    fn file(&self) -> Option<PathBuf> {
+        let directory = self.options.directory.as_ref()?;
+        let is_alias =
+            matches!(self.dialled, IpAddr::V4(ip) if ip.is_loopback() && ip != Ipv4Addr::LOCALHOST);
+        (!is_alias).then(|| directory.join(format!("server-{}", self.dialled)))
+    }
 }
 
 impl ResolvesServerCert for HandshakeResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
-        names.insert(self.dialled.to_string());
-        names.extend(hello.server_name().map(str::to_owned));
-        let issued = self.acceptor.certify(names);
-        issued
-            .inspect_err(|error| tracing::warn!(error, "cannot issue a server certificate"))
+        self.certify(hello.server_name())
+            .inspect_err(|error| tracing::warn!(%error, "cannot issue a server certificate"))
             .ok()
             .map(Arc::new)
     }

@@ -1,17 +1,18 @@
 //! TLS over TCP, from remote clients to managers and from nodes to external servers.
 //!
 //! Managers hold the cluster's CA, so the server side, [`TlsAcceptor`], issues its own certificate
-//! during each handshake, for the address and name that the client dialled. Nothing has to be
-//! renewed, stored or configured for a new address. [`TlsClient`] is the client side, and
+//! on demand, for the address and name that the client dialled. Nothing has to be
+//! configured for a new address. [`TlsClient`] is the client side, and
 //! authentication is mutual. [`outbound_config`] and [`call_outside`] are for servers outside the
 //! cluster.
 
 mod acceptor;
 mod client;
 mod outbound;
+mod server_certificates;
 mod verifiers;
 
-pub use acceptor::{AcceptedClient, HandshakeOptions, Predecessor, TlsAcceptor};
+pub use acceptor::{AcceptedClient, HandshakeOptions, Predecessor, PublicCertificate, TlsAcceptor};
 pub use client::{TlsClient, TlsClientError};
 pub use outbound::{call_outside, outbound_config, outbound_config_without_roots};
 pub use verifiers::{bundle_config, unverified_config};

@@ -71,7 +71,7 @@ fn advice(response: &PageLinks, ssh: Option<&SshAddress>) -> SafeText {
     if response.links.iter().any(|link| link.starts_with("https:")) {
         advice.push(&safe_format!(
             "\nBrowsers show a certificate warning for the https link unless you import the cluster's root CA (ca.pem \
-             from \"swarmr client create\")."
+             from \"swarmr client create\"), or the link names the cluster's --ui-host."
         ));
     }
     advice

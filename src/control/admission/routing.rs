@@ -258,7 +258,7 @@ pub(super) fn check_cluster(spec: &ClusterSpec, state: &State) -> Result<(), Adm
     {
         check_floating_ip_secret(name, value)?;
     }
-    if state.has_routes() {
+    if state.has_routes() || spec.routing().ui_host.is_some() {
         check_ports(spec)
     } else {
         Ok(())

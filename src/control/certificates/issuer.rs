@@ -188,7 +188,7 @@ fn proven_name(host: &str, kind: JobKind) -> &str {
 }
 
 fn has_work(state: &State) -> bool {
-    state.has_routes()
+    state.needs_proxies()
         || state.route_certificates().next().is_some()
         || state.challenge_hosts().next().is_some()
 }

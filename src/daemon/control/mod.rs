@@ -8,6 +8,7 @@ mod upgrades;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -143,6 +144,10 @@ impl Control for Daemon {
     fn listen_ip(&self) -> Option<IpAddr> {
         let node = self.node.borrow().clone()?;
         Some(node.settings().listen.ip())
+    }
+
+    fn certificate_directory(&self) -> Option<PathBuf> {
+        Some(self.disk.tls())
     }
 
     fn local_state(&self) -> Arc<State> {

@@ -86,7 +86,8 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
 fn is_allowed_host(api: &RequestContext, host: &str) -> bool {
     let state = api.control.local_state();
     let remote = state.cluster().and_then(|it| it.spec.remote_api());
-    let mut names = remote.iter().flat_map(|remote| &remote.names);
+    let names = remote.iter().flat_map(|remote| &remote.names);
+    let mut names = names.map(String::as_str).chain(state.ui_host());
     host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host))
 }
 

@@ -95,6 +95,7 @@ impl TlsFrontEnd for Api {
         HandshakeOptions {
             names,
             allows_tls12: true,
+            ..HandshakeOptions::default()
         }
     }
 

@@ -26,6 +26,9 @@ pub struct Routing {
     /// The domain under which `swarmr run` names services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
+    /// A host name for which the remote API's port serves the web UI with a certificate from ACME.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ui_host: Option<String>,
     /// The port on which every node serves HTTP. Defaults to 80.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_port: Option<u16>,

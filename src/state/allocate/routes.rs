@@ -32,7 +32,9 @@ impl State {
 
     /// Returns the ports that the proxy holds once a service has this spec.
     pub(super) fn proxy_ports(&self, id: ServiceId, spec: &ServiceSpec) -> Vec<u16> {
-        let is_held = self.is_routed(spec) || self.other_route_owner(id).is_some();
+        let is_held = self.is_routed(spec)
+            || self.other_route_owner(id).is_some()
+            || self.ui_host().is_some();
         let cluster = self.cluster().filter(|_| is_held);
         cluster.map_or_else(Vec::new, |it| ports_of(it.spec.routing()).to_vec())
     }
@@ -44,7 +46,7 @@ impl State {
 
     /// Returns the ports that the proxy holds now.
     pub(super) fn held_proxy_ports(&self) -> Vec<u16> {
-        let cluster = self.cluster().filter(|_| self.has_routes());
+        let cluster = self.cluster().filter(|_| self.needs_proxies());
         cluster.map_or_else(Vec::new, |it| ports_of(it.spec.routing()).to_vec())
     }
 
@@ -153,6 +155,7 @@ impl State {
     }
 
     fn check_route(&self, id: ServiceId, route: &HttpRoute) -> Result<(), Rejected> {
+        check_ui_host(self.ui_host(), route)?;
         for name in route.secrets() {
             self.check_secret_exists(name)?;
         }
@@ -195,7 +198,8 @@ impl State {
                 let owner = if is_routed {
                     format!("service {}", spec.name)
                 } else {
-                    self.other_route_owner(id)?.to_string()
+                    self.other_route_owner(id)
+                        .map_or_else(|| "the web UI".to_owned(), |owner| owner.to_string())
                 };
                 Some(format!(
                     "port {port}/tcp is in use by the proxy, which serves the routes of \
@@ -226,7 +230,19 @@ impl State {
         {
             self.check_secret_exists(name)?;
         }
-        let current = ports_of(stored);
+        let ui_host = spec.routing().ui_host.as_deref();
+        if ui_host != self.ui_host() {
+            let mut routes = self
+                .route_index
+                .routes
+                .values()
+                .flat_map(|routes| routes.iter());
+            routes.try_for_each(|route| check_ui_host(ui_host, route))?;
+        }
+        let current = match ui_host {
+            Some(_) => self.held_proxy_ports(),
+            None => ports_of(stored).to_vec(),
+        };
         let desired = ports_of(spec.routing()).into_iter();
         let found = desired.filter(|it| !current.contains(it)).find_map(|port| {
             let user = match self.selector_publishing(Protocol::Tcp, port) {
@@ -248,6 +264,20 @@ impl State {
 }
 
 const MOVE_THE_PROXY: &str = "move the proxy with swarmr update --http-port or --https-port";
+
+/// Browsers send a host's cookies to all of its ports, so a route there would get the sessions.
+fn check_ui_host(ui_host: Option<&str>, route: &HttpRoute) -> Result<(), Rejected> {
+    let shared = ui_host.filter(|host| match route.host.strip_prefix("*.") {
+        Some(domain) => host
+            .split_once('.')
+            .is_some_and(|(_, parent)| parent == domain),
+        None => route.host == *host,
+    });
+    reject_on_conflict(shared.map(|host| {
+        let address = route.address();
+        format!("route {address} and the web UI cannot share {host}; choose another host")
+    }))
+}
 
 fn port_conflict_message(port: u16, user: &str) -> String {
     format!(

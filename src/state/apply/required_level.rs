@@ -166,7 +166,7 @@ impl Op {
     pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.sets_entry_point() =>
+                if spec.sets_entry_point() || spec.routing().ui_host.is_some() =>
             {
                 ClusterVersion::FIFTH
             }

@@ -23,7 +23,7 @@ use crate::objects::service::Service;
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AssignedRouting {
-    /// `Some` while routes exist.
+    /// `Some` while the nodes run proxies.
     pub settings: Option<Routing>,
     /// Ordered by service ID. If two routes conflict, the first one applies.
     pub routes: Vec<AssignedRoute>,
@@ -165,7 +165,7 @@ impl State {
 
     /// Returns the routing settings if the node has to run a proxy.
     pub(super) fn routing_settings(&self, node: &Node) -> Option<Routing> {
-        let serves = self.has_routes() && self.can_serve_routes(node);
+        let serves = self.needs_proxies() && self.can_serve_routes(node);
         let cluster = self.cluster().filter(|_| serves)?;
         Some(cluster.spec.routing().clone())
     }
@@ -176,7 +176,8 @@ impl State {
             return AssignedRouting::default();
         };
         let routes = self.assigned_routes();
-        let hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
+        let mut hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
+        hosts.extend(self.ui_host());
         let passwords = routes.iter().flat_map(|it| it.route.option_secrets());
         let passwords: BTreeSet<&str> = passwords.collect();
         let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name)?));
@@ -296,7 +297,7 @@ impl State {
     /// Returns the token and the answer of a routed host's challenge.
     pub(super) fn assigned_challenge(&self, host: &str) -> Option<(String, String)> {
         let challenge = self.route_challenge(host)?;
-        let is_routed = !self.routes_for_host(host).is_empty();
+        let is_routed = !self.routes_for_host(host).is_empty() || self.ui_host() == Some(host);
         is_routed.then(|| (challenge.token.clone(), challenge.answer.clone()))
     }
 

@@ -112,6 +112,16 @@ impl State {
         !self.route_index.routes.is_empty()
     }
 
+    /// Returns the web UI's public host name, which no route matches.
+    pub fn ui_host(&self) -> Option<&str> {
+        self.cluster()?.spec.routing().ui_host.as_deref()
+    }
+
+    /// Returns whether the nodes run proxies, which also answer the challenges for [`Self::ui_host`].
+    pub fn needs_proxies(&self) -> bool {
+        self.has_routes() || self.ui_host().is_some()
+    }
+
     /// Returns whether a route of its own namespace names a service for forward authentication.
     pub(crate) fn authenticates_routes(&self, name: &str) -> bool {
         let users = &self.route_index.auth_users;
@@ -167,6 +177,11 @@ impl State {
 
     /// Returns whether a route of a normalised host needs the DNS-01 challenge.
     pub fn uses_dns_challenge(&self, host: &str) -> bool {
+        if self.ui_host() == Some(host) {
+            return self
+                .cluster()
+                .is_some_and(|cluster| cluster.spec.routing().acme_dns.is_some());
+        }
         let mut routes = self.routes_for_host(host).into_iter();
         routes.any(|(_, route)| route.uses_dns_challenge())
     }
@@ -200,6 +215,10 @@ impl State {
         let routes = first.into_values();
         routes
             .filter_map(|route| Some((route.host.clone(), route.certificate_source()?)))
+            .chain(
+                self.ui_host()
+                    .map(|host| (host.to_owned(), CertificateSource::Acme)),
+            )
             .collect()
     }
 

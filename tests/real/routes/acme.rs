@@ -71,6 +71,36 @@ fn check_issuance_and_renewal(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn extended_the_web_ui_keeps_its_certificate_and_gets_a_public_one() -> Result<()> {
+    let hosts = cluster(1)?;
+    let node = &hosts[0];
+    let address = node.address();
+    let (own_root, issuing_root) = start_pebble(node)?;
+    let root = own_root.display();
+    let acme = format!("--acme-directory https://{address}:14000/dir --acme-root {root}");
+    swarmr(
+        node,
+        &format!("update {acme} --api-port 2376 --ui-host {NAME}"),
+    )?;
+    let link = eventually("the link has the name", WAIT_LIMIT, || {
+        let links = swarmr(node, "ui")?;
+        let link = links.lines().find(|link| link.contains(NAME));
+        link.map(str::to_owned).context("no such link")
+    })?;
+    let root = issuing_root.display();
+    let request = format!("--fail --cacert {root} -H 'Sec-Fetch-Site: none' '{link}'");
+    curl(&hosts, node, &request)?.ok()?;
+
+    let fetch = format!("openssl s_client -connect {address}:2376 </dev/null | openssl x509");
+    let before = node.sh(&fetch)?.ok()?;
+    node.kill_daemon()?;
+    node.start_daemon(&[])?;
+    let after = eventually("the port is open", WAIT_LIMIT, || node.sh(&fetch)?.ok())?;
+    ensure!(after == before, "the certificate has changed");
+    Ok(())
+}
+
 /// Starts Pebble, for which [`NAME`] resolves to `host`. Returns the files of the root of its own
 /// TLS port and of the root that it issues under.
 pub(super) fn start_pebble(host: &Host) -> Result<(PathBuf, PathBuf)> {

@@ -15,6 +15,9 @@ pub(super) struct RoutingFlags {
     /// Domain in which "swarmr run" names hosts, as NAME.DOMAIN; "" removes it [default: localhost]
     #[arg(long, value_name = "DOMAIN", help_heading = HEADING)]
     domain: Option<String>,
+    /// With --api-port, a host name for the web UI, which gets a public certificate; "" removes it
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    ui_host: Option<String>,
     /// TCP port on which every node serves routes over HTTP [default: 80]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..), help_heading = HEADING)]
     http_port: Option<u16>,
@@ -68,6 +71,7 @@ impl RoutingFlags {
         let mut routing = spec.routing().clone();
         for (field, given) in [
             (&mut routing.domain, &self.domain),
+            (&mut routing.ui_host, &self.ui_host),
             (&mut routing.acme_directory, &self.acme_directory),
             (&mut routing.acme_email, &self.acme_email),
         ] {

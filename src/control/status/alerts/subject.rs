@@ -88,7 +88,7 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         CERTIFICATE_EXPIRING,
         CERTIFICATE_EXPIRED,
     ]) {
-        return !state.routes_for_host(about).is_empty();
+        return !state.routes_for_host(about).is_empty() || state.ui_host() == Some(about);
     } else if is_among(&[ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS]) {
         let service = state.find_service_named(about).map(|it| it.meta);
         service.or_else(|| state.selector_service(about).map(|it| it.meta))

@@ -140,7 +140,7 @@ impl StateDirectory {
         &self.keyring
     }
 
-    fn tls(&self) -> PathBuf {
+    pub(crate) fn tls(&self) -> PathBuf {
         self.root.join("tls")
     }
 

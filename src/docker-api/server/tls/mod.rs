@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use swarmr_http_server::connections::limits;
+use swarmr_net::tls::{HandshakeOptions, PublicCertificate};
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::session::{Peer, answer};
@@ -36,6 +37,24 @@ pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
 
 #[async_trait]
 impl TlsFrontEnd for Server {
+    fn handshake_options(&self) -> HandshakeOptions {
+        let state = self.control.local_state();
+        let public = state.ui_host().and_then(|host| {
+            let issued = state.route_certificate(host)?.issued.as_ref()?;
+            Some(PublicCertificate {
+                host: host.to_owned(),
+                pem: issued.pem().expose().to_vec(),
+            })
+        });
+        HandshakeOptions {
+            // Browsers reach a tunnel by this name.
+            names: vec!["localhost".to_owned()],
+            directory: self.control.certificate_directory(),
+            public,
+            ..HandshakeOptions::default()
+        }
+    }
+
     fn admits_without_certificate(&self, from: SocketAddr) -> bool {
         let expects_browsers = ui::has_users(self) || self.front.has_guests(self.control.now());
         if !expects_browsers {

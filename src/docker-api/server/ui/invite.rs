@@ -98,7 +98,17 @@ async fn base_urls(api: &Server) -> Result<Vec<String>, ApiError> {
         base_urls.push(format!("http://{address}"));
     }
     let state = api.control.local_state();
-    let remote_address = state.cluster().and_then(|it| clients::address(api, it));
+    let remote_address = state.cluster().and_then(|cluster| {
+        let is_certified = |host: &&str| {
+            state
+                .route_certificate(host)
+                .is_some_and(|stored| stored.issued.is_some())
+        };
+        match state.ui_host().filter(is_certified) {
+            Some(host) => Some(format!("{host}:{}", cluster.spec.remote_api()?.port)),
+            None => clients::address(api, cluster),
+        }
+    });
     base_urls.extend(remote_address.map(|address| format!("https://{address}")));
     Ok(base_urls)
 }

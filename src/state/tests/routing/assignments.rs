@@ -199,3 +199,22 @@ fn the_cost_of_a_change_does_not_depend_on_other_backends_or_certificates() {
     let large = cost(200);
     assert!(large < small + 30, "{small} and {large} bytes");
 }
+
+#[test]
+fn the_host_of_the_web_ui_gets_challenges_but_no_routes() {
+    let name = |log: &Log, host: &str| configure(log, &json!({"UiHost": host}));
+    let mut cluster = CheckedCluster::new();
+    assert_eq!(name(&cluster.log, "a.test").needs(), ClusterVersion::FIFTH);
+    cluster.after(|log| accepted(log.apply(name(log, "ui.a.test"))));
+    let routing = cluster.after(|log| change(log, challenge("ui.a.test")));
+    assert_eq!(routing.challenges.len(), 1);
+    let routing = cluster.after(|log| change(log, issued("ui.a.test", CertificateSource::Acme)));
+    assert_eq!(routing.certificates, []);
+
+    let log = &mut cluster.log;
+    log.create(1, routed("web", &["b.test=80"]));
+    for route in ["UI.a.test/x=80", "*.a.test=80"] {
+        refused(update_spec(log, 1, routed("web", &[route])), "cannot share");
+    }
+    refused(log.apply(name(log, "b.test")), "cannot share");
+}
