@@ -29,6 +29,9 @@ pub(crate) fn read(
     let mut pending = None;
     while let Some((number, line)) = pending.take().or_else(|| lines.next()) {
         let line = line.trim_start();
+        if text_file::is_unended_comment(line) {
+            findings.warn(&place(file, number), "", text_file::UNENDED_COMMENT);
+        }
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
@@ -252,6 +255,7 @@ mod tests {
             (r#"P="\a\v\q\\$S""#, "\x07\x0b\\q\\shell", false),
             ("S=file\nP=$S", "shell", false),
             ("Q=1\nQ=2\nP=$Q", "2", false),
+            ("P=1\n# note\rP=2", "1", true),
             ("P=pa$sword", "pa", true),
             ("P=a\rQ=b", "a\rQ=b", true),
         ] {

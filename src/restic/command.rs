@@ -11,6 +11,7 @@ use std::path::Path;
 
 use rustix::fs::{MemfdFlags, Mode};
 use swarmr_spec::protection::{DestinationSpec, Location};
+use swarmr_spec::text_file;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -101,8 +102,9 @@ impl Invocation {
         } = &spec.location
             && let (Some(key), Some(known_hosts)) = (&spec.ssh_key, &spec.known_hosts)
         {
-            let key = self.secret_file(key.expose())?;
-            let known_hosts = self.secret_file(known_hosts.as_bytes())?;
+            let key = plain_lines(&String::from_utf8_lossy(key.expose()));
+            let key = self.secret_file(key.as_bytes())?;
+            let known_hosts = self.secret_file(plain_lines(known_hosts).as_bytes())?;
             let log = path_of(self.ssh_log.insert(memory_file()?));
             let port = port.unwrap_or(22);
             self.command.arg("--option").arg(format!(
@@ -141,5 +143,21 @@ impl Invocation {
             Some(cache) => self.command.arg("--cache-dir").arg(cache.path()),
             None => self.command.arg("--no-cache"),
         };
+    }
+}
+
+/// OpenSSH cannot load a key with CRLF, or with white space around its first or last line.
+fn plain_lines(text: &str) -> String {
+    let lines: Vec<_> = text_file::lines(text.trim()).map(str::trim).collect();
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ssh_gets_trimmed_lines_with_line_feeds() {
+        assert_eq!(plain_lines("\r\na b \r\n  c\rd\n"), "a b\nc\nd");
     }
 }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use crate::secret::SecretPayload;
+use crate::text_file;
 
 const BYTES_MAX: usize = 64 << 10;
 /// Shorter values are settings such as timeouts, and hiding them would garble an error.
@@ -30,19 +31,20 @@ impl fmt::Debug for SecretVariables {
 }
 
 impl SecretVariables {
-    /// Parses lines of `NAME=VALUE`, with comments and optional quotes around a value.
+    /// Parses lines of `NAME=VALUE`, with the comments, quotes and `export` of a `.env` file.
+    /// Dollar signs and backslashes are plain text, because passwords contain them.
     pub fn parse(secret: &SecretPayload) -> Result<Self, VariablesError> {
-        let text = std::str::from_utf8(secret.expose()).ok();
-        let text = text.filter(|it| it.len() <= BYTES_MAX && !it.contains('\0'));
-        let lines = text.ok_or(VariablesError::NotText)?.lines();
+        let text = text_file::decode(secret.expose()).ok();
+        let text = text
+            .filter(|text| text.len() <= BYTES_MAX)
+            .ok_or(VariablesError::NotText)?;
         let mut variables = Vec::new();
-        for (index, line) in lines.map(str::trim).enumerate() {
+        for (index, line) in text_file::lines(&text).map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            let variable = line.split_once('=').filter(|(name, _)| is_name(name));
-            let (name, value) = variable.ok_or(VariablesError::Line(index + 1))?;
-            variables.push((name.to_owned(), unquote(value).to_owned()));
+            let (name, value) = assignment(line).ok_or(VariablesError::Line(index + 1))?;
+            variables.push((name.to_owned(), value.to_owned()));
         }
         Ok(Self(variables))
     }
@@ -69,6 +71,25 @@ impl SecretVariables {
         });
         words.collect::<Vec<_>>().join(" ")
     }
+}
+
+fn assignment(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once('=')?;
+    let name = match name.trim_end().split_once([' ', '\t']) {
+        Some(("export", exported)) => exported.trim_start(),
+        _ => name.trim_end(),
+    };
+    is_name(name).then(|| (name, unquote(without_comment(value.trim_start()))))
+}
+
+/// A comment follows a space, outside quotes.
+fn without_comment(value: &str) -> &str {
+    let is_quoted = value.starts_with(['"', '\'']);
+    value
+        .match_indices(" #")
+        .map(|(index, _)| value[..index].trim_end())
+        .find(|&before| !is_quoted || unquote(before) != before)
+        .unwrap_or(value)
 }
 
 fn is_name(name: &str) -> bool {
@@ -99,6 +120,24 @@ mod tests {
         assert_eq!(parse("A=b\ntoken").err(), Some(VariablesError::Line(2)));
         assert_eq!(parse("A B=c").err(), Some(VariablesError::Line(1)));
         assert_eq!(parse("A=\0").err(), Some(VariablesError::NotText));
+    }
+
+    #[test]
+    fn the_forms_of_an_env_file_are_accepted() {
+        for (text, value) in [
+            ("\u{feff}A=b", "b"),
+            ("A\0=\0b\0", "b"),
+            ("# note\rA=b\r", "b"),
+            ("export\t A = b  # note", "b"),
+            ("A='b # c' # the 'old' one", "b # c"),
+            ("A=\" # b\"", " # b"),
+            ("A=#b#$c\\n", "#b#$c\\n"),
+            ("A='it's'", "it's"),
+        ] {
+            let parsed = parse(text).unwrap();
+            let variables: Vec<_> = parsed.variables().collect();
+            assert_eq!(variables, [("A", value)], "{text:?}");
+        }
     }
 
     #[test]

@@ -33,6 +33,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     }
 }
 
+/// Splits a text at LF, CRLF and CR.
+pub fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r'))
+}
+
 /// One line of an env file in the format of Docker's client, in which quotes and dollar signs are plain text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvLine<'a> {
@@ -53,6 +58,9 @@ impl EnvLine<'_> {
     /// Returns a warning if the value contains characters that an editor does not show: a carriage
     /// return or trailing whitespace.
     pub fn warning(&self) -> Option<&'static str> {
+        if self.name == COMMENT {
+            return Some(UNENDED_COMMENT);
+        }
         let value = self.value?;
         if value.contains('\r') {
             Some(CARRIAGE_RETURN)
@@ -67,15 +75,27 @@ impl EnvLine<'_> {
 pub const CARRIAGE_RETURN: &str =
     "the value has a carriage return, which does not end the line; save the file with LF or CRLF";
 
-/// The lines that are neither empty nor comments.
+pub const UNENDED_COMMENT: &str = "a carriage return does not end the comment, so the text after \
+                                   it is ignored; save the file with LF or CRLF";
+const COMMENT: &str = "#";
+
+/// Returns whether a comment includes what an editor shows as further lines.
+pub fn is_unended_comment(line: &str) -> bool {
+    line.starts_with(COMMENT) && line.trim_end().contains('\r')
+}
+
+/// The lines that are neither empty nor comments. A comment that needs a warning appears as the
+/// name `#` without a value.
 pub fn env_lines(text: &str) -> impl Iterator<Item = EnvLine<'_>> {
     (1..).zip(text.lines()).filter_map(|(number, line)| {
         let line = line.trim_start();
         let (name, value) = match line.split_once('=') {
+            _ if is_unended_comment(line) => (COMMENT, None),
+            _ if line.is_empty() || line.starts_with(COMMENT) => return None,
             Some((name, value)) => (name, Some(value)),
             None => (line.trim_end(), None),
         };
-        (!line.is_empty() && !line.starts_with('#')).then_some(EnvLine {
+        Some(EnvLine {
             number,
             name,
             value,
@@ -133,7 +153,7 @@ mod tests {
 
     #[test]
     fn env_lines_keep_their_values_and_report_invisible_characters() {
-        let text = "# note\n\nA='1'\n  B=two words\r\nHOME \nC=1 \nD=1\rE=2\na b=c\n";
+        let text = "# note\n\nA='1'\n  B=two words\r\nHOME \nC=1 \nD=1\rE=2\na b=c\n#\rF=1";
         let lines: Vec<_> = env_lines(text)
             .map(|it| {
                 (
@@ -152,6 +172,7 @@ mod tests {
             (6, "C", Some("1 "), true, false),
             (7, "D", Some("1\rE=2"), true, false),
             (8, "a b", Some("c"), false, true),
+            (9, "#", None, true, false),
         ];
         assert_eq!(lines, expected);
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use swarmr_api_types::build::MAX_CONTEXT_BYTES;
 use swarmr_compose::Dockerfile;
+use swarmr_spec::text_file;
 use tar::{Builder, Header};
 
 use super::ignore::{IgnoreRules, PatternError, Verdict};
@@ -200,7 +201,13 @@ fn ignore_rules(root: &Path, dockerfile: Option<&Path>) -> Result<IgnoreRules, C
     });
     for path in own.into_iter().chain([root.join(IGNORE_FILE)]) {
         if let Some(bytes) = read(&path)? {
-            return IgnoreRules::parse(&String::from_utf8_lossy(&bytes))
+            let text = match text_file::decode(&bytes) {
+                Ok(text) => text,
+                // As in Docker, a comment in an 8-bit encoding does no harm.
+                Err(_) if !bytes.contains(&0) => String::from_utf8_lossy(&bytes).into_owned(),
+                Err(error) => return Err(unreadable(&path)(io::Error::other(error))),
+            };
+            return IgnoreRules::parse(&text)
                 .map_err(|error| ContextError::Pattern { path, error });
         }
     }
@@ -283,6 +290,19 @@ mod tests {
             names(directory.path(), &Dockerfile::Default),
             "app app/a.py app/b.py docs docs/deep docs/deep/keep Dockerfile"
         );
+    }
+
+    #[test]
+    fn an_ignore_file_is_applied_or_refused_however_it_was_saved() {
+        let directory = directory(&[("Dockerfile", "FROM a"), (".env", "")]);
+        let root = directory.path();
+        for rules in [&b"# a\r.*\rb\r"[..], b"\xff\xfe.\0*\0", b"# \xe9\n.*"] {
+            fs::write(root.join(IGNORE_FILE), rules).unwrap();
+            assert_eq!(names(root, &Dockerfile::Default), "Dockerfile");
+        }
+        fs::write(root.join(IGNORE_FILE), b".\0\0\0*\0\0\0").unwrap();
+        let error = Archive::scan(root, &Dockerfile::Default).unwrap_err();
+        assert!(error.to_string().contains("save it as UTF-8"), "{error}");
     }
 
     #[test]

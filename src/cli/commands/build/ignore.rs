@@ -4,6 +4,8 @@ use std::iter::Peekable;
 use std::ops::RangeInclusive;
 use std::str::Chars;
 
+use swarmr_spec::text_file;
+
 /// The characters that make a pattern more than a plain path.
 const SPECIAL: [char; 5] = ['*', '?', '[', ']', '\\'];
 
@@ -63,7 +65,8 @@ pub(crate) struct Verdict {
 impl IgnoreRules {
     pub(crate) fn parse(text: &str) -> Result<Self, PatternError> {
         let mut patterns = Vec::new();
-        let lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
+        // Docker does not end a line at CR, and so sends the files that were meant to stay out.
+        let lines = text_file::lines(text.strip_prefix('\u{feff}').unwrap_or(text));
         for (line, number) in lines.zip(1..) {
             // An indented `#` does not start a comment.
             if line.starts_with('#') || line.trim().is_empty() {
