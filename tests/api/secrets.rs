@@ -39,6 +39,24 @@ fn service(name: &str, secret: &str, config: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_full_id_wins_over_an_equal_name() {
+    let server = Server::manager();
+    let task = json!({"Name": "a", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
+    for (kind, mut body) in [
+        ("secrets", secret("a", "1")),
+        ("configs", secret("a", "1")),
+        ("services", task),
+    ] {
+        let create = format!("/{kind}/create");
+        let id = create_object(&server, &create, &body).await;
+        body["Name"] = json!(id);
+        create_object(&server, &create, &body).await;
+        let found = server.get(&format!("/{kind}/{id}")).await.json();
+        assert_eq!(found["Spec"]["Name"], "a", "{kind}");
+    }
+}
+
+#[tokio::test]
 async fn a_secret_is_never_shown_again() {
     let server = Server::manager();
     let id =

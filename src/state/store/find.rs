@@ -1,5 +1,6 @@
 //! Finding an object by what a user typed: its id, its name, or the start of its id.
 
+use std::str::FromStr;
 use std::sync::Arc;
 
 use swarmr_spec::engine_network::engine_name;
@@ -175,15 +176,12 @@ impl<S: FileSpec> Named for File<S> {
 
 /// Finds a secret or config. A superseded version has lost its name and is found only by its full
 /// ID.
-fn find_file<'a, S: FileSpec + 'a>(
+fn find_file<'a, S: FileSpec<Id: FromStr> + 'a>(
     files: &'a Files<S>,
     text: &str,
 ) -> Result<&'a Arc<File<S>>, FindError> {
-    if let Some(found) = files.names.get(text).and_then(|id| files.all.get(id)) {
-        return Ok(found);
-    }
-    let mut older = files.superseded.iter().filter_map(|id| files.all.get(id));
-    match older.find(|file| file.id_text() == text) {
+    let by_id = text.parse::<S::Id>().ok().and_then(|id| files.all.get(&id));
+    match by_id.or_else(|| files.all.get(files.names.get(text)?)) {
         Some(found) => Ok(found),
         None => find(|| files.newest(), text),
     }
@@ -229,21 +227,14 @@ impl State {
     }
 
     pub fn find_service(&self, text: &str) -> Result<&Arc<Service>, FindError> {
-        if let Some(found) = self
-            .service_names
-            .get(text)
-            .and_then(|id| self.services.get(id))
-        {
-            return Ok(found);
-        }
-        if let Some(found) = text
+        let by_id = text
             .parse::<ServiceId>()
             .ok()
-            .and_then(|id| self.services.get(&id))
-        {
-            return Ok(found);
+            .and_then(|id| self.services.get(&id));
+        match by_id.or_else(|| self.services.get(self.service_names.get(text)?)) {
+            Some(found) => Ok(found),
+            None => find(|| self.services.values(), text),
         }
-        find(|| self.services.values(), text)
     }
 
     pub fn find_task(&self, text: &str) -> Result<&Arc<Task>, FindError> {
@@ -258,14 +249,14 @@ impl State {
     }
 
     pub fn find_network(&self, text: &str) -> Result<&Arc<Network>, FindError> {
-        if let Some(found) = self
-            .network_names
-            .get(text)
-            .and_then(|id| self.networks.get(id))
-        {
-            return Ok(found);
+        let by_id = text
+            .parse::<NetworkId>()
+            .ok()
+            .and_then(|id| self.networks.get(&id));
+        match by_id.or_else(|| self.networks.get(self.network_names.get(text)?)) {
+            Some(found) => Ok(found),
+            None => find(|| self.networks.values(), text),
         }
-        find(|| self.networks.values(), text)
     }
 
     /// All overlays and node-local networks.
