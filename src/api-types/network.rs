@@ -57,6 +57,44 @@ pub struct Network {
     /// Present only if requested with `verbose=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<BTreeMap<String, ServiceInfo>>,
+    /// Present when an overlay is inspected on a manager, from API 1.52.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<NetworkUsage>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkUsage {
+    #[serde(rename = "IPAM", default)]
+    pub ipam: IpamUsage,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct IpamUsage {
+    #[serde(rename = "Subnets", default, deserialize_with = "nullable")]
+    pub subnets: BTreeMap<String, SubnetUsage>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SubnetUsage {
+    /// Includes the subnet's own address and its broadcast address.
+    #[serde(rename = "IPsInUse", default)]
+    pub in_use: u64,
+    #[serde(rename = "DynamicIPsAvailable", default)]
+    pub available: u64,
+}
+
+impl NetworkUsage {
+    /// Covers only the IPv4 subnet, because IPv6 addresses are derived from it.
+    pub fn of(network: &swarmr_state::Network) -> Self {
+        let usage = SubnetUsage {
+            in_use: network.held.len() as u64 + 2,
+            available: network.free(),
+        };
+        let subnets = [(network.subnet.to_string(), usage)].into();
+        Self {
+            ipam: IpamUsage { subnets },
+        }
+    }
 }
 
 const fn yes() -> bool {
@@ -214,6 +252,7 @@ pub fn render(network: &swarmr_state::Network) -> Network {
         labels: (!network.spec.labels.is_empty()).then(|| network.spec.labels.clone()),
         peers: None,
         services: None,
+        status: None,
     }
 }
 
@@ -314,6 +353,7 @@ fn render_local(network: &LocalNetwork) -> Network {
         labels: (!spec.labels.is_empty()).then_some(spec.labels),
         peers: None,
         services: None,
+        status: None,
     }
 }
 

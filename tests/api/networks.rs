@@ -252,3 +252,16 @@ async fn the_predefined_networks_resolve_to_targets_that_services_accept() {
         );
     }
 }
+
+#[tokio::test]
+async fn inspect_counts_addresses_for_recent_clients() {
+    let server = Server::manager();
+    let pool = json!({"Subnet": "172.30.0.0/24"});
+    let body = json!({"Name": "a", "Driver": "overlay", "IPAM": {"Config": [pool]}});
+    server.post("/networks/create", &body).await.expect(201);
+    let recent = server.get("/v1.52/networks/a").await.expect(200).json();
+    let expected = json!({"172.30.0.0/24": {"IPsInUse": 3, "DynamicIPsAvailable": 253}});
+    assert_eq!(recent["Status"]["IPAM"]["Subnets"], expected);
+    let old = server.get("/v1.51/networks/a").await.expect(200).json();
+    assert_eq!(old.get("Status"), None);
+}

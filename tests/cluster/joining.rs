@@ -214,6 +214,7 @@ fn invalid_addresses_are_rejected_with_the_local_alternatives() {
             error,
             &["--advertise-addr", "0.0.0.0"],
         ),
+        ("--data-path-addr", "0.0.0.0:2000", error, &["non-zero"]),
         (
             "--advertise-addr",
             "127.0.0.1:port",

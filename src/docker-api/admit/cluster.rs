@@ -1,6 +1,6 @@
 //! Admission of cluster settings, and of init and join requests.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde_json::Value;
 use swarmr_api_types::{SwarmInit, SwarmJoin};
@@ -167,7 +167,10 @@ pub(crate) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
 }
 
 fn unspecified_address_problem(data_path_addr: &str) -> Option<Problem> {
-    let address: IpAddr = data_path_addr.parse().ok()?;
+    let address = match data_path_addr.parse::<SocketAddr>() {
+        Ok(with_port) => with_port.ip(),
+        Err(_) => data_path_addr.parse::<IpAddr>().ok()?,
+    };
     let allowed = "data path address must be a non-zero IP address or network interface";
     address
         .is_unspecified()

@@ -85,6 +85,26 @@ fn run(cluster: &Cluster) -> Result<()> {
     let inspected = docker(worker, inspect)?.ok()?;
     ensure!(inspected == "192.168.60.201", "inspect shows {inspected:?}");
 
+    for (is_task, expected) in [(true, 1), (false, 2)] {
+        let listed = cluster.docker(&format!("ps -q -f network=shared -f is-task={is_task}"))?;
+        ensure!(listed.lines().count() == expected, "{is_task}: {listed}");
+    }
+    cluster.docker("network create taken")?;
+    for arguments in ["-d overlay taken", "shared", "-d overlay shared"] {
+        let created = docker(cluster.manager(), &format!("network create {arguments}"))?;
+        refused(&created, &["network with name", "already exists"])?;
+    }
+    cluster.docker("network rm taken")?;
+
+    // Connecting again replaces the settings of a stopped container only.
+    let connect = "network connect --alias renamed shared fixed-h2";
+    refused(&docker(worker, connect)?, &["already attached"])?;
+    for line in ["stop -t 0 fixed-h2", connect, "start fixed-h2"] {
+        docker(worker, line)?.ok()?;
+    }
+    let address = overlay.check_member(&Container::running(worker, "fixed-h2")?, &["renamed"])?;
+    ensure!(address.to_string() == inspected, "it moved to {address}");
+
     // The address of a container on another node becomes free when that container is removed.
     let claim = format!("run --rm --network shared --ip 192.168.60.200 {IMAGE_TOOLS} sh -c :");
     refused(&docker(worker, &claim)?, &[])?;

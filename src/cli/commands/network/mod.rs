@@ -168,9 +168,17 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
     } else {
         &[]
     };
-    let (networks, failures) = context
+    let (mut networks, failures) = context
         .get_each::<Data>("networks", &args.networks, query)
         .await;
+    for network in &mut networks {
+        // The plain output is that of Docker's clients before version 29.
+        if !args.verbose
+            && let Data::Map(fields) = network
+        {
+            fields.retain(|(key, _)| key != "Status");
+        }
+    }
     context.print_inspected(&networks, "Network", failures, args.format.as_deref())
 }
 

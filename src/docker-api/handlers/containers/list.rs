@@ -35,6 +35,7 @@ const CONCURRENCY: usize = 64;
 /// Response header that names the nodes whose containers are missing from the list.
 const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
+const IS_TASK: &str = "is-task";
 
 /// Lists this node's containers, followed by the task containers of other nodes.
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
@@ -100,10 +101,12 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 /// Lists containers without querying other nodes.
 async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation) -> HandlerResult {
     let mut request = req.clone();
+    let mut is_task = None;
     // Forward unparsable filters unchanged, so that the engine reports the error.
     if let Ok(mut filters) = Filters::read(req.query.get("filters"))
-        && filters.has("network")
+        && (filters.has("network") || filters.has(IS_TASK))
     {
+        is_task = take_is_task(&mut filters)?;
         translation.extend_filter(&mut filters);
         let query = req.query.with("filters", &filters.to_json());
         request.target = format!("/containers/json?{query}");
@@ -115,7 +118,9 @@ async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation)
             return Ok(response);
         }
         let (status, mut containers) = api.engine.read(response).await?;
-        let is_short = keep_listed(&mut containers, limit_of(&req.query), |it| !is_sandbox(it));
+        let is_short = keep_listed(&mut containers, limit_of(&req.query), |container| {
+            !is_sandbox(container) && matches_is_task(container, is_task)
+        });
         if !is_short || limit.take().is_none() {
             break (status, containers);
         }
@@ -127,6 +132,17 @@ async fn list_local(api: &Api, req: &BufferedRequest, translation: &Translation)
         super::redact::secret_command(container);
     }
     reply::json(status, &containers)
+}
+
+/// Takes a filter that the engine cannot apply, because it recognizes only Docker Swarm's tasks.
+fn take_is_task(filters: &mut Filters) -> Result<Option<bool>, ApiError> {
+    let is_task = filters.flag(IS_TASK)?;
+    filters.take(IS_TASK);
+    Ok(is_task)
+}
+
+fn matches_is_task(container: &Value, is_task: Option<bool>) -> bool {
+    is_task.is_none_or(|wanted| wanted == container["Labels"].get(LABEL_TASK).is_some())
 }
 
 fn is_sandbox(container: &Value) -> bool {
@@ -170,6 +186,7 @@ struct ListQuery {
     /// If not empty, only these nodes' containers are listed.
     nodes: Vec<NodeId>,
     bounds: Vec<Bound>,
+    is_task: Option<bool>,
     /// Maximum number of containers, newest first.
     limit: Option<usize>,
     deadline: Duration,
@@ -256,6 +273,7 @@ impl ListQuery {
         Ok(Self {
             version: req.version,
             query: req.query.clone(),
+            is_task: take_is_task(&mut filters)?,
             filters,
             nodes,
             bounds,
@@ -305,7 +323,9 @@ impl ListQuery {
             req.await
         };
         let is_listed = |container: &Value| {
-            self.is_visible(node, container) && others.iter().all(|bound| bound.includes(container))
+            self.is_visible(node, container)
+                && matches_is_task(container, self.is_task)
+                && others.iter().all(|bound| bound.includes(container))
         };
         let (mut status, mut response) = send_request(&query).await?;
         if keep_listed(&mut response, self.limit, is_listed) {

@@ -65,6 +65,12 @@ pub(super) async fn is_engine_network(api: &Api, name: &str) -> bool {
     })
 }
 
+/// Returns whether one of the engine's own networks has exactly this name.
+pub(super) async fn is_engine_network_name(api: &Api, name: &str) -> bool {
+    let found = inspect(api, name).await;
+    found.is_some_and(|network| !is_docker_swarm_network(&network) && network["Name"] == name)
+}
+
 /// Returns the engine network that implements a cluster network, if this node has it.
 pub(super) async fn instance(api: &Api, network: &AnyNetwork) -> Option<wire::Network> {
     serde_json::from_value(inspect(api, &network.engine_name()).await?).ok()

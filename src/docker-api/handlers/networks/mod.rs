@@ -12,22 +12,26 @@ use hyper::StatusCode;
 use swarmr_api_types::format::escape_controls;
 use swarmr_api_types::route::filters;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use tokio::time::timeout;
 
 pub(crate) use self::attach::{connect, create_container, register_started};
 pub(crate) use self::catalog::Catalog;
-use self::engine::{engine_networks, instance, pass_to_engine, require_admin};
+use self::engine::{
+    engine_networks, instance, is_engine_network_name, pass_to_engine, require_admin,
+};
 pub(crate) use self::prune::{prune, replay_prune};
 pub(crate) use self::translate::Translation;
 use swarmr_api_types as wire;
 use swarmr_api_types::{ErrorCode, NetworkCreate, NetworkCreated};
 use swarmr_control::compute;
+use swarmr_control::request::WriteError;
 use swarmr_spec::NetworkId;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::validate::network_warnings;
-use swarmr_state::{AnyNetwork, Op, State};
+use swarmr_state::{AnyNetwork, Op, Rejected, State};
 
 use crate::context::Api;
 use crate::http::filters::Filters;
@@ -68,14 +72,25 @@ pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {
 
 pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let create: NetworkCreate = lenient::read(&req.body)?;
+    let name = create.name.clone();
     let is_overlay = create.driver == "overlay";
     if !is_overlay && (create.scope != "swarm" || create.config_only) {
         require_admin(api)?;
+        let catalog = Catalog::cached(api);
+        if catalog.networks().any(|network| network.name() == name) {
+            return Err(name_taken(&name, "in the cluster"));
+        }
         return Ok(api.engine.pass(req).await?);
     }
     let id = NetworkId::from_bits(api.control.fresh_id());
     let (op, warnings) = creation(id, create)?;
+    if is_engine_network_name(api, &name).await {
+        return Err(name_taken(&name, "on this node's engine"));
+    }
     api.propose(op).await.map_err(|error| {
+        if matches!(error, WriteError::Rejected(Rejected::NameTaken { .. })) {
+            return name_taken(&name, "in the cluster");
+        }
         let mut error = ApiError::from(error);
         // Docker returns 403 for these errors, but only on this endpoint.
         if matches!(
@@ -95,6 +110,14 @@ pub(crate) async fn create(api: &Api, req: &BufferedRequest) -> HandlerResult {
             .join("\n"),
     };
     reply::json(StatusCode::CREATED, &created)
+}
+
+/// Starts with Docker's words, which scripts look for.
+fn name_taken(name: &str, place: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::CONFLICT,
+        format!("network with name {name} already exists {place}; remove it or use another name"),
+    )
 }
 
 /// Returns the operation that creates a network of the cluster, with its warnings.
@@ -135,6 +158,14 @@ pub(crate) async fn inspect(api: &Api, req: &BufferedRequest, name: &str) -> Han
     };
     let verbose = req.query.loose_flag("verbose");
     let mut rendered = compute::in_place(|| catalog.describe(network, api.here(), verbose));
+    // Workers, and clients of some namespaces, do not know all addresses.
+    if let AnyNetwork::Overlay(overlay) = network
+        && req.version >= ApiVersion::new(1, 52)
+        && catalog.state().is_some()
+        && api.caller.namespaces().is_none()
+    {
+        rendered.status = Some(wire::network::NetworkUsage::of(overlay));
+    }
     if let Some(instance) = instance(api, network).await {
         let containers = rendered.containers.get_or_insert_default();
         containers.extend(instance.containers.unwrap_or_default());

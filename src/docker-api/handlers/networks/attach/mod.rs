@@ -28,7 +28,7 @@ use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine}
 use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::Gap;
-use crate::http::json_path::{field, text};
+use crate::http::json_path::{entry, field, text};
 use crate::http::lenient;
 
 /// From this version on, a container can be created on several networks, each with its own MAC
@@ -37,6 +37,7 @@ const PER_NETWORK_SETTINGS: ApiVersion = ApiVersion::new(1, 44);
 /// Deadline for the engine to connect or remove a container that has not started.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
+const ADDRESS: [&str; 2] = ["IPAMConfig", "IPv4Address"];
 
 /// `POST /containers/create`.
 pub(crate) async fn create_container(api: &Api, mut req: BufferedRequest) -> HandlerResult {
@@ -107,7 +108,7 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
         let Some(network) = network else {
             return pass_to_engine(api, req, name).await;
         };
-        reject_task_container(api, container).await?;
+        inspect_standalone(api, container).await?;
         let request = post(req.version, &network.engine_name(), "disconnect", &body);
         let response = api.engine.pass(&request).await?;
         refresh(api).await;
@@ -118,14 +119,35 @@ pub(crate) async fn connect(api: &Api, req: &BufferedRequest, name: &str) -> Han
             let gap = Gap::new(req.version, api.engine.newest_version().await?);
             gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
         }
-        let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
+        let Some(mut attachment) = reserve(api, name, Some(&endpoint)).await? else {
             return pass_to_engine(api, req, name).await;
         };
-        reject_task_container(api, container).await?;
+        let found = inspect_standalone(api, container).await?;
+        let previous = &found["NetworkSettings"]["Networks"][&attachment.engine_name];
+        let is_running = found["State"]["Running"] == true;
+        if is_running && !text(previous, &["EndpointID"]).is_empty() {
+            let message = format!("container {container} is already attached to network {name}");
+            return Err(ApiError::new(StatusCode::CONFLICT, message));
+        }
+        // Keep the address, because the container's own MAC address may be derived from it.
+        if text(&endpoint, &ADDRESS).is_empty() && !text(previous, &ADDRESS).is_empty() {
+            *entry(&mut endpoint, &ADDRESS) = text(previous, &ADDRESS).into();
+            attachment = reserve(api, name, Some(&endpoint))
+                .await?
+                .unwrap_or(attachment);
+        }
         fill_endpoint(&mut endpoint, &attachment, true);
         let body = json!({"Container": container, "EndpointConfig": endpoint});
         let request = post(req.version, &attachment.engine_name, "connect", &body);
-        let response = api.engine.pass(&request).await?;
+        let mut response = api.engine.pass(&request).await?;
+        // The engine has checked the new settings of a stopped container, but kept the old ones.
+        if response.status().is_success() && !is_running && previous.is_object() {
+            let disconnect = post(req.version, &attachment.engine_name, "disconnect", &body);
+            response = api.engine.pass(&disconnect).await?;
+            if response.status().is_success() {
+                response = api.engine.pass(&request).await?;
+            }
+        }
         refresh(api).await;
         response
     };
@@ -204,16 +226,16 @@ async fn reserve(
     }
 }
 
-/// Rejects network changes to a task's container. A task's addresses are part of the cluster state,
+/// Inspects a container, and rejects a task's. A task's addresses are part of the cluster state,
 /// so only a service update can change them.
-async fn reject_task_container(api: &Api, container: &str) -> Result<(), ApiError> {
+async fn inspect_standalone(api: &Api, container: &str) -> Result<Value, ApiError> {
     let path = format!("/containers/{}/json", encode(container));
     let request = api
         .engine
         .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
     let (_, found) = request.await?;
     match found["Config"]["Labels"].get(LABEL_TASK) {
-        None => Ok(()),
+        None => Ok(found),
         Some(_) => Err(ApiError::new(
             StatusCode::FORBIDDEN,
             format!(
