@@ -96,8 +96,15 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
 struct Progress {
     #[serde(default)]
     stream: String,
-    #[serde(default)]
-    error: String,
+    /// Deprecated since API 1.48.
+    error: Option<String>,
+    #[serde(rename = "errorDetail")]
+    error_detail: Option<ErrorDetail>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ErrorDetail {
+    message: String,
 }
 
 async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
@@ -127,9 +134,11 @@ fn parse_load_output(reply: &[u8]) -> Result<SafeText, Failure> {
         let progress = progress.map_err(|error| {
             Failure::error(format!("cannot decode the engine's response: {error}"))
         })?;
-        if !progress.error.is_empty() {
-            return Err(Failure::error(progress.error)
-                .next("The file must be an archive from \"docker save\"."));
+        let detail = progress.error_detail.map(|detail| detail.message);
+        if let Some(error) = detail.or(progress.error) {
+            return Err(
+                Failure::error(error).next("The file must be an archive from \"docker save\".")
+            );
         }
         text.push(&progress.stream.to_output());
     }
@@ -282,6 +291,8 @@ mod tests {
         );
         let bad = b"{\"errorDetail\":{\"message\":\"no tar\"},\"error\":\"no tar\"}";
         assert_eq!(parse_load_output(bad).unwrap_err().message, "no tar");
+        let newer = br#"{"errorDetail":{"message":"no tar"}}"#;
+        assert_eq!(parse_load_output(newer).unwrap_err().message, "no tar");
         let error = parse_load_output(b"<html>").unwrap_err().message;
         assert!(error.contains("cannot decode"), "{error}");
     }
