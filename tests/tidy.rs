@@ -69,7 +69,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "output connect progress host commands args help man reference fuzzing",
+        "output connect progress host commands args help man reference fuzzing main",
     ),
     (
         "daemon",
@@ -178,7 +178,7 @@ fn crates_do_not_depend_on_higher_layers() {
         ("ui", BEHIND_CONTROL),
         ("kube-api", BEHIND_CONTROL),
         ("cli", BEHIND_CONTROL),
-        ("cli", &["swarmr-control"]),
+        ("cli", &["swarmr-control", "swarmr-net"]),
         ("volume", &["tokio"]),
     ];
     for (name, banned) in pure.chain(others) {

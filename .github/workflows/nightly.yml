@@ -16,3 +16,11 @@ jobs:
     uses: ./.github/workflows/test.yml
     with:
       script: scripts/nightly
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo run --locked --package swarmr-cli -- --version

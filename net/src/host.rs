@@ -11,6 +11,7 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
 use rtnetlink::{Handle, MulticastGroup, RouteMessageBuilder};
+pub use swarmr_net_core::Address;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,13 +23,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const ROUTES_MAX: usize = 16_384;
 /// Name prefixes of the bridges, tunnels and VXLAN devices of the overlays.
 const OVERLAY_DEVICES: [&str; 2] = ["swr-", "swx-"];
-
-/// An address of an interface.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
-    pub address: IpAddr,
-    pub device: String,
-}
 
 /// A route of any routing table.
 #[derive(Debug, Clone, PartialEq, Eq)]

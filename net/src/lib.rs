@@ -17,7 +17,6 @@ pub mod fence;
 pub mod fuzzing;
 pub mod gossip;
 pub mod host;
-pub mod host_firewall;
 pub mod identity;
 pub mod inside;
 pub mod membership;
@@ -29,7 +28,5 @@ pub mod tick;
 pub mod tls;
 pub mod tunnel;
 
-mod causes;
-mod command;
-
-pub use causes::in_words;
+use swarmr_net_core::command;
+pub use swarmr_net_core::{host_firewall, in_words};

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use swarmr_net::identity::root_ends;
+use swarmr_net_core::tls::root_ends;
 use swarmr_spec::Timestamp;
 
 /// Returns the expiry time, or `None` if the text is not a certificate.

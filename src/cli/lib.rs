@@ -138,6 +138,33 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 /// Runs one command to completion.
 /// `openapi` builds the description of the API, which is defined with the server.
 pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCode {
+    execute(command, Some(openapi))
+}
+
+/// Parses this process's arguments and runs its command, in a program that lacks the daemon.
+pub fn run_client_only() -> ExitCode {
+    let is_sudo = nix::unistd::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some();
+    match parse() {
+        // Root would write to the user's Docker contexts and kubeconfig.
+        Parsed::Client(_) if is_sudo && !cfg!(target_os = "linux") => finish(
+            &Failure::usage("the client needs no privileges: run it without sudo"),
+            "",
+            false,
+        ),
+        Parsed::Client(client) if !client.command.acts_on_local_host() => execute(*client, None),
+        Parsed::Done(code) => code,
+        _ => {
+            let failure = Failure::usage("this command acts on the local host, but this program is only a client").next(
+                "Set up Linux hosts with \"swarmr init ssh://USER@HOST\" or \"swarmr node add ssh://USER@HOST\", \
+                 or run it there with \"ssh USER@HOST sudo swarmr …\".",
+            );
+            finish(&failure, "", false)
+        }
+    }
+}
+
+/// Only a program with the daemon has `openapi`.
+fn execute(command: ClientCommand, openapi: Option<fn() -> serde_json::Value>) -> ExitCode {
     let request_id = request_id();
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -192,7 +219,7 @@ async fn dispatch(
     context: &Context,
     global: &Global,
     command: Command,
-    openapi: fn() -> serde_json::Value,
+    openapi: Option<fn() -> serde_json::Value>,
 ) -> Result<(), Failure> {
     if context.client.is_remote() && command.acts_on_local_host() {
         return Err(Failure::usage(
@@ -201,6 +228,7 @@ async fn dispatch(
         .next("Run it on that host, or omit -H and --context and unset SWARMR_HOST and SWARMR_CONTEXT."));
     }
     let mut context = context.clone();
+    context.is_client_only = openapi.is_none();
     if command.takes_namespace() {
         context.scope = Scope::select(&context.client, global.namespace.as_deref()).await?;
     }
@@ -260,7 +288,13 @@ async fn dispatch(
         Command::Config { command } => file::run(context, file::Kind::Config, command).await,
         Command::Secret { command } => file::run(context, file::Kind::Secret, command).await,
         Command::Import(args) => import::run(context, *args).await,
-        Command::Openapi => system::openapi(context, &openapi()),
+        Command::Openapi => {
+            let document = match openapi {
+                Some(build) => build(),
+                None => context.get(&["swarmr", "v1", "openapi.json"], &[]).await?,
+            };
+            system::openapi(context, &document)
+        }
         Command::Man { directory } => man::write_pages(&directory),
         Command::Completion { shell } => {
             let mut script = Vec::new();

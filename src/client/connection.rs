@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use swarmr_io::pipe::Pipe;
-use swarmr_net::tls::TlsClient;
+use swarmr_net_core::tls::TlsClient;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::ssh::{Ssh, SshAddress};

@@ -6,6 +6,7 @@
 //! runs Docker's helpers, and `own_thread` keeps long computations away from a runtime.
 
 pub mod build_info;
+#[cfg(target_os = "linux")]
 pub mod clock;
 pub mod credential;
 pub mod engine_address;

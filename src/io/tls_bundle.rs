@@ -12,9 +12,9 @@ use crate::pipe::Pipe;
 /// as PEM. If it is empty, those of this machine are trusted.
 pub async fn connect(stream: Pipe, host: &str, bundle: &[u8]) -> io::Result<Pipe> {
     let config = if bundle.is_empty() {
-        swarmr_net::tls::outbound_config().await?
+        swarmr_net_core::tls::outbound_config().await?
     } else {
-        swarmr_net::tls::bundle_config(bundle)?
+        swarmr_net_core::tls::bundle_config(bundle)?
     };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(config));

@@ -14,7 +14,7 @@ pub async fn connect<S>(stream: S, host: &str) -> io::Result<TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let config = swarmr_net::tls::unverified_config()?;
+    let config = swarmr_net_core::tls::unverified_config()?;
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(Arc::new(config))
         .connect(name, stream)

@@ -49,6 +49,7 @@ impl Fixture {
             host.start_daemon(&[])
         })?;
         form_with_one_manager(&hosts)?;
+        super::client_only::use_on(&hosts[0])?;
         let fixture = Self {
             hosts,
             registry,

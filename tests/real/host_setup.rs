@@ -37,7 +37,7 @@ fn extended_bare_hosts_get_the_program_through_sudo_and_behind_ufw() -> Result<(
 fn install_script_verifies_the_archive_for_this_architecture() -> Result<()> {
     let hosts = Hosts::new(&Setup::engines(1))?;
     let host = &hosts[0];
-    let publish = r#"mkdir ~/release && cd ~/release && for name in swarmr-9-linux-{amd64,arm64}; do
+    let publish = r#"mkdir ~/release && cd ~/release && for name in swarmr-9-{linux,darwin}-{amd64,arm64}; do
             mkdir $name && printf '#!/bin/sh\necho %s\n' $name >$name/swarmr && tar -czf $name.tar.gz $name
         done && sha256sum *.tar.gz | sed 's/$/ /' >SHA256SUMS"#;
     host.sh(publish)?.ok()?;
@@ -52,6 +52,20 @@ fn install_script_verifies_the_archive_for_this_architecture() -> Result<()> {
         .sh("echo swarmr-9-linux-$(dpkg --print-architecture)")?
         .ok()?;
     ensure!(host.sh("~/good/bin/swarmr")?.ok()? == expected);
+
+    let on_macos = format!(
+        "mkdir ~/fake && echo 'echo Darwin arm64' >~/fake/uname && chmod +x ~/fake/uname && \
+         PATH=~/fake:$PATH '{script}' --prefix ~/mac file://$HOME/release >&2 && \
+         ~/mac/bin/swarmr && ls ~/mac/share/swarmr"
+    );
+    let installed = host.sh(&on_macos)?.ok()?;
+    let expected = [
+        "swarmr-9-darwin-arm64",
+        "SHA256SUMS",
+        "swarmr-9-linux-amd64.tar.gz",
+        "swarmr-9-linux-arm64.tar.gz",
+    ];
+    ensure!(installed.lines().eq(expected), "{installed}");
 
     host.sh("echo | tee -a ~/release/*.tar.gz")?.ok()?;
     ensure_fails(&install("bad")?, 1, "does not have the checksum")?;
@@ -147,6 +161,7 @@ fn set_up_bare_hosts(hosts: &Hosts) -> Result<()> {
 
 fn start_ssh(hosts: &Hosts) -> Result<()> {
     sshd::prepare_client(&hosts[0])?;
+    super::client_only::use_on(&hosts[0])?;
     let mut servers = hosts.iter().skip(1);
     servers.try_for_each(|server| sshd::start(server, server.name(), &hosts[0], &[]))
 }

@@ -3,6 +3,7 @@
 
 mod api_versions;
 mod build_endpoint;
+mod client_only;
 mod clients;
 mod containers;
 mod dependencies;

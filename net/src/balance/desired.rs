@@ -1,10 +1,10 @@
 //! The desired state of one host's load balancer, as plain data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
+pub use swarmr_net_core::Protocol;
 
 use super::subnets::Subnets;
 use super::{Addresses, DesiredActivation, DesiredRelay, PortBinding, ProxyProtocol};
@@ -124,26 +124,6 @@ pub struct DesiredPort<A = Ipv4Addr> {
     pub masquerade: bool,
 }
 
-/// The transport protocol of a published port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
-}
-
-impl Protocol {
-    /// Returns the IP protocol number.
-    pub(super) const fn number(self) -> u8 {
-        match self {
-            Self::Tcp => 6,
-            Self::Udp => 17,
-            Self::Sctp => 132,
-        }
-    }
-}
-
 impl<A> DesiredPort<A> {
     /// Returns the host address and port on which connections are accepted.
     pub(crate) const fn binding(&self) -> PortBinding {
@@ -258,15 +238,5 @@ impl DesiredBalancing {
     /// Returns whether some address in `before.held` is missing from `self.held`.
     pub(crate) fn releases_held_address(&self, before: &Self) -> bool {
         self.held != before.held && !before.held.is_subset(&self.held)
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-        })
     }
 }

@@ -51,13 +51,6 @@ pub enum IssueError {
     Sign { reason: String },
 }
 
-/// Returns the expiry time of a root certificate, or `None` if the PEM cannot be parsed.
-pub fn root_ends(root_pem: &str) -> Option<SystemTime> {
-    let root = CertificateDer::from_pem_slice(root_pem.as_bytes()).ok()?;
-    let parsed = peer::parse(&root).ok()?;
-    Some(parsed.validity().not_after.to_datetime().into())
-}
-
 impl Ca {
     /// Creates a P-256 root named `swarm-ca`, valid from an hour before `now` for 20 years.
     pub fn create(cluster_id: &str, now: SystemTime) -> Result<Self, CaError> {
@@ -295,6 +288,7 @@ pub(super) fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestPar
 mod tests {
     use super::super::NodeKey;
     use super::*;
+    use crate::identity::root_ends;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 

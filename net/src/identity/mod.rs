@@ -23,7 +23,7 @@ mod token;
 
 pub use base36::random_id;
 pub use ca::requested_key;
-pub use ca::{Ca, CaError, IssueError, root_ends};
+pub use ca::{Ca, CaError, IssueError};
 pub use client::{ClientCertificate, fingerprint};
 pub use key::{KeyError, NodeKey};
 pub use name::{NameError, server_name};
@@ -31,6 +31,7 @@ pub use node::{IdentityError, NodeIdentity};
 pub use peer::{CertificateError, PeerIdentity};
 pub use role::Role;
 pub use rotation::SuccessionError;
+pub use swarmr_net_core::tls::root_ends;
 pub use token::{Token, TokenError};
 
 pub(crate) use crypto::{provider, sha256};

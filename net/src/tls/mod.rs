@@ -7,18 +7,13 @@
 //! cluster.
 
 mod acceptor;
-mod client;
-mod outbound;
 mod server_certificates;
-mod verifiers;
 
 pub use acceptor::{AcceptedClient, HandshakeOptions, Predecessor, PublicCertificate, TlsAcceptor};
-pub use client::{TlsClient, TlsClientError};
-pub use outbound::{call_outside, outbound_config, outbound_config_without_roots};
-pub use verifiers::{bundle_config, unverified_config};
-
-/// A TLS connection over TCP.
-pub type Stream = tokio_rustls::TlsStream<tokio::net::TcpStream>;
+pub use swarmr_net_core::tls::{
+    Stream, TlsClient, TlsClientError, bundle_config, call_outside, outbound_config,
+    outbound_config_without_roots, unverified_config,
+};
 
 #[deprecated(note = "use `TlsAcceptor`")]
 pub type Reception = TlsAcceptor;

@@ -18,7 +18,7 @@ use super::{DesiredTunnel, routes};
 use crate::overlay::NetlinkError;
 
 /// The device's name on every host.
-pub const DEVICE: &str = "swr-tunnel";
+pub const DEVICE: &str = swarmr_net_core::TUNNEL_DEVICE;
 
 /// Length of the TUN device's queue if it holds single packets. The kernel segments a burst of TCP
 /// all at once, and drops what does not fit.

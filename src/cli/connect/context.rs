@@ -21,19 +21,25 @@ use swarmr_spec::Timestamp;
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) scope: Scope,
+    /// Whether this program lacks the daemon, and so cannot be installed on hosts.
+    pub(crate) is_client_only: bool,
 }
 
 impl Context {
     pub(crate) fn new(client: Client) -> Self {
         let scope = Scope::default();
-        Self { client, scope }
+        Self {
+            client,
+            scope,
+            is_client_only: false,
+        }
     }
 
     /// Returns a copy whose requests carry the given registry credentials.
     pub(crate) fn with_login(&self, login: &str) -> Self {
         Self {
             client: self.client.with_login(login),
-            scope: self.scope.clone(),
+            ..self.clone()
         }
     }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use nix::unistd::{Uid, User, geteuid, setfsgid, setfsuid};
+use nix::unistd::{Uid, User, geteuid};
 
 /// A file or directory of one user.
 #[derive(Debug)]
@@ -48,7 +48,10 @@ impl UserPath {
 
     /// Runs `work` with the owner's file access, so that new files are theirs and their symbolic
     /// links cannot redirect a write by root. The IDs belong to the calling thread alone.
+    #[cfg(target_os = "linux")]
     pub(crate) fn as_owner<T>(&self, work: impl FnOnce() -> T) -> T {
+        use nix::unistd::{setfsgid, setfsuid};
+
         let Some(owner) = &self.owner else {
             return work();
         };
@@ -58,6 +61,12 @@ impl UserPath {
         setfsuid(uid);
         setfsgid(gid);
         result
+    }
+
+    /// Other systems have no such IDs, so `run_client_only` refuses sudo there.
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn as_owner<T>(&self, work: impl FnOnce() -> T) -> T {
+        work()
     }
 }
 

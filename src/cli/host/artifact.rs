@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
 
+use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::{Exit, Failure};
 
@@ -99,13 +100,47 @@ impl Artifact {
         .next("The file is damaged or is not the one that was published. Download it again."))
     }
 
-    pub(crate) fn this_program() -> Result<Self, Failure> {
-        Self::read(&super::launch::this_program()?)
+    /// Returns what hosts get by default: this program, or the Linux files of a client's release.
+    pub(crate) fn of_this_release(context: &Context) -> Result<Vec<Self>, Failure> {
+        let program = super::launch::this_program()?;
+        if !context.is_client_only {
+            return Ok(vec![Self::read(&program)?]);
+        }
+        // On macOS, the path may be that of a link to the program.
+        let program = program.canonicalize().unwrap_or(program);
+        Self::all_in(&program.with_file_name("../share/swarmr"))
+    }
+
+    fn all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
+        let list = input::file_text(directory.join(CHECKSUMS)).unwrap_or_default();
+        let artifacts = list
+            .lines()
+            .filter_map(|line| line.split_whitespace().nth(1))
+            .filter(|name| name.contains("-linux-"))
+            .map(|name| directory.join(name))
+            .filter(|path| path.is_file())
+            .map(|path| Self::open(&path, &[]))
+            .collect::<Result<Vec<_>, _>>()?;
+        if artifacts.is_empty() {
+            let message = format!(
+                "this program is only a client, and {} has none for Linux hosts",
+                directory.display()
+            );
+            return Err(Failure::usage(message).next(
+                "Put the release's Linux archives and SHA256SUMS there, as install.sh does.",
+            ));
+        }
+        Ok(artifacts)
     }
 
     fn read(path: &Path) -> Result<Self, Failure> {
         let unreadable = |error: io::Error| Failure::error(format!("{}: {error}", path.display()));
         let unusable = |reason: &str| Failure::usage(format!("{}: {reason}", path.display()));
+        if file_name(path).contains("-darwin-") {
+            return Err(unusable(
+                "this is the client for macOS, and hosts need a file for Linux",
+            ));
+        }
         let mut file = File::open(path).map_err(unreadable)?;
         let mut header = Vec::new();
         let mut start = (&mut file).take(HEADER_BYTES);
@@ -190,6 +225,36 @@ mod tests {
         assert_eq!(archive.unwrap(), "Archive amd64 2");
         assert!(read("a.deb", DEB).unwrap_err().contains("the name does"));
         assert!(read("a", b"").unwrap_err().contains("not a .tar.gz"));
+    }
+
+    #[test]
+    fn a_client_finds_the_linux_files_of_its_release() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        assert!(
+            Artifact::all_in(directory)
+                .unwrap_err()
+                .message
+                .contains("only a client")
+        );
+        let names = ["a-linux-amd64", "a-darwin-arm64", "a-linux-arm64"];
+        fs::write(
+            directory.join(CHECKSUMS),
+            names.map(|name| format!("{DEB_SHA256}  {name}\n")).concat(),
+        )
+        .unwrap();
+        for name in &names[..2] {
+            fs::write(directory.join(name), DEB).unwrap();
+        }
+        assert_eq!(Artifact::all_in(directory).unwrap().len(), 1);
+        assert!(
+            Artifact::read(&directory.join(names[1]))
+                .unwrap_err()
+                .message
+                .contains("macOS")
+        );
+        fs::write(directory.join(names[2]), b"!<arch>\ndamaged").unwrap();
+        assert_eq!(Artifact::all_in(directory).unwrap_err().exit, Exit::Denied);
     }
 
     #[test]

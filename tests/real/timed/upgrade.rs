@@ -107,11 +107,13 @@ fn upgrade_over_ssh(hosts: &Hosts) -> Result<()> {
     let publish = format!("cd && strip -o swarmr '{program}' && sha256sum swarmr >SHA256SUMS");
     client.sh(&publish)?.ok()?;
     let artifact = client.folder().join("home/swarmr");
+    let upgrader = crate::real::client_only::install(client, &artifact)?;
+    let upgrader = upgrader.as_ref().unwrap_or(&artifact).display();
     let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
 
     let upgrade = |arguments: &str, expected: &Path| -> Result<()> {
         let addresses = "--ssh ssh://h1 --ssh ssh://h2 --ssh ssh://h3";
-        let command = format!("~/swarmr upgrade {arguments} {addresses}");
+        let command = format!("{upgrader} upgrade {arguments} {addresses}");
         client.sh(&command)?.ok()?;
         for host in hosts.iter() {
             ensure_runs(host, expected)?;

@@ -209,7 +209,7 @@ impl<'a> Survey<'a> {
         let this_program;
         let mut files = suitable(self.artifacts, architecture);
         if self.args.rollback {
-            this_program = [Artifact::this_program()?];
+            this_program = Artifact::of_this_release(self.context)?;
             files = suitable(&this_program, architecture);
         }
         let mut failure = no_artifact(architecture);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use nix::ifaddrs::getifaddrs;
-use swarmr_net::host::Address;
+use swarmr_net_core::Address;
 
 use super::evaluate::Finding;
 

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use swarmr_net::host::Address;
-use swarmr_net::host_firewall::HostFirewall;
+use swarmr_net_core::Address;
+use swarmr_net_core::host_firewall::HostFirewall;
 use swarmr_spec::network::Subnet;
 
 /// The input of all checks. `None` means that a value could not be determined.

@@ -1,6 +1,6 @@
 //! Checks whether firewalls block the ports that the cluster uses.
 
-use swarmr_net::host_firewall::Port;
+use swarmr_net_core::host_firewall::Port;
 
 use super::evaluate::Finding;
 use super::facts::Filters;
@@ -40,7 +40,7 @@ pub(super) fn firewall(filters: &Filters) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_net::host_firewall::HostFirewall;
+    use swarmr_net_core::host_firewall::HostFirewall;
 
     use super::*;
 

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use nix::sys::statvfs::{FsFlags, statvfs};
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use swarmr_api_types::info::SwarmInfo;
 use swarmr_client::{Client, ClientError};
-use swarmr_net::host_firewall::HostFirewall;
+use swarmr_net_core::host_firewall::HostFirewall;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 
 use super::Requirements;
@@ -300,10 +300,8 @@ fn disk(purpose: &'static str, path: &Path) -> Option<Disk> {
     Some(Disk {
         purpose,
         path: path.to_owned(),
-        free_bytes: found
-            .blocks_available()
-            .saturating_mul(found.fragment_size()),
-        is_read_only: found.flags().contains(FsFlags::ST_RDONLY),
+        free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+        is_read_only: found.f_flag.contains(StatVfsMountFlags::RDONLY),
     })
 }
 

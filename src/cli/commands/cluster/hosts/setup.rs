@@ -125,7 +125,8 @@ impl<'a> Hosts<'a> {
         options: &'a NodeOptions,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         if goal.artifacts.is_empty() && !self.facts.iter().all(|it| it.has_program("swarmr")) {
-            goal.artifacts.push(Artifact::this_program()?);
+            goal.artifacts =
+                Artifact::of_this_release(self.context).map_err(with_nothing_changed)?;
         }
         let plans = plan::plan(&goal, self.request.hosts, &self.facts);
         let prepared = Prepared {

@@ -3,9 +3,10 @@
 //! The archive comes from a container and is untrusted, so nothing is written outside the
 //! destination that the user specified.
 
+use std::collections::HashSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Component, Path, PathBuf};
 
 use tar::{Archive, Entry, EntryType};
@@ -26,6 +27,7 @@ pub(super) fn unpack(
     let mut directories = Vec::new();
     let mut skipped = Vec::new();
     let mut root_is_link = false;
+    let mut extracted = Extracted::default();
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
@@ -47,11 +49,12 @@ pub(super) fn unpack(
         } else {
             to.join(&relative)
         };
+        extracted.check_distinct(&at)?;
         match entry.header().entry_type() {
             EntryType::Directory => {
                 if !at.is_dir() {
                     fs::create_dir(&at)?;
-                    directories.push((at, entry.header().mode()? & PERMISSIONS));
+                    directories.push((at.clone(), entry.header().mode()? & PERMISSIONS));
                 }
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -67,12 +70,45 @@ pub(super) fn unpack(
             EntryType::Link => link(&entry, root, to, &at)?,
             _ => skipped.push(path.display().to_string()),
         }
+        extracted.add(at);
     }
     // Set directory permissions last, because files cannot be created in a read-only directory.
     for (directory, mode) in directories.into_iter().rev() {
         fs::set_permissions(directory, Permissions::from_mode(mode))?;
     }
     Ok(skipped)
+}
+
+/// Finds two names that the local file system treats as one, as macOS does if they differ in case.
+#[derive(Default)]
+struct Extracted {
+    paths: HashSet<PathBuf>,
+    inodes: HashSet<(u64, u64)>,
+}
+
+impl Extracted {
+    fn add(&mut self, path: PathBuf) {
+        self.inodes.extend(inode(&path));
+        self.paths.insert(path);
+    }
+
+    fn check_distinct(&self, path: &Path) -> io::Result<()> {
+        if self.paths.contains(path)
+            || inode(path).is_none_or(|inode| !self.inodes.contains(&inode))
+        {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "{} would overwrite another copied file, because this file system does not distinguish their \
+             names; copy to - for an archive",
+            path.display()
+        )))
+    }
+}
+
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    let metadata = fs::symlink_metadata(path).ok()?;
+    Some((metadata.dev(), metadata.ino()))
 }
 
 fn overwrite_in_place(entry: &mut Entry<impl Read>, file: &Path) -> io::Result<()> {
@@ -134,6 +170,22 @@ mod tests {
 
     use super::super::{pack, pipe};
     use super::*;
+
+    #[test]
+    fn two_names_for_one_local_file_are_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let to = directory.path().join("to");
+        // The link gives a file two names on any file system.
+        let archive = tar(&[
+            ("d", EntryType::Directory, ""),
+            ("d/alias", EntryType::Symlink, "."),
+            ("d/file", EntryType::Regular, "first"),
+            ("d/alias/file", EntryType::Regular, "second"),
+        ]);
+        let error = unpack(archive.as_slice(), "d", &to, false).unwrap_err();
+        assert!(error.to_string().contains("would overwrite"), "{error}");
+        assert_eq!(fs::read_to_string(to.join("file")).unwrap(), "first");
+    }
 
     /// Builds an archive from entries of (name, type, content or link target).
     fn tar(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {

@@ -253,7 +253,7 @@ fn an_ipv6_only_host_is_unsupported() {
         let all = local.split_whitespace().chain(external.split_whitespace());
         let addresses = all.map(|it| {
             let (device, address) = it.split_once('=').unwrap();
-            swarmr_net::host::Address {
+            swarmr_net_core::Address {
                 address: address.parse().unwrap(),
                 device: device.to_owned(),
             }

@@ -5,8 +5,8 @@
 
 use std::net::Ipv4Addr;
 
-use swarmr_net::host_firewall::{Frontend, firewalld_command};
-use swarmr_net::tunnel;
+use swarmr_net_core::TUNNEL_DEVICE;
+use swarmr_net_core::host_firewall::{Frontend, firewalld_command};
 
 use super::{Facts, Goal, client_ports, covers, node_ports};
 use crate::host::remote::plan::node_interfaces;
@@ -86,7 +86,7 @@ pub(super) fn commands(goal: &Goal, facts: &Facts, peers: &[Ipv4Addr]) -> Vec<St
             commands.push(firewalld_command(&options));
         }
     }
-    if bound_zone(tunnel::DEVICE).is_none() {
+    if bound_zone(TUNNEL_DEVICE).is_none() {
         commands.push(Frontend::Firewalld.open_tunnel_command(goal.vxlan_port));
     }
     commands

@@ -8,7 +8,7 @@ mod ufw;
 
 use std::net::Ipv4Addr;
 
-use swarmr_net::host_firewall::{Frontend, HostFirewall, Port};
+use swarmr_net_core::host_firewall::{Frontend, HostFirewall, Port};
 use swarmr_spec::network::TUNNEL_PORT;
 
 use super::facts::Facts;

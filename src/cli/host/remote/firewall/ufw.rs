@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use swarmr_net::host_firewall::{Frontend, HostFirewall, Port};
+use swarmr_net_core::host_firewall::{Frontend, HostFirewall, Port};
 
 use super::{Facts, Goal, client_ports, node_ports, rules_for};
 

@@ -14,13 +14,12 @@ use std::fmt;
 use std::time::Duration;
 
 use self::ruleset::{BaseChain, Table};
-pub(crate) use self::ruleset::{Hook, Interface, Packet};
-use crate::balance::Protocol;
+pub use self::ruleset::{Hook, Interface, Packet};
 use crate::command::{self, CommandError};
-use crate::tunnel;
+use crate::{Protocol, TUNNEL_DEVICE};
 
 const DEADLINE: Duration = Duration::from_secs(10);
-pub(crate) const FIREWALLD_TABLE: &str = "inet firewalld";
+pub const FIREWALLD_TABLE: &str = "inet firewalld";
 
 /// A port on which the host must accept connections from other machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,7 +130,7 @@ impl Frontend {
 
     /// Returns the shell command that admits VXLAN packets from the encrypted tunnel.
     pub fn open_tunnel_command(&self, vxlan_port: u16) -> String {
-        let device = tunnel::DEVICE;
+        let device = TUNNEL_DEVICE;
         match self {
             Self::Ufw => format!("ufw allow in on {device} to any port {vxlan_port} proto udp"),
             Self::Iptables => {
@@ -189,7 +188,7 @@ impl HostFirewall {
     }
 
     /// Reads only the tables that swarmr cannot add its own rules to.
-    pub(crate) async fn read_nftables() -> Self {
+    pub async fn read_nftables() -> Self {
         Self::parse("", &list_nftables().await.unwrap_or_default())
     }
 
@@ -221,7 +220,7 @@ impl HostFirewall {
     /// Returns the firewalls that drop VXLAN packets from the encrypted tunnel. iptables is not
     /// among them, because swarmr adds the rule there itself.
     pub fn closed_tunnel(&self, vxlan_port: u16) -> Vec<Frontend> {
-        let packet = Packet::to(Port::udp(vxlan_port), Interface::Named(tunnel::DEVICE));
+        let packet = Packet::to(Port::udp(vxlan_port), Interface::Named(TUNNEL_DEVICE));
         let blocking = self.blocking_nftables(Hook::Input, packet);
         blocking
             .map(|(table, chain)| Frontend::of(table, chain))
@@ -245,7 +244,7 @@ impl HostFirewall {
     }
 
     /// Returns the table and the name of each nftables chain that blocks a packet.
-    pub(crate) fn blocking_chains(&self, hook: Hook, packet: Packet<'_>) -> Vec<(String, String)> {
+    pub fn blocking_chains(&self, hook: Hook, packet: Packet<'_>) -> Vec<(String, String)> {
         let blocking = self.blocking_nftables(hook, packet);
         blocking
             .map(|(table, chain)| (table.name.clone(), chain.name.clone()))

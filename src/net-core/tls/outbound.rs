@@ -12,8 +12,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::Stream;
-use crate::identity::provider;
+use super::{Stream, provider};
 
 /// The environment variable that overrides the path of the root certificate bundle, as in OpenSSL.
 const CERT_FILE_ENV: &str = "SSL_CERT_FILE";

@@ -32,7 +32,7 @@ pub enum CommandError {
 }
 
 /// Runs `program` with `input` on its standard input and returns its standard output.
-pub(crate) async fn run(
+pub async fn run(
     program: &str,
     arguments: &[&str],
     input: &str,

@@ -11,13 +11,13 @@ const JUMPS_MAX: usize = 16;
 const LOCAL_INTERFACES: [&str; 6] = ["docker", "br-", "swr-", "swx-", "veth", "virbr"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hook {
+pub enum Hook {
     Input,
     Forward,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Interface<'a> {
+pub enum Interface<'a> {
     /// Any interface that leads to other machines.
     External,
     Named(&'a str),
@@ -25,16 +25,16 @@ pub(crate) enum Interface<'a> {
 
 /// The first IPv4 packet of a connection. If it is forwarded, it leaves by its input interface.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Packet<'a> {
+pub struct Packet<'a> {
     /// `None` for VRRP, which has no ports.
     port: Option<Port>,
     interface: Interface<'a>,
     /// Whether swarmr's rules have translated its destination and marked it.
-    pub(crate) is_redirected: bool,
+    pub is_redirected: bool,
 }
 
 impl<'a> Packet<'a> {
-    pub(crate) const fn to(port: Port, interface: Interface<'a>) -> Self {
+    pub const fn to(port: Port, interface: Interface<'a>) -> Self {
         Self {
             port: Some(port),
             interface,

@@ -12,8 +12,7 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::Stream;
-use crate::identity::provider;
+use super::{Stream, provider};
 
 /// A TLS connector that authenticates to managers with a client certificate. Cheap to clone.
 #[derive(Clone, Debug)]

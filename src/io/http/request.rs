@@ -1,43 +1,32 @@
-//! Single HTTP or HTTPS requests to servers outside the cluster.
-//!
-//! Requests use the proxy from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, except to loopback
-//! hosts. Redirects are not followed, and only [`exchange`] reads the response's body.
+//! Sends the requests.
 
 use std::error::Error;
 use std::net::IpAddr;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{env, fmt, io, iter};
+use std::{env, io, iter};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::http::response::Parts;
-use hyper::{Method, Response, StatusCode, Uri};
+use hyper::{Method, Response, StatusCode};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, ClientBuilder, Request, Url};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use swarmr_net::in_words;
-use swarmr_net::tls::{outbound_config, outbound_config_without_roots};
+use swarmr_net_core::in_words;
+use swarmr_net_core::tls::{outbound_config, outbound_config_without_roots};
 use tokio::time::timeout;
+
+use super::Target;
 
 const USER_AGENT: &str = concat!("swarmr/", env!("CARGO_PKG_VERSION"));
 /// Deadline for a whole request: name resolution, connecting and the response.
 const DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum size of a response body that is read.
 const BODY_BYTES_MAX: usize = 1 << 20;
-
-/// A request URL. Its path may act as a password, so only the origin is printed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Target {
-    is_encrypted: bool,
-    /// The host and the optional port.
-    authority: String,
-    path: String,
-}
 
 /// The reason why a POST request failed.
 #[derive(Debug, thiserror::Error)]
@@ -50,26 +39,7 @@ pub enum PostError {
     Refused(StatusCode),
 }
 
-/// An error from parsing a target URL.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected http://HOST[:PORT][/PATH] or https://…, without a user name or password")]
-pub struct NoTarget;
-
 impl Target {
-    /// Returns the full URL, including the possibly secret path.
-    pub fn reveal(&self) -> String {
-        format!("{self}{}", self.path)
-    }
-
-    /// Returns this URL with `path` appended.
-    #[must_use]
-    pub fn below(&self, path: &str) -> Self {
-        Self {
-            path: format!("{}{path}", self.path.trim_end_matches('/')),
-            ..self.clone()
-        }
-    }
-
     /// Posts a JSON body. Fails if the server is unreachable, times out or responds with a status
     /// other than 2xx.
     pub async fn post(&self, mut headers: HeaderMap, body: Vec<u8>) -> Result<(), PostError> {
@@ -212,50 +182,6 @@ fn redact(error: reqwest::Error) -> io::Error {
     io::Error::other(in_words(causes.take(3).last().unwrap_or(error)))
 }
 
-impl FromStr for Target {
-    type Err = NoTarget;
-
-    fn from_str(text: &str) -> Result<Self, NoTarget> {
-        let uri: Uri = text.parse().map_err(|_| NoTarget)?;
-        let is_encrypted = match uri.scheme_str() {
-            Some("http") => false,
-            Some("https") => true,
-            _ => return Err(NoTarget),
-        };
-        let authority = uri.authority().ok_or(NoTarget)?;
-        let host = authority.host().trim_matches(['[', ']']);
-        if host.is_empty() || authority.as_str().contains('@') {
-            return Err(NoTarget);
-        }
-        // The URI parser treats an invalid port as absent, so reject it here.
-        let port = authority.as_str().strip_prefix(authority.host());
-        if port.is_some_and(|port| !port.is_empty()) && authority.port_u16().is_none() {
-            return Err(NoTarget);
-        }
-        Ok(Self {
-            is_encrypted,
-            authority: authority.to_string(),
-            // `to_string` adds the leading slash even if the URL has a query but no path.
-            path: uri
-                .path_and_query()
-                .map_or_else(|| "/".to_owned(), |path| path.to_string()),
-        })
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_encrypted { "https" } else { "http" };
-        write!(f, "{scheme}://{}", self.authority)
-    }
-}
-
-impl fmt::Debug for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
@@ -267,6 +193,7 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::http::NoTarget;
 
     const NO_CONTENT: &str = "HTTP/1.1 204 No Content\r\n\r\n";
 
@@ -387,7 +314,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let child = tokio::process::Command::new(env::current_exe().unwrap())
-            .args(["--exact", &format!("http::tests::{test}")])
+            .args(["--exact", &format!("http::request::tests::{test}")])
             .env_clear()
             .env("TEST_SERVER", address.to_string())
             .env("TEST_ROOT", root)
