@@ -20,11 +20,13 @@ mod load;
 mod merge;
 mod node;
 pub mod order;
+mod recover;
 mod redeploy;
 pub mod references;
 mod release;
 mod same;
 pub mod traefik;
+mod unknown;
 mod variables;
 mod yaml;
 
@@ -38,9 +40,11 @@ pub use file_set::{Content, Files};
 pub use finding::Finding;
 pub use forms::{Folder, is_remote_context};
 pub use load::Request;
+pub use recover::recover_variables;
 pub use redeploy::{Deployed, Redeployment, convert_again};
 pub use release::{REDACTED_VARIABLE, release_source};
 pub use same::{filled, same};
+pub use unknown::unknown_value;
 pub use variables::Variables;
 pub use yaml::to_yaml;
 

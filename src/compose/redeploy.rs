@@ -13,6 +13,7 @@ use crate::file_set::{FileSet, Files};
 use crate::finding::Findings;
 use crate::load::{self, Project, Request};
 use crate::node::{Entry, Node, Value, path};
+use crate::unknown::{is_unknown, refuse_placeholders};
 use crate::variables::Variables;
 use crate::{Outcome, REDACTED_VARIABLE, finish, yaml};
 
@@ -54,36 +55,46 @@ pub fn convert_again(
     deployed: &Deployed,
 ) -> Outcome<Redeployment> {
     finish(files, |file_set, findings| {
-        let mut project = load::load(request, file_set, findings);
-        if file_set.has_pending_reads() {
-            return Redeployment::default();
-        }
-        let old_files = FileSet::new(&deployed.files);
-        let before = load::load(request, &old_files, &Findings::default()).tree;
-        let mut kept = Vec::new();
-        keep_pairs(
-            &mut project.tree,
-            &before,
-            &request.name,
-            deployed,
-            &mut kept,
-        );
-        let mut kept_files = Vec::new();
-        for kind in [FileKind::Secret, FileKind::Config] {
-            for name in make_external(&mut project, &before, kind, &request.name) {
-                kept_files.push((kind, qualify(&deployed.namespace, &name)));
-            }
-        }
-        let mut stack = convert::convert(&request.name, project, file_set, findings);
-        stack.qualify(&deployed.namespace, &deployed.shared_networks);
-        for (kind, name) in kept_files {
-            if keep_file(&mut stack, kind, &name, &deployed.services) {
-                kept.push(format!("{} {name} keeps its deployed content", kind.word()));
-            }
-        }
-        keep_built_images(&mut stack, &deployed.services);
-        Redeployment { stack, kept }
+        convert_files(request, file_set, findings, deployed)
     })
+}
+
+pub(crate) fn convert_files(
+    request: &Request,
+    file_set: &FileSet<'_>,
+    findings: &Findings,
+    deployed: &Deployed,
+) -> Redeployment {
+    let mut project = load::load(request, file_set, findings);
+    if file_set.has_pending_reads() {
+        return Redeployment::default();
+    }
+    let old_files = FileSet::new(&deployed.files);
+    let before = load::load(request, &old_files, &Findings::default()).tree;
+    let mut kept = Vec::new();
+    keep_pairs(
+        &mut project.tree,
+        &before,
+        &request.name,
+        deployed,
+        &mut kept,
+    );
+    let mut kept_files = Vec::new();
+    for kind in [FileKind::Secret, FileKind::Config] {
+        for name in make_external(&mut project, &before, kind, &request.name) {
+            kept_files.push((kind, qualify(&deployed.namespace, &name)));
+        }
+    }
+    refuse_placeholders(&project, findings);
+    let mut stack = convert::convert(&request.name, project, file_set, findings);
+    stack.qualify(&deployed.namespace, &deployed.shared_networks);
+    for (kind, name) in kept_files {
+        if keep_file(&mut stack, kind, &name, &deployed.services) {
+            kept.push(format!("{} {name} keeps its deployed content", kind.word()));
+        }
+    }
+    keep_built_images(&mut stack, &deployed.services);
+    Redeployment { stack, kept }
 }
 
 /// A key that names files of `NAME=VALUE` lines.
@@ -201,10 +212,12 @@ fn make_external(project: &mut Project, before: &Node, kind: FileKind, stack: &s
         let old = before.get(&section).and_then(|it| it.get(&entry.key));
         let node = &mut entry.node;
         let is_kept = |key: &str| old.is_some_and(|old| is_unchanged(node, old, key));
-        let has_value = project.contents.contains_key(&path(&section, &entry.key));
+        let value = project.contents.get(&path(&section, &entry.key));
+        let has_value = value.is_some_and(|text| !is_unknown(text));
         let content = node.get("content").and_then(Node::as_text);
         // Empty content that was not edited comes from a variable that is now unset.
-        let source = if content == Some(REDACTED) || (content == Some("") && is_kept("content")) {
+        let lacks_content = content.is_some_and(|text| text.is_empty() || is_unknown(text));
+        let source = if content == Some(REDACTED) || (lacks_content && is_kept("content")) {
             "content"
         } else if is_kept("file") {
             "file"
