@@ -241,6 +241,9 @@ impl UsageCache {
             self.coverage = Some(Arc::new(coverage.map_err(error_message)));
             self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
+        if matches!(view, View::Stack(_)) {
+            self.coverage = Some(Arc::new(client.coverage().await.map_err(error_message)));
+        }
         if let View::Volume(name) = view {
             let request = target(&["swarmr", "v1", "volumes", name], &[("size", "1")]);
             let volumes = client.get(&request).await.map(|volume| VolumeList {

@@ -136,7 +136,7 @@ impl<'a> Layout<'a> {
         let parent = match shown {
             View::Waiting => View::Overview,
             View::Service(_) | View::Task(_) => View::Services,
-            View::Releases(_) | View::Release(..) => View::Stacks,
+            View::Stack(_) | View::Releases(_) | View::Release(..) => View::Stacks,
             View::Node(_) => View::Nodes,
             View::Route(_) => View::Routes,
             View::Volume(_) => View::Volumes,

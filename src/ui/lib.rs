@@ -14,6 +14,7 @@ mod backup;
 mod change;
 mod chart;
 mod context;
+mod credentials;
 mod feed;
 mod layout;
 mod live;
@@ -46,7 +47,7 @@ use swarmr_state::FindError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::auth::{Authenticator, UiUser};
-use self::change::{Change as _, VolumeChange, file, form, object};
+use self::change::{Change as _, VolumeChange, file, form, object, secret};
 use self::context::ViewContext;
 use self::feed::Feed;
 use self::layout::Layout;
@@ -133,10 +134,11 @@ impl WebUi {
                 return self.shell(ui_user, ui_request, task, rest);
             }
             ["logs", "download"] => return self.download(ui_user, &ui_request.query).await,
-            ["stacks", "deploy"] => return stack::deploy::show(ui_user, &ui_request.query),
+            ["stacks", "deploy"] => return stack::deploy::show(ui_user, &ui_request.query).await,
             ["stacks", name, "releases", to, "rollback"] => {
                 return roll_back(ui_user, name, to, None).await;
             }
+            ["secrets", name, "rotate"] => return secret::respond(ui_user, name, None).await,
             ["new", "service"] => return form::show(ui_user, None),
             ["services", name, "edit"] => {
                 return match ui_user.api_client.state().find_service(name) {
@@ -202,6 +204,9 @@ impl WebUi {
             ["stacks", "deploy"] => return stack::deploy::submit(ui_user, &ui_request.form).await,
             ["stacks", name, "releases", to, "rollback"] => {
                 return roll_back(ui_user, name, to, Some(&ui_request.form)).await;
+            }
+            ["secrets", name, "rotate"] => {
+                return secret::respond(ui_user, name, Some(&ui_request.form)).await;
             }
             ["new", "service"] => return form::submit(ui_user, None, &ui_request.form).await,
             ["services", name, "edit"] => {

@@ -222,6 +222,15 @@ pub(crate) fn volume_link(name: &str) -> Markup {
     html! { a href=(path(&["volumes", name])) { (name) } }
 }
 
+/// It has a third segment, because a stack may be named `deploy`, as the form is.
+pub(crate) fn stack_path(stack: &str) -> String {
+    path(&["stacks", stack, "overview"])
+}
+
+pub(crate) fn logs_path(sources: &str) -> String {
+    format!("{}?of={}", path(&["logs"]), encode(sources))
+}
+
 pub(crate) fn releases_path(stack: &str) -> String {
     path(&["stacks", stack, "releases"])
 }

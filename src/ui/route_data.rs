@@ -1,7 +1,7 @@
 //! Fetches the routes that a view shows. Their backends and certificates are read for every
 //! rendering, but their traffic comes from the nodes, which are queried less often.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::http_route::RouteInfo;
 use swarmr_client::target;
@@ -9,6 +9,9 @@ use swarmr_control::compute;
 use swarmr_control::routes::list_routes;
 use swarmr_http_server::InProcessClient;
 use swarmr_spec::ServiceId;
+use swarmr_spec::service::STACK_LABEL;
+use swarmr_state::State;
+use swarmr_state::objects::selector::route_id;
 
 use crate::context::{QuerySchedule, error_message};
 use crate::view::View;
@@ -33,7 +36,7 @@ impl RouteCache {
     pub(crate) async fn fetch(&mut self, api: &InProcessClient, view: &View) -> RouteData {
         let state = api.state();
         let (service, host) = match view {
-            View::Routes => (None, None),
+            View::Routes | View::Stack(_) => (None, None),
             View::Route(host) => (None, Some(host.to_lowercase())),
             View::Service(name) => match state.find_service(name) {
                 Ok(service) if service.spec.has_routes() => (Some(service.id), None),
@@ -41,8 +44,14 @@ impl RouteCache {
             },
             _ => return RouteData::default(),
         };
+        let members = match view {
+            View::Stack(stack) => Some(route_targets(&state, stack)),
+            _ => None,
+        };
         let is_shown = |id: ServiceId, name: &str| {
-            service.is_none_or(|it| it == id) && host.as_deref().is_none_or(|it| it == name)
+            service.is_none_or(|it| it == id)
+                && host.as_deref().is_none_or(|it| it == name)
+                && members.as_ref().is_none_or(|ids| ids.contains(&id))
         };
         // The local state has the routes, so they are shown without a quorum too.
         let mut routes = compute::run(|| list_routes(&state, api.now(), is_shown)).await;
@@ -92,6 +101,23 @@ impl RouteCache {
             target.traffic = same.and_then(|it| it.traffic.clone());
         }
     }
+}
+
+/// Returns the IDs under which a stack's services and selector services have routes.
+fn route_targets(state: &State, stack: &str) -> BTreeSet<ServiceId> {
+    let services = state
+        .services()
+        .filter(|service| service.spec.stack() == Some(stack));
+    let selectors = state.selector_services().map(|selector| &selector.spec);
+    let selectors = selectors.filter(|spec| {
+        spec.labels
+            .get(STACK_LABEL)
+            .is_some_and(|name| name == stack)
+    });
+    services
+        .map(|service| service.id)
+        .chain(selectors.map(|spec| route_id(&spec.name)))
+        .collect()
 }
 
 fn key(route: &RouteInfo) -> (String, String) {

@@ -7,13 +7,12 @@ use hyper::{Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_api_types::uri::encode;
 use swarmr_http_server::{Body, Query};
 use swarmr_state::{Named as _, State};
 
 use crate::auth::UiUser;
 use crate::layout::Layout;
-use crate::parts::{find_task_by_slot, path, stack_of, task_name};
+use crate::parts::{find_task_by_slot, path, stack_of, stack_path, task_name};
 use crate::reply;
 use crate::view::View;
 
@@ -84,8 +83,7 @@ fn hits(state: &State, text: &str, is_namespaced: bool) -> Vec<Hit> {
         consider("service", name, &|| path(&["services", name]));
     }
     for stack in stacks {
-        let of = || format!("{}?stack={}", path(&["services"]), encode(stack));
-        consider("stack", stack, &of);
+        consider("stack", stack, &|| stack_path(stack));
     }
     for node in state.nodes() {
         let id = node.id.to_string();

@@ -1,6 +1,8 @@
-//! Creating secrets and configs in the web UI.
+//! Creating secrets and configs, and rotating secrets, in the web UI.
 
-use super::ui_client::{UiClient, assert_shows, form, text};
+use serde_json::json;
+
+use super::ui_client::{UiClient, assert_shows, attribute, form, text};
 use crate::api::harness::{Server, TestResponse};
 
 pub(super) async fn create(
@@ -40,4 +42,37 @@ async fn secrets_and_configs_are_created_with_their_content() {
     let viewer = UiClient::with_role(&server, "viewer").await;
     create(&viewer, "secret", "other", "x").await.expect(403);
     assert_eq!(server.control.state().secrets().count(), 1);
+}
+
+#[tokio::test]
+async fn operators_rotate_the_version_of_a_secret_that_they_saw() {
+    let server = Server::manager();
+    let spec = json!({"Name": "key", "Labels": {"a": "b"}, "Data": "b2xk"});
+    server.post("/secrets/create", &spec).await.expect(201);
+    let operator = UiClient::with_role(&server, "operator").await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
+    let path = "/page/secrets/key/rotate";
+    let page = text(&operator.get(path).await.expect(200));
+    let version = attribute(&page, "name=\"version\" value=\"");
+    let rotate = async |client: &UiClient, content: &str| {
+        let token = client.token().await;
+        let form = form(&[
+            ("token", &token),
+            ("version", &version),
+            ("content", content),
+        ]);
+        client.post(path, &form).await
+    };
+    rotate(&viewer, "other").await.expect(403);
+    rotate(&operator, "").await.expect(400);
+    rotate(&operator, "new").await.expect(303);
+    let stale = text(&rotate(&operator, "hunter2").await);
+    assert!(
+        stale.contains("refusal") && !stale.contains("hunter2"),
+        "{stale}"
+    );
+    let state = server.control.state();
+    let secret = state.find_secret("key").unwrap();
+    assert_eq!(secret.spec.data.expose(), "new");
+    assert_eq!(secret.spec.labels["a"], "b");
 }

@@ -57,20 +57,16 @@ async fn with_release() -> (Server, UiClient, String) {
 }
 
 #[tokio::test]
-async fn a_redeployment_asks_for_variables_and_applies_only_its_preview() {
+async fn a_redeployment_keeps_variables_and_applies_only_its_preview() {
     let (server, client, file) = with_release().await;
     let before = environment(&server);
     let base = [("release", "1"), ("file", file.as_str())];
     let send =
         async |fields: &[(&str, &str)]| submit(&client, DEPLOY, &[fields, &base].concat()).await;
 
-    let refused = send(&[("value-LEVEL", "debug"), ("do", "deploy")]).await;
-    assert_shows(
-        &text(&refused.expect(400)),
-        &["does not store it: PASSWORD"],
-    );
-    let password = ("value-PASSWORD", "first-password");
-    let same = send(&[password, ("value-LEVEL", "debug"), ("do", "plan")]).await;
+    let other = send(&[("variables", "LEVEL=warn"), ("do", "plan")]).await;
+    assert_shows(&text(&other.expect(200)), &["shop_web: env LEVEL<"]);
+    let same = send(&[("do", "plan")]).await;
     let same = text(&same.expect(200));
     assert_shows(
         &same,
@@ -112,6 +108,43 @@ async fn a_redeployment_asks_for_variables_and_applies_only_its_preview() {
 
     let stale = send(&changed).await.expect(409);
     assert_shows(&text(&stale), &["no longer the stack's newest"]);
+}
+
+#[tokio::test]
+async fn the_variable_of_a_secret_is_asked_for_only_if_it_gets_another_use() {
+    let file = "\
+services: {web: {image: 'web:1', secrets: [a, b]}}
+secrets: {a: {environment: A}, b: {content: '${B:?}'}}
+";
+    let (_server, client, _) = with_release().await;
+    let fields = [("file", file), ("variables", "A=a\nB=b"), ("do", "deploy")];
+    submit(&client, DEPLOY, &fields).await.expect(303);
+    for (from, to, status, expected) in [
+        ("", "", 200, "No changes."),
+        ("image:", "environment: [A], image:", 400, "store it: A<"),
+        ("environment: A", "environment: B", 400, "store it: B<"),
+        ("${B:?}", "new-$B", 400, "store it: B<"),
+    ] {
+        let file = file.replace(from, to);
+        let fields = [("release", "2"), ("file", &file), ("do", "plan")];
+        let page = submit(&client, DEPLOY, &fields).await.expect(status);
+        assert_shows(&text(&page), &[expected]);
+    }
+}
+
+#[tokio::test]
+async fn a_stack_offers_its_actions_only_to_operators() {
+    let (server, operator, _) = with_release().await;
+    let viewer = UiClient::with_role(&server, "viewer").await;
+    for (client, may_change) in [(&operator, true), (&viewer, false)] {
+        let page = text(&client.get("/page/stacks/shop/overview").await.expect(200));
+        assert_shows(&page, &["Release 1", "shop_web", "shop_key"]);
+        assert_eq!(page.contains("Redeploy"), may_change);
+        assert_eq!(page.contains("Rotate"), may_change);
+        let form = text(&client.get("/page/stacks/deploy?stack=shop").await);
+        assert_eq!(form.contains("debug"), may_change);
+    }
+    viewer.get("/page/stacks/none/overview").await.expect(404);
 }
 
 #[tokio::test]

@@ -128,7 +128,8 @@ async fn the_ages_and_errors_of_backups_and_replicas_are_shown() {
     cluster.replicate(5 * 60, Some("the <disk> is full"));
     cluster.back_up(0, Some("the bucket is gone")).await;
     let list = text(&viewer.get("/page/volumes").await.expect(200));
-    assert_eq!(list.matches(">failing<").count(), 2, "{list}");
+    // The replica, the backup, and the backup again in the coverage.
+    assert_eq!(list.matches(">failing<").count(), 3, "{list}");
     let page = text(&viewer.get(PAGE).await.expect(200));
     let replicas = [
         "every=1m",
@@ -222,7 +223,7 @@ async fn a_volume_shows_its_drill_and_backups_and_restores_one() {
         &["swarmr backup test shop", "List the backups"],
     );
     run(node, "backup test -q shop");
-    for path in [volume, "/page/stacks/shop/releases"] {
+    for path in [volume, "/page/stacks/shop/overview"] {
         assert_shows(
             &text(&client.get(path).await.expect(200)),
             &["Last drill", ">passed<", "Recovery time"],

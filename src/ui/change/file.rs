@@ -14,8 +14,8 @@ use crate::layout::{Layout, forbidden, naming_hint};
 use crate::parts::path;
 use crate::reply;
 
-/// The role that the API requires to create a secret or a config.
-const ROLE: ClientRole = ClientRole::Operator;
+/// The role that the API requires to create or change a secret or a config.
+pub(super) const ROLE: ClientRole = ClientRole::Operator;
 const KINDS: [FileKind; 2] = [FileKind::Secret, FileKind::Config];
 
 /// The body of the API request. `SecretSpec` refuses to write its content as JSON.
@@ -57,9 +57,7 @@ pub(crate) async fn respond(
         return layout.answer(StatusCode::OK, render(ui_user, kind, "", "", None));
     };
     let name = form.get("name").unwrap_or_default().trim();
-    // Browsers submit line breaks as CRLF.
-    let content = form.get("content").unwrap_or_default();
-    let content = content.replace("\r\n", "\n");
+    let content = submitted_content(form);
     let file = NewFile {
         name,
         data: Payload(content.clone().into()),
@@ -97,21 +95,35 @@ fn render(
                 input #name name="name" value=(name) required autocomplete="off" autocapitalize="none"
                     spellcheck="false";
             }
-            div.field {
-                label for="content" { "Content" }
-                // Browsers drop the first line break of a text area.
-                textarea #content name="content" rows="10" required autocomplete="off" autocapitalize="none"
-                    spellcheck="false" aria-describedby="content-hint" { "\n" (content) }
-                p #content-hint .hint {
-                    "Stored as typed, including a final line break. "
-                    @if kind == FileKind::Secret { "It is never shown again, not even after an error. " }
-                    "For binary data, use " code { "swarmr " (kind.word()) " create" } "."
-                }
-            }
+            (content_field(kind, content, "create"))
             div.buttons {
                 button.main { "Create " (kind.word()) }
                 a.button href=(path(&["files"])) { "Cancel" }
             }
         }
     }
+}
+
+/// `verb` names the command that does the same with binary data.
+pub(super) fn content_field(kind: FileKind, content: &str, verb: &str) -> Markup {
+    html! {
+        div.field {
+            label for="content" { "Content" }
+            // Browsers drop the first line break of a text area.
+            textarea #content name="content" rows="10" required autocomplete="off" autocapitalize="none"
+                spellcheck="false" aria-describedby="content-hint" { "\n" (content) }
+            p #content-hint .hint {
+                "Stored as typed, including a final line break. "
+                @if kind == FileKind::Secret { "It is never shown again, not even after an error. " }
+                "For binary data, use " code { "swarmr " (kind.word()) " " (verb) } "."
+            }
+        }
+    }
+}
+
+pub(super) fn submitted_content(form: &Query) -> String {
+    // Browsers submit line breaks as CRLF.
+    form.get("content")
+        .unwrap_or_default()
+        .replace("\r\n", "\n")
 }

@@ -8,6 +8,7 @@ mod node;
 pub(crate) mod object;
 mod removal;
 mod rotation;
+pub(crate) mod secret;
 mod service;
 mod volume;
 

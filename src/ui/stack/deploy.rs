@@ -2,7 +2,6 @@
 
 use hyper::{Response, StatusCode};
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_api_types::uri::encode;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, DeployOptions, Plan, ResolvePolicy, deploy, record_release,
 };
@@ -16,7 +15,7 @@ use super::draft::{Converted, Draft};
 use super::page;
 use super::progress::{Progress, ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use crate::auth::UiUser;
-use crate::parts::{NO_HISTORY, path, releases_path};
+use crate::parts::{NO_HISTORY, releases_path, stack_path};
 use crate::reply;
 
 /// The result of submitting the form.
@@ -50,12 +49,16 @@ impl Outcome {
 
 /// Renders the form, with the files of the stack's newest release if it has one. A link cannot prefill
 /// it with anything else.
-pub(crate) fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
+pub(crate) async fn show(ui_user: &UiUser, query: &Query) -> Response<Body> {
     let name = query.get("stack").unwrap_or_default();
     let state = ui_user.api_client.state();
     let release = state.newest_release(name);
     let draft = release.and_then(|release| Draft::of_release(&state, name, release));
-    let draft = draft.unwrap_or_else(|| Draft::empty(name));
+    let mut draft = draft.unwrap_or_else(|| Draft::empty(name));
+    if !draft.variables.is_empty() && ui_user.api_client.role() >= ROLE {
+        // Only to learn which variables need a value.
+        drop(draft.convert_in_background().await);
+    }
     page::render(ui_user, &draft, None)
 }
 
@@ -69,22 +72,18 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
     let mut draft = draft.unwrap_or_else(|| Draft::empty(name));
     draft.read(form);
     let action = form.get("do").unwrap_or_default();
+    let converted = match obstacle(ui_user, &state, &draft, number) {
+        Some(outcome) => Err(Box::new(outcome)),
+        None => convert(&mut draft).await,
+    };
     let respond = |outcome: Outcome| match action {
         // `compose.js` sends this request while the user types.
         "check" => reply::html(StatusCode::OK, page::findings(&draft, &outcome.findings)),
         _ => page::render(ui_user, &draft, Some(&outcome)),
     };
-    if let Some(outcome) = obstacle(ui_user, &state, &draft, number) {
-        return respond(outcome);
-    }
-    let mut converted = match draft.convert_in_background().await {
+    let mut converted = match converted {
         Ok(converted) => converted,
-        Err(findings) => {
-            return respond(Outcome {
-                findings,
-                ..Outcome::default()
-            });
-        }
+        Err(outcome) => return respond(*outcome),
     };
     let mut outcome = Outcome {
         findings: std::mem::take(&mut converted.warnings),
@@ -119,9 +118,7 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
         // The output has the reason.
         Ok(None) if keeps_history && !applied.progress.changes.is_empty() => {}
         Ok(_) if draft.base.is_some() => return reply::redirect(&releases_path(name)),
-        Ok(_) => {
-            return reply::redirect(&format!("{}?stack={}", path(&["services"]), encode(name)));
-        }
+        Ok(_) => return reply::redirect(&stack_path(name)),
     }
     outcome.applied = Some(applied.progress);
     respond(outcome)
@@ -149,13 +146,24 @@ fn obstacle(
         );
         return Some(Outcome::refused(StatusCode::CONFLICT, message));
     }
+    None
+}
+
+async fn convert(draft: &mut Draft) -> Result<Converted, Box<Outcome>> {
+    let converted = draft.convert_in_background().await;
     let missing = draft.missing_variables();
-    (!missing.is_empty()).then(|| {
+    if !missing.is_empty() {
         let message = format!(
             "These variables need a value, because the cluster does not store it: {}",
             missing.join(", ")
         );
-        Outcome::refused(StatusCode::BAD_REQUEST, message)
+        return Err(Outcome::refused(StatusCode::BAD_REQUEST, message).into());
+    }
+    converted.map_err(|findings| {
+        Box::new(Outcome {
+            findings,
+            ..Outcome::default()
+        })
     })
 }
 

@@ -1,13 +1,15 @@
 //! The content of the form that deploys a stack, and its conversion.
 
+use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 
 use swarmr_compose::{
     Content, Deployed, Files, Finding, Folder, Outcome, REDACTED_VARIABLE, Redeployment, Request,
-    Variables, convert_again, release_source,
+    Variables, convert_again, recover_variables, release_source, unknown_value,
 };
 use swarmr_http_server::Query;
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::file::FileKind;
 use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 use swarmr_state::State;
@@ -46,14 +48,22 @@ pub(super) struct Draft {
 pub(super) struct Base {
     pub(super) release: u64,
     deployed: Deployed,
+    /// The stack as the release left it, which has the values of its variables.
+    released: Deployed,
+    /// The content of its configs, by name.
+    configs: BTreeMap<String, String>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Variable {
     pub(super) name: String,
     pub(super) value: String,
     /// Whether the user chose to deploy without it.
     pub(super) is_unset: bool,
+    /// The value that it had in the release, which an empty field keeps.
+    pub(super) recovered: Option<String>,
+    /// Whether the files need a value that neither the user nor the cluster has provided.
+    pub(super) is_missing: bool,
 }
 
 /// A draft without errors.
@@ -71,10 +81,6 @@ impl Variable {
 
     pub(super) fn unset_field(&self) -> String {
         format!("unset-{}", self.name)
-    }
-
-    pub(super) const fn is_missing(&self) -> bool {
-        self.value.is_empty() && !self.is_unset
     }
 }
 
@@ -121,16 +127,26 @@ impl Draft {
             namespace,
             shared_networks,
         };
+        let specs = release
+            .services
+            .iter()
+            .map(|service| state.restorable_spec(release, &service.spec));
+        let released = Deployed {
+            services: specs.collect(),
+            ..deployed.clone()
+        };
+        let configs = config_contents(state, &released.services);
         let variables = source.variables.iter().map(|name| Variable {
             name: name.clone(),
-            value: String::new(),
-            is_unset: false,
+            ..Variable::default()
         });
         Some(Self {
             name: name.to_owned(),
             base: Some(Base {
                 release: release.number,
                 deployed,
+                released,
+                configs,
             }),
             variables: variables.collect(),
             source,
@@ -154,33 +170,80 @@ impl Draft {
     }
 
     pub(super) fn missing_variables(&self) -> Vec<&str> {
-        let missing = self.variables.iter().filter(|it| it.is_missing());
+        let missing = self.variables.iter().filter(|it| it.is_missing);
         missing.map(|it| it.name.as_str()).collect()
     }
 
-    /// Converts the draft, or returns its errors. Some inputs take a long time, so drafts are converted
+    /// Converts the draft, or returns its errors, and completes its variables.
+    ///
+    /// Some inputs take a long time, so drafts are converted
     /// one at a time, and on a blocking thread so that they cannot delay the cluster's heartbeats.
-    pub(super) async fn convert_in_background(&self) -> Result<Converted, Vec<Finding>> {
-        let draft = self.clone();
+    pub(super) async fn convert_in_background(&mut self) -> Result<Converted, Vec<Finding>> {
+        let mut draft = self.clone();
         let permit = PARSE_LOCK.acquire().await;
         let reading = spawn_blocking(move || {
             let _permit = permit;
-            draft.convert()
+            let result = draft.convert_with_kept_values();
+            (draft.variables, result)
         });
         let read = reading.await;
-        read.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+        let (variables, result) = read.unwrap_or_else(|error| resume_unwind(error.into_panic()));
+        self.variables = variables;
+        result
     }
 
-    fn convert(&self) -> Result<Converted, Vec<Finding>> {
-        let request = self.request();
+    fn convert_with_kept_values(&mut self) -> Result<Converted, Vec<Finding>> {
+        let mut request = self.request();
         let mut files = contents(&self.source);
         let env_file = Content::Bytes(self.env_file.clone().into_bytes());
         files.insert(request.folder.absolute(".env"), env_file);
+        let (given, _) = load(&mut files, |files| {
+            swarmr_compose::variables(&request, files)
+        })?;
+        let recovered = self.base.as_ref().map(|base| {
+            recover_variables(
+                &request,
+                &self.source.variables,
+                &base.released,
+                &base.configs,
+            )
+        });
+        let mut recovered = recovered.unwrap_or_default();
+        for variable in &mut self.variables {
+            let name = &variable.name;
+            variable.recovered = recovered.0.remove(name);
+            if !variable.is_unset && given.get(name).is_none() {
+                // This form tests whether the value is empty, and leaves no placeholder to detect.
+                let condition = format!("${{{name}:+");
+                variable.is_missing = variable.recovered.is_none()
+                    && self
+                        .source
+                        .files
+                        .iter()
+                        .any(|file| file.content.contains(&condition));
+                let value = variable
+                    .recovered
+                    .clone()
+                    .unwrap_or_else(|| unknown_value(name));
+                request.environment.0.insert(name.clone(), value);
+            }
+        }
+        self.convert(&request, files).inspect_err(|findings| {
+            for variable in &mut self.variables {
+                let placeholder = unknown_value(&variable.name);
+                variable.is_missing |= findings
+                    .iter()
+                    .any(|finding| finding.is_error && finding.message.contains(&placeholder));
+            }
+        })
+    }
+
+    fn convert(&self, request: &Request, mut files: Files) -> Result<Converted, Vec<Finding>> {
         let nothing = Deployed::default();
         let deployed = self.base.as_ref().map_or(&nothing, |it| &it.deployed);
         let (redeployment, warnings) =
-            load(&mut files, |files| convert_again(&request, files, deployed))?;
-        let (mut source, _) = load(&mut files, |files| release_source(&request, files))?;
+            load(&mut files, |files| convert_again(request, files, deployed))?;
+        let (mut source, _) = load(&mut files, |files| release_source(request, files))?;
         source.variables.retain(|name| name != REDACTED_VARIABLE);
         Ok(Converted {
             redeployment,
@@ -192,7 +255,10 @@ impl Draft {
     fn request(&self) -> Request {
         let source = &self.source;
         let files = source.files.iter().filter(|it| !it.included);
-        let variables = self.variables.iter().filter(|it| !it.is_unset);
+        let variables = self
+            .variables
+            .iter()
+            .filter(|variable| !variable.value.is_empty());
         let variables = variables.map(|it| (it.name.clone(), it.value.clone()));
         let mut environment = Variables(variables.collect());
         if self.base.is_some() {
@@ -211,6 +277,17 @@ impl Draft {
             expands: true,
         }
     }
+}
+
+fn config_contents(state: &State, services: &[ServiceSpec]) -> BTreeMap<String, String> {
+    let files = services.iter().flat_map(ServiceSpec::files);
+    let configs = files
+        .filter(|file| file.kind == FileKind::Config)
+        .filter_map(|file| {
+            let data = &state.find_config(&file.name).ok()?.spec.data;
+            Some((file.name, String::from_utf8(data.0.to_vec()).ok()?))
+        });
+    configs.collect()
 }
 
 fn contents(source: &ReleaseSource) -> Files {

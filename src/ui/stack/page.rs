@@ -9,6 +9,7 @@ use super::deploy::Outcome;
 use super::draft::{Draft, Variable, file_field};
 use crate::asset::COMPOSE;
 use crate::auth::UiUser;
+use crate::credentials;
 use crate::layout::{Layout, naming_hint};
 use crate::parts::{Tone, count, file_name, path, release_link, state};
 
@@ -64,6 +65,9 @@ fn introduction(ui_user: &UiUser, draft: &Draft) -> Markup {
                 "These are the files of " (release_link(&draft.name, base.release, &format!("release {}", base.release)))
                 @if !profiles.is_empty() { ", with the profiles " (profiles.join(", ")) }
                 ". Built images, and what came from other files, stay as they are deployed."
+                @if draft.source.files.iter().any(|file| file.content.contains("!override")) {
+                    " A key with " code { "!override" } " replaces that of the earlier files, so edit it there."
+                }
             },
             None => {
                 (naming_hint(ui_user))
@@ -97,8 +101,8 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
             fieldset {
                 legend { "Variables" }
                 p.hint {
-                    "The release used these variables, but their values are not stored. One that you leave unset \
-                     gets its default from the files, and a secret that it holds keeps its content."
+                    "An empty field keeps what the release had. A variable that you leave unset gets its default \
+                     from the files, and a secret that it holds keeps its content."
                 }
                 div.variables { @for it in &draft.variables { (variable(it, is_submitted)) } }
             }
@@ -114,12 +118,19 @@ fn variables(draft: &Draft, is_submitted: bool) -> Markup {
 
 fn variable(variable: &Variable, is_submitted: bool) -> Markup {
     let id = variable.value_field();
-    let is_invalid = is_submitted && variable.is_missing();
+    let is_invalid = is_submitted && variable.is_missing;
+    let is_public =
+        |value: &str| credentials::find(&format!("{}={value}", variable.name)).is_none();
+    let placeholder = match variable.recovered.as_deref() {
+        _ if variable.is_missing => "needs a value",
+        Some(value) if is_public(value) => value,
+        _ => "unchanged",
+    };
     html! {
         div.field {
             label for=(id) { code { (variable.name) } }
             input id=(id) name=(id) value=(variable.value) autocomplete="off" autocapitalize="none"
-                spellcheck="false" aria-invalid=[is_invalid.then_some("true")];
+                placeholder=(placeholder) spellcheck="false" aria-invalid=[is_invalid.then_some("true")];
             label {
                 input type="checkbox" name=(variable.unset_field()) value="1" checked[variable.is_unset]
                     aria-label={ "Leave unset: " (variable.name) };
@@ -155,7 +166,7 @@ pub(super) fn findings(draft: &Draft, findings: &[Finding]) -> Markup {
     let errors = findings.iter().filter(|it| it.is_error).count();
     html! {
         @if !draft.missing_variables().is_empty() {
-            p.next { "The files are checked once the variables below are filled in." }
+            p.next { "The files are checked once these variables are filled in: " (draft.missing_variables().join(", ")) }
         }
         @if !findings.is_empty() {
             p { (count(errors, "error")) ", " (count(findings.len() - errors, "warning")) }

@@ -5,7 +5,7 @@ use swarmr_api_types::drill::{Drill, DrillResult};
 use swarmr_api_types::format::age::go_duration;
 
 use crate::context::ViewContext;
-use crate::parts::{Part, Tone, ago, facts, releases_path, short_list, state, volume_link};
+use crate::parts::{Part, Tone, ago, facts, short_list, stack_path, state, volume_link};
 
 pub(super) fn of_stack(ctx: &ViewContext, stack: &str) -> Part {
     let has_volumes = ctx
@@ -42,7 +42,7 @@ fn render(ctx: &ViewContext, drill: &Drill, volume: Option<&str>) -> Markup {
     let mut rows = vec![
         (
             "Stack",
-            html! { a href=(releases_path(&drill.stack)) { (drill.stack) } },
+            html! { @if volume.is_some() { a href=(stack_path(&drill.stack)) { (drill.stack) } } },
         ),
         (
             "In progress",

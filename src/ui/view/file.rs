@@ -7,6 +7,7 @@ use swarmr_state::objects::meta::Meta;
 use swarmr_state::{Config, Secret};
 
 use super::files::Users;
+use crate::change::secret::rotate_button;
 use crate::change::{Removal, button};
 use crate::context::ViewContext;
 use crate::parts::{Part, RenderedView, ago, facts, links};
@@ -66,7 +67,10 @@ fn summary(
             ("Created", ago(meta.created_at, ctx.now)),
             ("Updated", ago(meta.updated_at, ctx.now)),
         ]))
-        p.buttons { (button(ctx.role_for(name), &removal, name)) }
+        p.buttons {
+            @if kind == FileKind::Secret { (rotate_button(ctx.role_for(name), name)) }
+            (button(ctx.role_for(name), &removal, name))
+        }
     };
     Part::section("summary", "Summary", Some(body))
 }

@@ -6,7 +6,7 @@ use swarmr_api_types::uri::encode;
 
 use crate::context::ViewContext;
 use crate::feed::{LogSources, line};
-use crate::parts::{Part, RenderedView, feed_list, path, short_list, stack_of};
+use crate::parts::{Part, RenderedView, feed_list, logs_path, path, short_list, stack_of};
 
 pub(super) fn render(ctx: &ViewContext) -> RenderedView {
     let log_sources = LogSources::requested(&ctx.state, &ctx.query);
@@ -83,7 +83,7 @@ fn log_links(id: &str, heading: &str, mut names: Vec<&str>) -> Part {
     names.sort_by(|one, other| natural::compare(one, other));
     names.dedup();
     let links = short_list(&names, |name| {
-        html! { a href={ (path(&["logs"])) "?of=" (encode(name)) } { (name) } }
+        html! { a href=(logs_path(name)) { (name) } }
     });
     Part::section(id, heading, links)
 }

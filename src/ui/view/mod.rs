@@ -9,6 +9,7 @@ mod failure_points;
 mod file;
 mod files;
 mod images;
+mod jobs;
 mod load;
 mod logs;
 mod namespaces;
@@ -27,6 +28,7 @@ mod scaling;
 mod selectors;
 mod service;
 mod services;
+mod stack;
 mod stacks;
 mod task;
 mod task_containers;
@@ -67,6 +69,7 @@ pub(crate) enum View {
     Objects(ObjectKind),
     Object(ObjectKind, String),
     Service(String),
+    Stack(String),
     /// The releases of a stack.
     Releases(String),
     Release(String, u64),
@@ -128,6 +131,7 @@ impl View {
             ["waiting"] => Self::Waiting,
             ["nodes", node] => Self::Node(name(node)),
             ["services", service] => Self::Service(name(service)),
+            ["stacks", stack, "overview"] => Self::Stack(name(stack)),
             ["stacks", stack, "releases"] => Self::Releases(name(stack)),
             ["stacks", stack, "releases", number] => {
                 Self::Release(name(stack), number.parse().ok()?)
@@ -175,6 +179,7 @@ impl View {
                 rendered.ok_or_else(|| not_found(*kind, name))?
             }
             Self::Service(name) => service::render(ctx, state.find_service(name)?),
+            Self::Stack(name) => stack::render(ctx, name)?,
             Self::Releases(stack) => releases::list(ctx, stack)?,
             Self::Release(stack, number) => releases::render(ctx, stack, *number)?,
             Self::Task(name) => task::render(ctx, state.find_task(name)?),

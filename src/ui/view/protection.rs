@@ -50,7 +50,10 @@ pub(super) fn backups(ctx: &ViewContext, volume: &Volume) -> Part {
             ("Last verified", age(ctx, progress.last_verified)),
             ("Due since", due_since),
             ("Error", error(&progress.error)),
-            ("Warning", html! { (progress.warning) }),
+            (
+                "Warning",
+                html! { @if !progress.warning.is_empty() { (state(Tone::Busy, &progress.warning)) } },
+            ),
             ("Problem", error(&progress.problem)),
         ])
     };

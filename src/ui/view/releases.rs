@@ -6,11 +6,12 @@ use swarmr_api_types::uri::encode;
 use swarmr_spec::release::ReleaseSource;
 use swarmr_state::ClusterVersion;
 
-use super::{NotFound, drills};
+use super::NotFound;
 use crate::context::ViewContext;
+use crate::credentials;
 use crate::parts::{
-    NO_HISTORY, Part, RenderedView, Tone, ago, count, facts, file_name, head, paginate, path,
-    release_link, releases_path, service_link, short_digests, state,
+    NO_HISTORY, Part, RenderedView, Tone, ago, count, facts, file_name, head, logs_path, paginate,
+    path, release_link, releases_path, service_link, short_digests, stack_path, state,
 };
 use crate::stack::{ROLE, prefix};
 
@@ -30,8 +31,8 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
     let actions = html! {
         p.buttons {
             @if may_change(ctx, stack) { a.button href=(redeploy_path(stack)) { "Redeploy" } }
-            a.button href={ (path(&["services"])) "?stack=" (encode(stack)) } { "Services" }
-            a.button href={ (path(&["logs"])) "?of=" (encode(stack)) } { "Logs" }
+            a.button href=(stack_path(stack)) { "Overview" }
+            a.button href=(logs_path(stack)) { "Logs" }
         }
     };
     let body = html! {
@@ -49,9 +50,8 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
     let parts = vec![
         Part::plain("actions", actions),
         Part::section("list", &count(releases.len(), "release"), Some(body)),
-        drills::of_stack(ctx, stack),
     ];
-    Ok(RenderedView::new(format!("Stack {stack}"), parts))
+    Ok(RenderedView::new(format!("Releases of {stack}"), parts))
 }
 
 pub(super) fn may_change(ctx: &ViewContext, stack: &str) -> bool {
@@ -72,7 +72,7 @@ pub(super) fn status(status: ReleaseStatus) -> Markup {
     state(tone, status.word())
 }
 
-fn status_with_reason(release: &StackRelease) -> Markup {
+pub(super) fn status_with_reason(release: &StackRelease) -> Markup {
     html! {
         (status(release.status))
         @if !release.message.is_empty() { p.next { (short_digests(&release.explanation())) } }
@@ -189,7 +189,7 @@ fn files(source: &ReleaseSource) -> Markup {
         @if source.files.is_empty() { p.next { "The files of this release were not kept." } }
         @for file in &source.files {
             h3 { (file_name(source, file)) }
-            pre tabindex="0" { (file.content) }
+            div.listing tabindex="0" { (credentials::lines(file.content.lines())) }
         }
     }
 }

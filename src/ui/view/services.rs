@@ -9,6 +9,8 @@ use swarmr_api_types::format::service::{mode, replicas};
 use swarmr_api_types::format::{familiar_image, natural, ports};
 use swarmr_spec::service::PublishMode;
 use swarmr_state::Service;
+use swarmr_state::objects::job::Outcome;
+use swarmr_state::objects::task::TaskState;
 
 use super::overview::progress;
 use crate::change::form;
@@ -89,7 +91,7 @@ fn matching(ctx: &ViewContext, order: Order) -> Vec<&Arc<Service>> {
         }),
         Order::MissingTasks => services.sort_by_cached_key(|service| {
             let counts = wire::service::status(service, &ctx.state);
-            let missing = counts.desired_tasks.saturating_sub(counts.running_tasks);
+            let missing = counts.expected_tasks().saturating_sub(counts.running_tasks);
             (Reverse(missing), service.name().to_owned())
         }),
         Order::Updated => services.sort_by_key(|service| Reverse(service.meta.updated_at)),
@@ -166,28 +168,65 @@ pub(super) fn tasks_state(ctx: &ViewContext, service: &Service) -> Markup {
         service_status: Some(counts),
         ..wire::service::render(service, &ctx.state)
     };
-    let tone = match counts.running_tasks.cmp(&counts.expected_tasks()) {
+    if counts.completed_replicas > 0 && counts.expected_tasks() == 0 {
+        return state(Tone::Good, "completed");
+    }
+    state(tone(ctx, service), &replicas(&shown))
+}
+
+pub(super) fn tone(ctx: &ViewContext, service: &Service) -> Tone {
+    let counts = wire::service::status(service, &ctx.state);
+    match counts.running_tasks.cmp(&counts.expected_tasks()) {
+        _ if has_failed(ctx, service) => Tone::Bad,
         _ if service.stopped || service.spec.mode.is_job() => Tone::Idle,
         _ if counts.paused > 0 => Tone::Idle,
         std::cmp::Ordering::Less if counts.crash_looping > 0 => Tone::Bad,
         std::cmp::Ordering::Less => Tone::Busy,
         _ => Tone::Good,
+    }
+}
+
+/// Returns whether a job's newest run has failed, or a task that is not restarted.
+pub(super) fn has_failed(ctx: &ViewContext, service: &Service) -> bool {
+    let Some(job) = &service.job else {
+        return wire::service::final_tasks(service, &ctx.state)
+            .any(|task| task.status.state != TaskState::Complete);
     };
-    state(tone, &replicas(&shown))
+    let end = job.run(job.iteration).and_then(|run| run.end.as_ref());
+    !service.is_skipped() && end.is_some_and(|end| end.outcome == Outcome::Failed)
+}
+
+/// Renders why one of the service's tasks waits, or has failed for good.
+pub(super) fn trouble(ctx: &ViewContext, service: &Service) -> Markup {
+    let waiting = ctx
+        .state
+        .tasks_of(service.id)
+        .filter(|task| task.is_wanted())
+        .find_map(|task| task.waiting.as_ref());
+    let failed =
+        wire::service::final_tasks(service, &ctx.state).find(|task| !task.status.err.is_empty());
+    html! {
+        @if let Some(waiting) = waiting { p.next { (waiting) } }
+        @if let Some(task) = failed { p.next { (task.status.err) } }
+    }
+}
+
+pub(super) fn published_ports(service: &Service) -> Markup {
+    let published = ports::published(&service.endpoint.ports, PublishMode::Ingress, |port| {
+        service.spec.host_ips(port)
+    });
+    unbroken(&published)
 }
 
 fn row(ctx: &ViewContext, service: &Service) -> Markup {
     let spec = &service.spec;
-    let published = ports::published(&service.endpoint.ports, PublishMode::Ingress, |port| {
-        spec.host_ips(port)
-    });
     html! {
         tr {
             th scope="row" { (service_link(service.name())) }
             td { (tasks_state(ctx, service)) " " (progress(ctx, service)) }
             td { (mode(&spec.mode)) }
             td { (familiar_image(&spec.task_template.container_spec.image)) }
-            td { (unbroken(&published)) }
+            td { (published_ports(service)) }
             td { (ago(service.meta.updated_at, ctx.now)) }
         }
     }

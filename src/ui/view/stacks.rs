@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use swarmr_api_types::format::natural;
-use swarmr_api_types::service::status;
-use swarmr_api_types::uri::encode;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Service;
 
-use super::releases;
+use super::{releases, stack};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, count, empty_state, paginate, path, release_link, releases_path,
-    stack_of, state,
+    Part, RenderedView, count, empty_state, logs_path, paginate, path, release_link, releases_path,
+    stack_of, stack_path,
 };
 
 /// Rows per page.
@@ -50,25 +48,15 @@ pub(super) fn render(ctx: &ViewContext) -> RenderedView {
 }
 
 fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
-    let counts = services.iter().map(|service| status(service, &ctx.state));
-    let (running, desired) = counts.fold((0, 0), |(running, desired), it| {
-        (running + it.running_tasks, desired + it.desired_tasks)
-    });
-    let tone = if running < desired {
-        Tone::Busy
-    } else {
-        Tone::Good
-    };
-    let encoded_name = encode(name);
     let newest = ctx
         .state
         .stack_history(name)
         .and_then(|it| it.releases.last());
     html! {
         tr {
-            th scope="row" { a href={ (path(&["services"])) "?stack=" (encoded_name) } { (name) } }
+            th scope="row" { a href=(stack_path(name)) { (name) } }
             td { (services.len()) }
-            td { (state(tone, &format!("{running}/{desired}"))) }
+            td { (stack::health(ctx, services)) }
             td {
                 @if let Some(release) = newest {
                     (release_link(name, release.number, &release.number.to_string())) " "
@@ -77,7 +65,7 @@ fn row(ctx: &ViewContext, name: &str, services: &[&Service]) -> Markup {
             }
             td {
                 a href=(releases_path(name)) { "Releases" } " · "
-                a href={ (path(&["logs"])) "?of=" (encoded_name) } { "Logs" }
+                a href=(logs_path(name)) { "Logs" }
                 @if releases::may_change(ctx, name) {
                     " · " a href=(releases::redeploy_path(name)) { "Redeploy" }
                 }

@@ -1,6 +1,7 @@
 //! Every view of the web UI in a real browser, on a live cluster. Screenshots are saved in the
 //! target directory.
 
+mod application;
 mod fake_manager;
 mod stacks;
 
@@ -239,7 +240,7 @@ fn check_compose_form(browser: &Browser, base: &str) -> Result<()> {
     browser.run("document.querySelector('button[value=deploy]').click()")?;
     eventually("the services are shown", WAIT_LIMIT, || {
         let pathname = browser.run("return location.pathname")?;
-        ensure!(pathname == "/page/services", "{pathname}");
+        ensure!(pathname == "/page/stacks/shop/overview", "{pathname}");
         Ok(())
     })?;
     browser.wait_for_text("shop_till")

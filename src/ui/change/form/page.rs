@@ -9,6 +9,7 @@ use super::lists::label_routes;
 use super::{Difference, Draft, Field, Outcome, ROLE};
 use crate::auth::UiUser;
 use crate::change::confirm::planned_steps;
+use crate::credentials;
 use crate::layout::{self, Layout, naming_hint};
 use crate::live::digest;
 use crate::parts::{Tone, path, state};
@@ -56,7 +57,11 @@ pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Mar
         form.editor method="post" action=(action) {
             (hidden)
             div.fields.card {
-                @for field in others { (input(draft, outcome, field)) }
+                @for field in others {
+                    @if hides_credentials(draft, field) {
+                        details { summary { "Show the environment, which has credentials" } (input(draft, outcome, field)) }
+                    } @else { (input(draft, outcome, field)) }
+                }
                 div.pairs { @for field in short { (input(draft, outcome, field)) } }
                 // The first button is the one that the Enter key presses.
                 div.buttons {
@@ -70,6 +75,14 @@ pub(super) fn form(draft: &Draft<'_>, outcome: &Outcome, hidden: &Markup) -> Mar
             }
         }
     }
+}
+
+/// An edited environment stays visible.
+fn hides_credentials(draft: &Draft<'_>, field: Field) -> bool {
+    let text = draft.text(field);
+    field == Field::Environment
+        && text == draft.stored_text(field)
+        && text.lines().any(|line| credentials::find(line).is_some())
 }
 
 fn input(draft: &Draft<'_>, outcome: &Outcome, field: Field) -> Markup {

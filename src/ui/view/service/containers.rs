@@ -8,6 +8,7 @@ use swarmr_spec::extension::{
 };
 
 use super::settings::{amounts, joined};
+use crate::credentials;
 use crate::parts::{Part, facts, short_list};
 
 pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
@@ -54,8 +55,8 @@ fn container(container: ContainerRef<'_>) -> Markup {
             ("Liveness probe", joined(&options.liveness_probe)),
             ("After start", joined(&options.post_start)),
             ("Before stop", joined(&options.pre_stop)),
-            ("Environment", joined(spec.env.iter().filter(|_| is_other))),
-            ("Variables", joined(variables)),
+            ("Environment", credentials::lines(spec.env.iter().filter(|_| is_other))),
+            ("Variables", credentials::lines(variables)),
             ("Task volumes", joined(mounts)),
             ("Named ports", joined(ports)),
             ("Reservations", html! { @if let Some(it) = resources { (amounts(it.reservations.clone())) } }),

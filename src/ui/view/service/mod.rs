@@ -14,7 +14,6 @@ use swarmr_api_types::format::{familiar_image, ports, word};
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::revision::Revision;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_api_types::uri::encode;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::FileKind;
 use swarmr_spec::service::PublishMode;
@@ -25,13 +24,13 @@ pub(super) use self::settings::amounts;
 use super::files::files_of;
 use super::overview::progress;
 use super::services::tasks_state;
-use super::{load, routes, scaling};
+use super::{jobs, load, routes, scaling};
 use crate::change::{Removal, ServiceChange, button, buttons, edit_button};
 use crate::context::ViewContext;
 use crate::parts::{
-    Part, RenderedView, Tone, ago, facts, links, namespace_link, network_link, node_link, paginate,
-    path, releases_path, short_digests, short_list, state, task_link, task_remarks, task_state,
-    unbroken,
+    Part, RenderedView, Tone, ago, facts, links, logs_path, namespace_link, network_link,
+    node_link, paginate, path, short_digests, short_list, stack_path, state, task_link,
+    task_remarks, task_state, unbroken,
 };
 
 /// Slots per page.
@@ -42,12 +41,13 @@ const PREVIOUS_TASKS_SHOWN: usize = 5;
 const ROUTES: usize = 20;
 
 pub(super) fn render(ctx: &ViewContext, service: &Service) -> RenderedView {
-    let mut parts = vec![
-        actions(ctx, service),
+    let mut parts = vec![actions(ctx, service)];
+    parts.extend(jobs::runs(ctx, service));
+    parts.extend([
         slots(ctx, service),
         explanation_part(ctx),
         routes_part(ctx, service),
-    ];
+    ]);
     parts.extend(containers::part(&service.spec));
     parts.extend([
         settings::volumes(ctx, service),
@@ -75,7 +75,7 @@ fn actions(ctx: &ViewContext, service: &Service) -> Part {
         }
         p.buttons {
             @if workload.is_none() { (edit_button(role, service.name())) }
-            a.button href={ (path(&["logs"])) "?of=" (encode(service.name())) } { "Logs" }
+            a.button href=(logs_path(service.name())) { "Logs" }
             (buttons(role, &ServiceChange::applicable(service), service.name()))
             @if workload.is_none() { (button(role, &Removal::Service, service.name())) }
         }
@@ -129,7 +129,7 @@ fn summary(ctx: &ViewContext, service: &Service) -> Part {
         ("Host ports", published(PublishMode::Host)),
         (
             "Stack",
-            html! { @if let Some(stack) = spec.stack() { a href=(releases_path(stack)) { (stack) } } },
+            html! { @if let Some(stack) = spec.stack() { a href=(stack_path(stack)) { (stack) } } },
         ),
         ("Namespace", namespace_link(&ctx.state, service.name())),
         ("Networks", networks(ctx, spec)),

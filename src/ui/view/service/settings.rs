@@ -12,6 +12,7 @@ use swarmr_spec::{Nanos, ServiceSpec};
 use swarmr_state::Service;
 
 use crate::context::ViewContext;
+use crate::credentials;
 use crate::parts::{Part, facts, find_volume, node_link, short_list, volume_link};
 
 pub(super) fn volumes(ctx: &ViewContext, service: &Service) -> Part {
@@ -33,7 +34,8 @@ pub(super) fn volumes(ctx: &ViewContext, service: &Service) -> Part {
 
 fn mount(ctx: &ViewContext, mount: &Mount) -> Markup {
     html! {
-        code { (mount.target) } ": " (mount.kind.as_deref().unwrap_or("volume")) " "
+        code { (mount.target) } ": " (mount.kind.as_deref().unwrap_or("volume"))
+        @if !mount.source.is_empty() { " " }
         @if mount.is_named_volume() { (volume(ctx, &mount.source)) } @else { (mount.source) }
         @if let Some(sub_path) = mount.sub_path() { ", subpath " (sub_path) }
         @if mount.read_only { ", read-only" }
@@ -56,7 +58,7 @@ pub(super) fn environment(spec: &ServiceSpec) -> Part {
     }
     let body = html! {
         @if env.is_empty() { p.next { "No variables beyond those of the image." } } @else {
-            pre tabindex="0" { @for entry in env { (escape_controls(entry)) "\n" } }
+            div.listing tabindex="0" { (credentials::lines(env.iter().map(|entry| escape_controls(entry)))) }
         }
     };
     Part::section("environment", "Environment", Some(body))

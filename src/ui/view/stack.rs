@@ -1,0 +1,171 @@
+//! The view of one stack as an application: its URLs, release, services, jobs, data and secrets.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use swarmr_api_types::format::{familiar_image, natural};
+use swarmr_api_types::release;
+use swarmr_api_types::service::status;
+use swarmr_spec::file::FileKind;
+use swarmr_state::Service;
+
+use super::files::files_of;
+use super::overview::progress;
+use super::services::{has_failed, published_ports, tasks_state, tone, trouble};
+use super::{NotFound, coverage, drills, jobs, releases, routes};
+use crate::change::secret::rotate_button;
+use crate::context::ViewContext;
+use crate::parts::{
+    Part, RenderedView, Tone, ago, facts, head, links, logs_path, paginate, path, release_link,
+    releases_path, service_link, short_list, state,
+};
+
+/// Services and jobs per page.
+const ROWS: usize = 50;
+
+pub(super) fn render(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFound> {
+    let members = ctx.state.services().map(|service| &**service);
+    let mut members: Vec<&Service> = members
+        .filter(|service| service.spec.stack() == Some(stack))
+        .collect();
+    if members.is_empty() && ctx.state.stack_history(stack).is_none() {
+        return Err(format!("stack {stack} not found").into());
+    }
+    members.sort_by(|one, other| natural::compare(one.name(), other.name()));
+    let (shown, pages) = paginate(&members, ROWS, ctx);
+    let (jobs, services): (Vec<&Service>, Vec<&Service>) = shown
+        .iter()
+        .copied()
+        .partition(|service| is_job(ctx, service));
+    let actions = html! {
+        p.buttons {
+            @if releases::may_change(ctx, stack) { a.button href=(releases::redeploy_path(stack)) { "Redeploy" } }
+            a.button href=(releases_path(stack)) { "Releases" }
+            a.button href=(logs_path(stack)) { "Logs" }
+        }
+    };
+    let services = (!services.is_empty()).then(|| service_table(ctx, &services));
+    let jobs = (!jobs.is_empty()).then(|| jobs::table(ctx, &jobs));
+    let parts = vec![
+        Part::plain("actions", actions),
+        Part::section("summary", "Summary", Some(summary(ctx, stack, &members))),
+        Part::section("urls", "URLs", urls(ctx)),
+        Part::section("services", "Services", services),
+        Part::section("jobs", "Jobs", jobs),
+        Part::plain("pages", pages),
+        coverage::of_services(ctx, &members),
+        drills::of_stack(ctx, stack),
+        Part::section("secrets", "Secrets", secrets(ctx, &members)),
+    ];
+    Ok(RenderedView::new(format!("Stack {stack}"), parts))
+}
+
+fn is_job(ctx: &ViewContext, service: &Service) -> bool {
+    service.job.is_some() || ctx.state.runs_once(service)
+}
+
+/// Renders how many of a stack's tasks run. Jobs count only if they have failed.
+pub(super) fn health(ctx: &ViewContext, members: &[&Service]) -> Markup {
+    let mut running = 0;
+    let mut expected = 0;
+    let mut tones = Vec::new();
+    let mut failed = Vec::new();
+    for service in members {
+        if !is_job(ctx, service) {
+            let counts = status(service, &ctx.state);
+            running += counts.running_tasks;
+            expected += counts.expected_tasks();
+            tones.push(tone(ctx, service));
+        } else if has_failed(ctx, service) {
+            failed.push(service.name());
+        }
+    }
+    let worst = [Tone::Bad, Tone::Busy, Tone::Good]
+        .into_iter()
+        .find(|tone| tones.contains(tone));
+    html! {
+        (state(worst.unwrap_or(Tone::Idle), &format!("{running}/{expected}")))
+        @if !failed.is_empty() { div { (state(Tone::Bad, &format!("{} failed", failed.join(", ")))) } }
+    }
+}
+
+fn summary(ctx: &ViewContext, stack: &str, members: &[&Service]) -> Markup {
+    let mut rows = vec![("Tasks", health(ctx, members))];
+    let history = release::list(&ctx.state, stack, ctx.now);
+    if let Some(newest) = history.iter().max_by_key(|release| release.release) {
+        let link = release_link(
+            stack,
+            newest.release,
+            &format!("Release {}", newest.release),
+        );
+        let deployed = html! {
+            (ago(newest.created_at, ctx.now)) " by " (newest.author)
+            @if newest.rollback_to.is_some() { p.next { (newest.cause()) } }
+        };
+        rows.extend([
+            (
+                "Newest release",
+                html! { (link) " " (releases::status_with_reason(newest)) },
+            ),
+            ("Deployed", deployed),
+            (
+                "Commit",
+                html! { @if let Some(git) = &newest.git { code { (git.short()) } } },
+            ),
+        ]);
+    }
+    facts(&rows)
+}
+
+fn urls(ctx: &ViewContext) -> Option<Markup> {
+    short_list(&ctx.data.routes.routes, |route| {
+        html! {
+            strong { (routes::url(route)) } " to "
+            @for target in &route.targets { (routes::target_link(target)) " · " }
+            @if route.certificate.is_some() { "certificate " }
+            (routes::certificate_state(route.certificate.as_ref()))
+            " · " a href=(path(&["routes", &route.host])) { "Details" }
+            @for problem in &route.problems { p.detail { (state(Tone::Bad, problem)) } }
+        }
+    })
+}
+
+fn service_table(ctx: &ViewContext, services: &[&Service]) -> Markup {
+    html! {
+        table {
+            (head(&["Service", "Tasks", "Image", "Ports", "Actions"]))
+            tbody {
+                @for service in services {
+                    tr {
+                        th scope="row" { (service_link(service.name())) }
+                        td { (tasks_state(ctx, service)) " " (progress(ctx, service)) (trouble(ctx, service)) }
+                        td { (familiar_image(&service.spec.task_template.container_spec.image)) }
+                        td { (published_ports(service)) }
+                        td { a.button href=(logs_path(service.name())) { "Logs" } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn secrets(ctx: &ViewContext, members: &[&Service]) -> Option<Markup> {
+    let files = members.iter().flat_map(|service| files_of(&service.spec));
+    let names: BTreeSet<String> = files
+        .filter(|(kind, _)| *kind == FileKind::Secret)
+        .map(|(_, name)| name)
+        .collect();
+    let secrets: Vec<_> = names
+        .iter()
+        .filter_map(|name| ctx.state.find_secret(name).ok())
+        .collect();
+    short_list(&secrets, |secret| {
+        let name = secret.spec.name.as_str();
+        html! {
+            div.tools {
+                span { (links([name], "secrets")) " · version " (secret.number) ", " (ago(secret.meta.updated_at, ctx.now)) }
+                (rotate_button(ctx.role_for(name), name))
+            }
+        }
+    })
+}
