@@ -78,18 +78,31 @@ impl<'a> Delta<'a> {
     }
 
     pub(crate) fn services(&self) -> Vec<(&'a State, &'a Service)> {
-        let changed = self.after.changed_services(self.before);
+        let mut changed = Vec::from_iter(self.after.changed_services(self.before));
+        // Adopted objects change their namespace without being written.
+        if self.after.has_adopted_since(self.before) {
+            let all = self.after.services();
+            changed.extend(all.map(|new| (self.before.service(new.id), Some(new))));
+        }
         self.sides(changed, |state, it| state.namespace_of(it.name()))
     }
 
     pub(crate) fn selector_services(&self) -> Vec<(&'a State, &'a SelectorService)> {
-        let changed = self.after.changed_selector_services(self.before);
+        let mut changed = Vec::from_iter(self.after.changed_selector_services(self.before));
+        if self.after.has_adopted_since(self.before) {
+            let all = self.after.selector_services();
+            changed.extend(all.map(|new| (self.before.selector_service(new.name()), Some(new))));
+        }
         self.sides(changed, |state, it| state.namespace_of(it.name()))
     }
 
     /// Returns the tasks that changed, and those on [`Self::nodes`]. A task can appear twice.
     pub(crate) fn tasks(&self) -> Vec<(&'a State, &'a Task)> {
         let mut changed = self.after.changed_tasks(self.before);
+        if self.after.has_adopted_since(self.before) {
+            let all = self.after.tasks();
+            changed.extend(all.map(|task| (self.before.task(task.id), Some(task))));
+        }
         for node in self.nodes() {
             let tasks = self.after.tasks_on(node);
             changed.extend(tasks.map(|task| (self.before.task(task.id), Some(task))));

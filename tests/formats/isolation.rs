@@ -87,6 +87,18 @@ fn namespace(name: &str) -> Op {
     Op::WriteNamespace { version, spec }
 }
 
+#[test]
+fn adoption_format_is_compatible_with_releases() {
+    let spec = NamespaceSpec {
+        name: "shop".to_owned(),
+        adopt: true,
+        ..NamespaceSpec::default()
+    };
+    let mut group = Group::open("adoption", Form::Named);
+    check_sample(&mut group, "namespace", &spec);
+    group.finish();
+}
+
 fn selector(name: &str) -> Op {
     let spec = Box::new(SelectorServiceSpec {
         name: name.to_owned(),

@@ -55,6 +55,9 @@ pub(crate) enum NamespaceCommand {
 pub(crate) struct CreateArgs {
     /// Namespace name: lower-case letters, digits and hyphens
     name: String,
+    /// Take over the existing objects whose names begin with NAME_, such as those of the stack NAME
+    #[arg(long)]
+    adopt: bool,
     #[command(flatten)]
     labels: NewLabels,
     #[command(flatten)]
@@ -144,6 +147,7 @@ pub(crate) async fn run(context: &Context, command: NamespaceCommand) -> Result<
         NamespaceCommand::Create(args) => {
             let mut spec = NamespaceSpec {
                 name: args.name,
+                adopt: args.adopt,
                 labels: args.labels.labels(),
                 ..NamespaceSpec::default()
             };

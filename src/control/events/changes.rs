@@ -141,9 +141,13 @@ fn evicted_volumes(previous: &State, state: &State) -> Vec<Event> {
                 ("node".to_owned(), new.description.hostname.clone()),
                 ("reason".to_owned(), "low disk space".to_owned()),
             ]);
+            let present = state.namespace_of(&volume.name);
+            let has_adopted = state
+                .namespace(present)
+                .is_some_and(|stored| stored.spec.adopt);
             let namespace = match &volume.namespace {
-                Some(namespace) => &namespace.name,
-                None => state.namespace_of(&volume.name),
+                Some(namespace) if !has_adopted => namespace.name.as_str(),
+                _ => present,
             };
             if namespace != DEFAULT {
                 attributes.insert(NAME_LABEL.to_owned(), namespace.to_owned());

@@ -14,7 +14,8 @@ impl RequestContext {
             return Ok(());
         };
         let state = self.control.local_state();
-        if state.namespace(namespace).is_some() {
+        let adopts = matches!(op, Op::WriteNamespace { spec, .. } if spec.adopt);
+        if adopts || state.namespace(namespace).is_some() {
             return Ok(());
         }
         let prefix = format!("{namespace}_");

@@ -2,6 +2,7 @@
 //! deterministic: it has no clock, no randomness and no panics, and a rejected command changes no
 //! object.
 
+mod adoption;
 mod alerts;
 mod clients;
 mod clock;

@@ -27,8 +27,11 @@ impl State {
         index: u64,
         at: Timestamp,
         version: Option<u64>,
-        spec: NamespaceSpec,
+        mut spec: NamespaceSpec,
     ) -> Applied {
+        if let Some(existing) = self.namespace(&spec.name) {
+            spec.adopt = existing.spec.adopt;
+        }
         let name = spec.name.as_str();
         let stored = self.namespaces.get(name).map(|it| it.meta);
         let meta = match stored {
@@ -36,14 +39,14 @@ impl State {
             _ => written_meta(Kind::Namespace, name, stored, version, index, at)?,
         };
         if stored.is_none() && name != DEFAULT {
-            self.check_prefix_is_free(name)?;
+            self.check_new_namespace(&spec)?;
         }
         let incarnation = match self.namespace(name) {
             Some(existing) => existing.incarnation,
             None if self.level() >= ClusterVersion::FOURTH => index,
             None => 0,
         };
-        let is_first = self.namespaces.is_empty();
+        let changes_totals = self.namespaces.is_empty() || (spec.adopt && stored.is_none());
         self.namespaces.insert(
             spec.name.clone(),
             Arc::new(Namespace {
@@ -52,8 +55,7 @@ impl State {
                 incarnation,
             }),
         );
-        // A new namespace is empty, so the other totals stay valid.
-        if is_first {
+        if changes_totals {
             self.rebuild_namespace_index();
         }
         self.namespaces_changed(index);
@@ -131,13 +133,18 @@ impl State {
         self.touched.mark_all_assignments(index);
     }
 
-    /// Rejects a new namespace that would take over objects, or data that services of `default` use.
-    fn check_prefix_is_free(&self, name: &str) -> Result<(), Rejected> {
+    /// Rejects a new namespace that would take over objects, or data that services of `default` use,
+    /// unless it is meant to.
+    fn check_new_namespace(&self, spec: &NamespaceSpec) -> Result<(), Rejected> {
+        let name = spec.name.as_str();
         if prefix_of(&format!("{name}_")).is_none_or(|prefix| prefix != name) {
             return Err(Rejected::Invalid {
                 field: "namespace name".to_owned(),
                 problem: "it must have no upper-case letter and no underscore".to_owned(),
             });
+        }
+        if spec.adopt {
+            return self.check_adoption(spec);
         }
         let mut found = self.objects_with_prefix(name, |volume| !self.may_join_namespace(volume));
         for service in self.services().filter(|it| !has_prefix(it.name(), name)) {
@@ -210,7 +217,7 @@ impl State {
 
     /// Returns the names, of objects that need not exist yet, that a service uses or would use after
     /// an automatic rollback.
-    fn referenced_names(&self, service: &Service) -> Vec<String> {
+    pub(super) fn referenced_names(&self, service: &Service) -> Vec<String> {
         let may_roll_back = service.rollout.as_ref().is_some_and(Rollout::is_update);
         let previous = service.previous.as_ref().filter(|_| may_roll_back);
         let mut specs: Vec<&ServiceSpec> = self.specs_in_use(service);
@@ -257,11 +264,11 @@ impl State {
     }
 }
 
-fn has_prefix(name: &str, namespace: &str) -> bool {
+pub(super) fn has_prefix(name: &str, namespace: &str) -> bool {
     prefix_of(name).is_some_and(|prefix| prefix == namespace)
 }
 
-fn format_list(objects: &[String]) -> String {
+pub(super) fn format_list(objects: &[String]) -> String {
     let (first, rest) = objects.split_at(objects.len().min(LISTED_MAX));
     match rest.len() {
         0 => first.join(", "),

@@ -221,6 +221,7 @@ impl Op {
             Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => ClusterVersion::FOURTH,
             Self::SteerService { steer, .. } => steer.needs(),
             Self::Conditional { op, .. } => op.needs().max(ClusterVersion::THIRD),
+            Self::WriteNamespace { spec, .. } if spec.adopt => ClusterVersion::FIFTH,
             Self::AdvanceRelease(_) => ClusterVersion::FIFTH,
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {

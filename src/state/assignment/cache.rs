@@ -66,6 +66,10 @@ impl AssignmentCache {
     /// proportional to the nodes on all networks, plus the tasks of the services and nodes that
     /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
+        // Adopted objects change their namespace without being written.
+        if state.has_adopted_since(&self.inputs) {
+            *self = Self::default();
+        }
         let old = replace(&mut self.inputs, state.cached_inputs());
         let mut changes = Changes::between(&old, state);
         if self.drained != *drained {

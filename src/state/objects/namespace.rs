@@ -82,6 +82,16 @@ impl State {
         before.chain(self.unstored_default()).chain(rest)
     }
 
+    /// Returns whether a namespace that `old` lacks has taken over objects of `default`.
+    pub fn has_adopted_since(&self, old: &Self) -> bool {
+        self.changed_namespaces(old).any(|(before, after)| {
+            after.is_some_and(|after| {
+                after.spec.adopt
+                    && before.is_none_or(|before| before.incarnation != after.incarnation)
+            })
+        })
+    }
+
     fn unstored_default(&self) -> Option<&Arc<Namespace>> {
         let is_absent =
             self.namespaces.contains_key(DEFAULT) || self.hidden_namespaces.contains(DEFAULT);

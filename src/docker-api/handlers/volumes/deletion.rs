@@ -8,6 +8,7 @@ use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
+use swarmr_spec::namespace::DEFAULT;
 use swarmr_state::objects::protection::ProtectionChange;
 use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
 use swarmr_state::{Op, Rejected, State};
@@ -115,7 +116,9 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
         .into_iter()
         .max_by_key(|(_, it)| (it.reason != DeletionReason::Outdated, it.deleted_at))
         .ok_or_else(|| not_retained(name))?;
+    // An adopting namespace records `default`, which its clients cannot see.
     if let Some(namespace) = &deleted.namespace
+        && namespace.name != DEFAULT
         && state.namespace(&namespace.name).is_none()
     {
         let problem = format!(

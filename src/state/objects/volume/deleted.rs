@@ -52,9 +52,12 @@ pub struct DeletedVolumes {
 }
 
 impl State {
-    /// Returns the identity of the namespace that a volume of this name is in.
+    /// Returns the identity of the namespace that a volume of this name is in. A namespace that adopted
+    /// its objects continues the identity of `default`, which their backups record.
     pub(crate) fn volume_namespace(&self, volume: &str) -> NamespaceIdentity {
         let name = self.namespace_of(volume);
+        let has_adopted = self.namespace(name).is_some_and(|stored| stored.spec.adopt);
+        let name = if has_adopted { DEFAULT } else { name };
         let stored = self.namespaces.get(name).filter(|_| name != DEFAULT);
         NamespaceIdentity {
             name: name.to_owned(),

@@ -1,5 +1,6 @@
 //! Namespaces, quotas, selector services, network policies and tasks of several containers.
 
+mod adoption;
 mod kubernetes_services;
 mod namespaces;
 mod pods;
