@@ -229,7 +229,11 @@ async fn dispatch(
     }
     let mut context = context.clone();
     context.is_client_only = openapi.is_none();
-    if command.takes_namespace() {
+    // In CI, names must mean what they mean to the admin. With an implied prefix, a job for the wrong
+    // stack would create a second one instead of failing.
+    let uses_full_names =
+        global.credentials.is_some() && global.namespace.as_deref().is_none_or(str::is_empty);
+    if command.takes_namespace() && !uses_full_names {
         context.scope = Scope::select(&context.client, global.namespace.as_deref()).await?;
     }
     let context = &context;

@@ -15,7 +15,7 @@ impl Policy<'_> {
             .namespaces
             .is_some_and(|it| it.role_in(namespace) < Some(needs))
         {
-            let why = "the build is for another namespace; choose one with swarmr --namespace";
+            let why = "the build is for another namespace; check the stack's name and --namespace";
             return Err(Denied {
                 needs,
                 why: why.to_owned(),

@@ -73,10 +73,13 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
             )
         })
     };
-    let identity = Identity {
-        ca: read("ca.pem")?,
-        certificate: read("cert.pem")?,
-        key: read("key.pem")?,
+    let identity = match &global.credentials {
+        Some(credentials) => credentials.identity(),
+        None => Identity {
+            ca: read("ca.pem")?,
+            certificate: read("cert.pem")?,
+            key: read("key.pem")?,
+        },
     };
     Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
 }

@@ -1,6 +1,7 @@
 //! The options and the connection that every command receives.
 
 pub(crate) mod context;
+pub(crate) mod credentials;
 pub(crate) mod docker_context;
 pub(crate) mod endpoint;
 pub(crate) mod examination;

@@ -15,6 +15,7 @@ use swarmr_spec::generic::GenericResource;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{Nanos, parse};
 
+use super::credentials::{self, Credentials};
 use super::endpoint::Host;
 use super::user_path::variable;
 
@@ -271,7 +272,7 @@ pub(crate) struct Global {
     )]
     pub(crate) namespace: Option<String>,
     /// Daemon to connect to; for tcp://, set DOCKER_CERT_PATH to the directory from "swarmr client
-    /// create"; the default is SWARMR_HOST
+    /// create"; the default is SWARMR_HOST, or the manager in SWARMR_CREDENTIALS
     #[arg(
         short = 'H',
         long,
@@ -281,6 +282,9 @@ pub(crate) struct Global {
     /// Name of the Docker context to use; the default is SWARMR_CONTEXT
     #[arg(long, value_name = "NAME", conflicts_with = "host")]
     pub(crate) context: Option<String>,
+    /// Set only if they apply to `host`.
+    #[arg(skip)]
+    pub(crate) credentials: Option<Credentials>,
     /// Read from this manager's own state, which may be out of date; works without a quorum
     #[arg(long)]
     pub(crate) stale: bool,
@@ -310,14 +314,37 @@ pub(crate) struct Global {
 }
 
 impl Global {
-    /// Selects the daemon by `SWARMR_HOST` or `SWARMR_CONTEXT`, unless an option has. clap's own support
+    /// Selects the daemon by the `SWARMR_…` variables, unless an option has. clap's own support
     /// for variables would report a conflict between one of them and the other's option.
     ///
     /// Docker's variables are not read, because they often name an engine.
     pub(crate) fn select_daemon_from_environment(&mut self) -> anyhow::Result<()> {
-        if self.host.is_some() || self.context.is_some() {
+        let has_option = self.host.is_some() || self.context.is_some();
+        if !has_option {
+            self.read_host_or_context()?;
+        }
+        let Some(text) = std::env::var_os(credentials::VARIABLE) else {
+            return Ok(());
+        };
+        let is_selected = self.host.is_some() || self.context.is_some();
+        let is_manager = matches!(self.host, Some(Host::Manager { .. }));
+        if (text.is_empty() && is_selected) || (has_option && !is_manager) {
             return Ok(());
         }
+        // Ignoring the variable could run a CI job with more rights than it was given.
+        if text.is_empty() {
+            bail!("SWARMR_CREDENTIALS is empty; check that this job may read the secret");
+        }
+        if is_selected && !is_manager {
+            bail!("SWARMR_CREDENTIALS and SWARMR_HOST or SWARMR_CONTEXT are both set; unset one");
+        }
+        let credentials: Credentials = text.to_string_lossy().parse()?;
+        self.host.get_or_insert(credentials.host()?);
+        self.credentials = Some(credentials);
+        Ok(())
+    }
+
+    fn read_host_or_context(&mut self) -> anyhow::Result<()> {
         match (variable("SWARMR_HOST"), variable("SWARMR_CONTEXT")) {
             (Some(_), Some(_)) => bail!("SWARMR_HOST and SWARMR_CONTEXT are both set; unset one"),
             (Some(host), None) => {

@@ -1,5 +1,5 @@
 //! A remote client's credentials: the PEM files that `docker` and `swarmr` read from a directory,
-//! an archive of them for `docker context import`, and a kubeconfig.
+//! an archive of them for `docker context import`, a kubeconfig, and a file with swarmr's variable.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -11,10 +11,12 @@ use swarmr_api_types::client::ClientCreated;
 use tar::{Builder, Header};
 
 use super::kubeconfig::Kubeconfig;
+use crate::connect::credentials::Credentials;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format};
 
 const CONTEXT: &str = "client.dockercontext";
+const VARIABLES: &str = "swarmr.env";
 const KUBECONFIG: &str = "kubeconfig";
 
 /// An existing, empty directory that receives a client's files.
@@ -54,8 +56,10 @@ impl Bundle {
             .transpose()
             .map_err(|error| cannot_write(&self.dir, &error))?;
         let kubeconfig = kubeconfig.to_yaml();
+        let variables = address.map(|address| Credentials::new(address, client).to_line());
         let files = parts
             .into_iter()
+            .chain(variables.as_ref().map(|line| (VARIABLES, line.as_bytes())))
             .chain([(KUBECONFIG, kubeconfig.as_bytes())]);
         for (name, bytes) in files.chain(context.as_deref().map(|bytes| (CONTEXT, bytes))) {
             let path = self.dir.join(name);
@@ -86,6 +90,7 @@ impl Bundle {
             "docker context import {} {}/{}\n\
              docker --context {} service ls\n\n\
              or, without a context:\n\n\
+             export SWARMR_HOST=tcp://{}\n\
              export DOCKER_HOST=tcp://{}\n\
              export DOCKER_TLS_VERIFY=1\n\
              export DOCKER_CERT_PATH={}\n",
@@ -93,6 +98,7 @@ impl Bundle {
             dir,
             CONTEXT,
             name,
+            address,
             address,
             dir
         )

@@ -2,6 +2,7 @@
 
 mod bundle;
 pub(crate) mod kubeconfig;
+mod stacks;
 
 use std::path::PathBuf;
 
@@ -11,6 +12,7 @@ use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
 use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::{Swarm, host_of};
 use swarmr_client::target;
+use swarmr_compose::stack_name;
 use swarmr_spec::remote::{ClientRole, RemoteApi, validate_client_name};
 use swarmr_spec::{Nanos, Timestamp, parse};
 
@@ -53,8 +55,13 @@ pub(crate) enum ClientCommand {
 pub(crate) struct CreateArgs {
     /// Name of the client, as it appears in the audit log
     name: String,
+    /// Let the client build and deploy only this stack, and print its credentials for CI instead of
+    /// writing files; gives the stack a namespace and builders, and turns on the remote API; may be
+    /// repeated
+    #[arg(long, value_parser = stack_name, conflicts_with_all = ["role", "grant", "output"])]
+    stack: Vec<String>,
     /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
-    #[arg(long, required_unless_present = "grant")]
+    #[arg(long, required_unless_present_any = ["grant", "stack"])]
     role: Option<RoleArg>,
     #[command(flatten)]
     grants: GrantFlags,
@@ -106,6 +113,9 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     if let Some(problem) = validate_client_name(&args.name) {
         return Err(Failure::usage(problem.to_string()));
     }
+    if !args.stack.is_empty() {
+        return stacks::create(context, args).await;
+    }
     let (role, namespaces) = args.grants.required_roles(args.role)?;
     let swarm: Swarm = context.get(&["swarm"], &[]).await?;
     let remote = swarm.spec.remote_api();
@@ -116,7 +126,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
             "the remote API is not enabled on the managers",
         )
         .next(format!(
-            "Enable it with \"swarmr swarm update --api-port {}\", then try again.",
+            "Enable it with \"swarmr update --api-port {}\", then try again.",
             RemoteApi::USUAL_PORT
         )));
     }
@@ -139,10 +149,9 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
     let address = remote.map(|remote| {
         let chosen = args.address.map(|address| with_port(&address, remote.port));
-        chosen.or_else(|| created.address.clone()).ok_or_else(|| {
-            Failure::error("the daemon did not return a manager address")
-                .next("Specify one with --address.")
-        })
+        chosen
+            .or_else(|| created.address.clone())
+            .ok_or_else(no_address)
     });
     let address = address.transpose()?;
     let mut config = Kubeconfig::default();
@@ -173,6 +182,11 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         lifetime,
         name
     ))
+}
+
+fn no_address() -> Failure {
+    Failure::error("the daemon did not return a manager address")
+        .next("Specify one with --address.")
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {

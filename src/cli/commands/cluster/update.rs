@@ -75,7 +75,11 @@ pub(super) async fn apply_settings(
     store(context, swarm.meta.version.index, &spec).await
 }
 
-async fn store(context: &Context, version: u64, spec: &ClusterSpec) -> Result<(), Failure> {
+pub(crate) async fn store(
+    context: &Context,
+    version: u64,
+    spec: &ClusterSpec,
+) -> Result<(), Failure> {
     let target = target(&["swarm", "update"], &[("version", &version.to_string())]);
     context.client.post_bytes(&target, spec).await?;
     Ok(())

@@ -161,7 +161,7 @@ pub(super) async fn set_availability(
 
 /// Reads a node's spec, applies `change` and writes it back, retrying on version conflicts. Returns
 /// whether an update was sent. `query` carries options that are not part of the spec.
-async fn edit(
+pub(crate) async fn edit(
     context: &Context,
     name: &str,
     query: &[(&str, &str)],

@@ -11,6 +11,7 @@ use swarmr_api_types::Node;
 use swarmr_client::target;
 use swarmr_spec::Availability;
 
+pub(super) use self::change::edit;
 pub(super) use self::handover::Handover;
 use super::cluster::hosts::{self, AddArgs};
 use super::load::{self, NodeStatsArgs};
