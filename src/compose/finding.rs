@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::fmt;
 
+use crate::advice::advice_with_keys;
 use crate::node::Place;
 
 /// An error or a warning.
@@ -25,7 +26,7 @@ impl Finding {
         Self {
             place: place.clone(),
             key: key.to_owned(),
-            message,
+            message: advice_with_keys(&message),
             known: Vec::new(),
             is_error: true,
         }

@@ -6,8 +6,10 @@
 //! keys.
 //!
 //! `dotenv` reads files of variables, `same` compares a stack with the cluster, and `import` plans a
-//! migration from Docker Swarm. `traefik` translates Traefik's labels to routes.
+//! migration from Docker Swarm. `traefik` translates Traefik's labels to routes. `application` has the
+//! defaults of `swarmr deploy`.
 
+mod advice;
 pub mod compare;
 mod convert;
 mod dotenv;
@@ -32,6 +34,7 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
+pub use advice::advice_with_keys;
 pub use convert::{
     AdditionalContext, BuildOptions, Dockerfile, PinnedImage, StackBuild, image_name,
 };

@@ -7,7 +7,7 @@ use swarmr_api_types::release::{ReleaseStatus, RollbackStatus, StackRelease};
 use swarmr_api_types::release_plan::{
     DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest,
 };
-use swarmr_compose::{Stack, StackFile};
+use swarmr_compose::{Stack, StackFile, advice_with_keys};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::release::ReleaseSource;
 
@@ -107,7 +107,17 @@ impl Plan {
         mut request: ReleaseRequest,
         newest: Option<StackRelease>,
     ) -> Result<Self, ClientError> {
-        let preview = client.plan_release(&stack, &request).await?;
+        let mut preview = client.plan_release(&stack, &request).await;
+        match &mut preview {
+            Ok(preview) => {
+                for warning in &mut preview.warnings {
+                    *warning = advice_with_keys(warning);
+                }
+            }
+            Err(ClientError::Refused { message, .. }) => *message = advice_with_keys(message),
+            Err(_) => {}
+        }
+        let preview = preview?;
         request.options.after = Some(newest.as_ref().map_or(0, |it| it.release));
         request.options.plan_digest = Some(preview.digest.clone());
         Ok(Self {

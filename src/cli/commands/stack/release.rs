@@ -9,6 +9,7 @@ use swarmr_api_types::release::{
 };
 use swarmr_api_types::service::HoldReason;
 use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, label_of};
+use swarmr_compose::advice_with_keys;
 use swarmr_spec::Nanos;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -262,7 +263,11 @@ impl ReleaseCommand<'_> {
                 .or_default()
                 .insert(wording)
             {
-                self.note(&format!("service {}: {}", service.name, service.reason));
+                self.note(&format!(
+                    "service {}: {}",
+                    service.name,
+                    advice_with_keys(&service.reason)
+                ));
             }
         }
     }
@@ -314,7 +319,8 @@ impl ReleaseCommand<'_> {
     fn failure(&self, release: &StackRelease, log: &SafeText) -> Failure {
         let mut failure = Failure::error(format!(
             "release {} failed: {}",
-            release.release, release.message
+            release.release,
+            advice_with_keys(&release.message)
         ));
         failure.message.push(log);
         let Some(ReleaseFailure { kind, service, .. }) = &release.failure else {
