@@ -121,6 +121,14 @@ fn parse_from(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         let selected = cli.global.select_daemon_from_environment();
         selected
             .map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error:#}\n")))?;
+        // These act on one node, which the user must choose.
+        let is_for_one_node = matches!(
+            cli.command,
+            Command::Init(_) | Command::Leave(_) | Command::Recover(_) | Command::Swarm { .. }
+        );
+        if !is_for_one_node && !cli.command.acts_on_local_host() {
+            cli.global.select_only_cluster();
+        }
     }
     let problem = match cli.global.namespace.as_deref().filter(|_| names_namespace) {
         Some("") => "--namespace is empty",

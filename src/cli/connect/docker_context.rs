@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use swarmr_client::SshAddress;
 
 use super::context::Context;
-use super::endpoint::context_id;
+use super::endpoint::{context_id, docker_config_dir};
+use super::options::{DEFAULT_SOCKET, DEFAULT_STATE_DIR};
 use super::user_path::{UserPath, variable};
 use crate::output::failure::Failure;
 use crate::output::safe_format;
@@ -17,6 +18,7 @@ use crate::output::safe_format;
 const NAME: &str = "swarmr";
 /// Distinguishes our context from one of the same name that a user created.
 const DESCRIPTION: &str = "swarmr on this host";
+const SSH_DESCRIPTION: &str = "swarmr over SSH";
 
 /// Creates the context for `socket`, and explains how to use it unless `is_quiet`. A failure is only a
 /// warning, because the node is in its cluster by now.
@@ -54,11 +56,20 @@ pub(crate) fn create_over_ssh(context: &Context, manager: &SshAddress, is_quiet:
     let name = format!("{NAME}-{}", manager.host().replace(':', "-"));
     // Without the socket, Docker's client would reach the engine.
     let host = manager.with_explicit_socket().to_string();
-    let is_usable = create_in_all(context, &stores(), &name, "swarmr over SSH", &host);
+    let is_usable = create_in_all(context, &stores(), &name, SSH_DESCRIPTION, &host);
     if is_quiet {
         return;
     }
-    context.say(&if is_usable {
+    let is_chosen = ["SWARMR_HOST", "SWARMR_CONTEXT", "SWARMR_SOCKET"]
+        .into_iter()
+        .any(|name| variable(name).is_some());
+    context.say(&if is_usable && !is_chosen && only_cluster().as_ref() == Some(&name) {
+        safe_format!(
+            "\nswarmr now uses this cluster. Run \"swarmr deploy\" in a directory with a Compose file.\n\
+             The docker command, from version 24 on, can use it too: docker --context {}",
+            name
+        )
+    } else if is_usable {
         safe_format!(
             "\nTo use this cluster from here, select its context:\n\n    export SWARMR_CONTEXT={}\n\n\
              The docker command, from version 24 on, can use it too: docker --context {}",
@@ -68,6 +79,20 @@ pub(crate) fn create_over_ssh(context: &Context, manager: &SshAddress, is_quiet:
     } else {
         safe_format!("\nTo use this cluster from here:\n\n    export SWARMR_HOST={}", manager)
     });
+}
+
+/// Returns the context that [`create_over_ssh`] made, unless there are several or this host is a node.
+pub(crate) fn only_cluster() -> Option<String> {
+    let is_absent = |path: &str| Path::new(path).try_exists().is_ok_and(|exists| !exists);
+    if !is_absent(DEFAULT_SOCKET) || !is_absent(DEFAULT_STATE_DIR) {
+        return None;
+    }
+    let directories = fs::read_dir(docker_config_dir().join("contexts/meta")).ok()?;
+    let all =
+        directories.filter_map(|entry| read_json(&entry.ok()?.path().join("meta.json")).ok()?);
+    let mut ours = all.filter(|found| found["Metadata"]["Description"] == SSH_DESCRIPTION);
+    let first = ours.next().filter(|_| ours.next().is_none())?;
+    first["Name"].as_str().map(str::to_owned)
 }
 
 /// Returns whether the context now exists in every store.

@@ -356,6 +356,13 @@ impl Global {
         Ok(())
     }
 
+    /// Selects the cluster that `init ssh://…` has set up, if nothing else could be meant.
+    pub(crate) fn select_only_cluster(&mut self) {
+        if self.host.is_none() && self.context.is_none() && self.is_default_socket() {
+            self.context = super::docker_context::only_cluster();
+        }
+    }
+
     pub(crate) fn socket(&self) -> PathBuf {
         match &self.host {
             Some(Host::Socket(path)) => path.clone(),

@@ -171,7 +171,7 @@ impl From<ClientError> for Failure {
             )
             .next(
                 "Start it with \"systemctl start swarmr\" or \"swarmr daemon\", \
-                 or specify its socket with --socket.",
+                 or specify its socket with --socket. For a cluster on other hosts, set SWARMR_HOST=ssh://USER@HOST.",
             ),
             ClientError::NoPermission { .. } => Self::new(Exit::Denied, message)
                 .next("Run the command as root or as a member of the group swarmr."),
