@@ -35,6 +35,7 @@ use crate::commands::service::ServiceCommand;
 use crate::commands::service::logs::LogsArgs;
 use crate::commands::service::run::RunArgs;
 use crate::commands::stack::StackCommand;
+use crate::commands::stack::application::ApplicationArgs;
 use crate::commands::status::StatusArgs;
 use crate::commands::system::{InfoArgs, VersionArgs};
 use crate::commands::ui::UiArgs;
@@ -139,6 +140,8 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: NodeCommand,
     },
+    /// Build and deploy the Compose project in this directory, and print its URL
+    Deploy(Box<ApplicationArgs>),
     /// Run an image as a service, or update it, and print its URL
     Run(Box<RunArgs>),
     /// Build an image from a Dockerfile on one of the nodes
@@ -241,7 +244,8 @@ impl Command {
     /// Returns whether the command names or lists objects that belong to namespaces.
     pub(crate) const fn takes_namespace(&self) -> bool {
         match self {
-            Self::Run(_)
+            Self::Deploy(_)
+            | Self::Run(_)
             | Self::Build(_)
             | Self::Ps(_)
             | Self::Logs(_)

@@ -280,6 +280,7 @@ async fn dispatch(
         Command::Info(args) => system::info(context, args).await,
         Command::Version(args) => system::version(context, args).await,
         Command::Node { command } => node::run(context, global, command).await,
+        Command::Deploy(args) => stack::application::run(context, *args).await,
         Command::Run(args) => service::run::run(context, *args).await,
         Command::Build(args) => build::run(context, *args).await,
         Command::Ps(args) => ps::run(context, &args).await,

@@ -10,6 +10,7 @@
 //! defaults of `swarmr deploy`.
 
 mod advice;
+pub mod application;
 pub mod compare;
 mod convert;
 mod dotenv;

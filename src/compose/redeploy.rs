@@ -184,7 +184,7 @@ impl PairFiles {
 }
 
 /// Finds the container of a service of the file, which may be part of another service's tasks.
-fn container_of<'a>(
+pub(crate) fn container_of<'a>(
     services: &'a [ServiceSpec],
     stack: &str,
     name: &str,

@@ -6,7 +6,7 @@ use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
 use crate::file_set::{Content, Files};
 use crate::finding::Findings;
-use crate::load::{self, Request};
+use crate::load::{self, Project, Request, Sources};
 use crate::node::{Merging, Node, Value, is_foreign_extension};
 use crate::variables::name_of;
 use crate::{Outcome, finish, yaml};
@@ -19,43 +19,49 @@ pub const REDACTED_VARIABLE: &str = "SWARMR_REDACTED_SECRET";
 pub fn release_source(request: &Request, files: &Files) -> Outcome<ReleaseSource> {
     finish(files, |file_set, findings| {
         let (project, sources) = load::load_with_sources(request, file_set, findings);
-        let mut seen = BTreeSet::new();
-        let paths = request.files.iter().chain(&sources.compose_files);
-        let mut used = BTreeSet::new();
-        let mut kept = Vec::new();
-        for path in paths.filter(|path| seen.insert(*path)) {
-            let Some(Content::Bytes(bytes)) = files.get(path) else {
-                continue;
-            };
-            let mut documents =
-                yaml::documents(path, bytes, &Findings::default()).unwrap_or_default();
-            let content = without_secrets(bytes, &mut documents);
-            for document in &documents {
-                add_variables(document, &mut used);
-            }
-            kept.push(content.map(|content| ReleaseFile {
-                path: path.clone(),
-                content,
-                included: !request.files.contains(path),
-            }));
-        }
-        used.retain(|name| {
-            request.environment.get(name).is_some() || sources.env_names.contains(name)
-        });
-        let mut profiles = Vec::from_iter(request.profiles.iter().cloned());
-        if profiles.is_empty() {
-            profiles.extend(project.variables.list("COMPOSE_PROFILES", ","));
-        }
-        let kept: Option<Vec<ReleaseFile>> = kept.into_iter().collect();
-        ReleaseSource {
-            files: kept.unwrap_or_default(),
-            directory: request.folder.path.clone(),
-            home: request.folder.home.clone(),
-            profiles,
-            variables: used.into_iter().collect(),
-            git: None,
-        }
+        kept_source(request, files, &project, &sources)
     })
+}
+
+pub(crate) fn kept_source(
+    request: &Request,
+    files: &Files,
+    project: &Project,
+    sources: &Sources,
+) -> ReleaseSource {
+    let mut seen = BTreeSet::new();
+    let paths = request.files.iter().chain(&sources.compose_files);
+    let mut used = BTreeSet::new();
+    let mut kept = Vec::new();
+    for path in paths.filter(|path| seen.insert(*path)) {
+        let Some(Content::Bytes(bytes)) = files.get(path) else {
+            continue;
+        };
+        let mut documents = yaml::documents(path, bytes, &Findings::default()).unwrap_or_default();
+        let content = without_secrets(bytes, &mut documents);
+        for document in &documents {
+            add_variables(document, &mut used);
+        }
+        kept.push(content.map(|content| ReleaseFile {
+            path: path.clone(),
+            content,
+            included: !request.files.contains(path),
+        }));
+    }
+    used.retain(|name| request.environment.get(name).is_some() || sources.env_names.contains(name));
+    let mut profiles = Vec::from_iter(request.profiles.iter().cloned());
+    if profiles.is_empty() {
+        profiles.extend(project.variables.list("COMPOSE_PROFILES", ","));
+    }
+    let kept: Option<Vec<ReleaseFile>> = kept.into_iter().collect();
+    ReleaseSource {
+        files: kept.unwrap_or_default(),
+        directory: request.folder.path.clone(),
+        home: request.folder.home.clone(),
+        profiles,
+        variables: used.into_iter().collect(),
+        git: None,
+    }
 }
 
 /// Returns the text of a file. One with inline secrets is regenerated from its `documents`, which loses

@@ -245,7 +245,7 @@ pub(crate) fn escape(tree: &mut Node) {
     }
 }
 
-fn escape_dollars(node: &mut Node) {
+pub(crate) fn escape_dollars(node: &mut Node) {
     match &mut node.value {
         Value::Null => {}
         Value::Text { text, .. } => *text = text.replace('$', "$$"),

@@ -7,6 +7,7 @@ mod client_only;
 mod clients;
 mod containers;
 mod dependencies;
+mod deploy;
 mod disaster;
 mod disruptions;
 mod doctor;

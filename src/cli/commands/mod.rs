@@ -18,6 +18,7 @@ pub(crate) mod node;
 mod objects;
 pub(crate) mod operation;
 mod pipe;
+pub(crate) mod project;
 pub(crate) mod ps;
 pub(crate) mod registry;
 pub(crate) mod route;

@@ -29,6 +29,30 @@ pub(super) fn normalize(node: &mut Node, at: &str, folder: &Folder, findings: &F
     });
 }
 
+/// Returns the relative sources of the bind mounts in a file that is not normalized yet.
+pub(crate) fn relative_mounts(file: &Node) -> impl Iterator<Item = &str> {
+    let services = file
+        .get("services")
+        .and_then(Node::as_map)
+        .into_iter()
+        .flatten();
+    let lists = services.filter_map(|service| match &service.node.get("volumes")?.value {
+        Value::List(mounts) => Some(mounts),
+        _ => None,
+    });
+    lists.flatten().filter_map(|mount| match mount.as_text() {
+        Some(text) => text
+            .split(':')
+            .next()
+            .filter(|source| source.starts_with('.')),
+        None if mount.get("type")?.as_text() != Some("bind") => None,
+        None => mount
+            .get("source")?
+            .as_text()
+            .filter(|source| !source.starts_with(['/', '~'])),
+    })
+}
+
 fn long(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) -> Result<(), String> {
     if node.get("type").and_then(Node::as_text) == Some("bind") {
         refuse_windows_path(

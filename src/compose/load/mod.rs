@@ -21,6 +21,7 @@ pub(crate) const MAX_BYTES: usize = 64 << 20;
 /// Minimum number of bytes that each file counts towards `MAX_BYTES`, which also bounds the number
 /// of files.
 const MIN_BYTES: usize = 16 << 10;
+pub(crate) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
 /// The files to load, and the options for loading them.
@@ -60,6 +61,8 @@ pub(crate) struct Sources {
     pub compose_files: Vec<String>,
     /// The variables that env files define, including those of included files.
     pub env_names: BTreeSet<String>,
+    /// The sources of the bind mounts that are written as relative paths, made absolute.
+    pub relative_mounts: BTreeSet<String>,
 }
 
 struct Loader<'a> {
@@ -148,8 +151,10 @@ impl<'a> Loader<'a> {
     fn variables(&self) -> Variables {
         let request = self.request;
         let mut variables = request.environment.clone();
-        let name = [("COMPOSE_PROJECT_NAME".to_owned(), request.name.clone())];
-        variables.fill_in(&name.into());
+        // Without a name, an env file may choose one.
+        if !request.name.is_empty() {
+            variables.fill_in(&[(PROJECT_NAME.to_owned(), request.name.clone())].into());
+        }
         let found = self.env_files(
             &request.folder,
             &variables.lookup(),
@@ -257,6 +262,8 @@ impl<'a> Loader<'a> {
             }
             self.budget.set(budget);
         }
+        let relative = forms::relative_mounts(&tree).map(|path| context.folder.absolute(path));
+        self.sources.borrow_mut().relative_mounts.extend(relative);
         forms::normalize(
             &mut tree,
             &context.folder,

@@ -92,6 +92,12 @@ impl Archive {
         Ok(archive)
     }
 
+    pub(super) fn contains(&self, file: &str) -> bool {
+        let real = fs::canonicalize(file).unwrap_or_default();
+        let inner = real.strip_prefix(&self.root);
+        inner.is_ok_and(|inner| self.entries.iter().any(|entry| entry.as_path() == inner))
+    }
+
     fn read_dockerfile(&mut self, path: &Path) -> Result<(), ContextError> {
         self.dockerfile = read(path)?.ok_or_else(|| ContextError::NoDockerfile(path.to_owned()))?;
         // A pipe has no canonical path, and is treated like a file outside the context.

@@ -19,6 +19,7 @@ use swarmr_api_types::build::BuiltImage;
 use swarmr_compose::{BuildOptions, Dockerfile, PinnedImage, image_name, is_remote_context};
 use swarmr_spec::{image, parse};
 
+use self::archive::Archive;
 pub(crate) use self::job::BuildJob;
 use self::values::{BuildArg, SecretOption};
 use crate::connect::context::Context;
@@ -28,6 +29,17 @@ use crate::output::failure::Failure;
 /// The tag of an image that the user has not named. With `latest`, building a directory called
 /// `nginx` would replace that image for the whole cluster.
 const DEFAULT_TAG: &str = "build";
+
+/// Returns those of `files` that a build would send. The build itself reports an unusable context.
+pub(crate) fn files_in_context(options: &BuildOptions, files: &[String]) -> Vec<String> {
+    let archive =
+        Archive::scan(Path::new(&options.context), &options.dockerfile).unwrap_or_default();
+    files
+        .iter()
+        .filter(|file| archive.contains(file))
+        .cloned()
+        .collect()
+}
 
 const EXAMPLES: &str = "Examples:
   # Build the current directory, and run the result

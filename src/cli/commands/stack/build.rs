@@ -51,9 +51,6 @@ impl BuildFlags {
         if !self.build {
             return skip(context, stack, settings.mode);
         }
-        if stack.builds.is_empty() {
-            context.say("warning: nothing is built, because no service has \"build\"");
-        }
         report_findings(context, &stack.builds)?;
         check_names(&stack.builds)?;
         remove_build_secrets(stack);

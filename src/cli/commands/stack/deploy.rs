@@ -25,16 +25,23 @@ pub(crate) struct DeployArgs {
     #[arg(value_parser = stack_name)]
     pub(super) stack: String,
     #[command(flatten)]
-    source: SourceFlags,
+    flags: DeployFlags,
+}
+
+/// The options that `swarmr deploy` has too.
+#[derive(Debug, Args)]
+pub(super) struct DeployFlags {
     #[command(flatten)]
-    build: BuildFlags,
+    pub(super) source: SourceFlags,
+    #[command(flatten)]
+    pub(super) build: BuildFlags,
     /// Remove the stack's services, selector services and network policies that are no longer in the
     /// Compose files, and its unused secrets and configs
     #[arg(long)]
-    prune: bool,
+    pub(super) prune: bool,
     /// Show the changes without applying them
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Exit as soon as the release has begun, instead of waiting until all tasks are running
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
@@ -48,7 +55,7 @@ pub(crate) struct DeployArgs {
     /// Roll back the whole stack after any failure: also a first deployment, a service that pauses on
     /// failure, or a --timeout
     #[arg(long)]
-    rollback: bool,
+    pub(super) rollback: bool,
     /// Replace a release that is still deploying, instead of waiting for it
     #[arg(long)]
     supersede: bool,
@@ -57,7 +64,7 @@ pub(crate) struct DeployArgs {
     stop_migrations: bool,
     /// Only print warnings and errors
     #[arg(short, long)]
-    quiet: bool,
+    pub(super) quiet: bool,
     #[command(flatten)]
     images: ImageFlags,
 }
@@ -77,7 +84,21 @@ pub(crate) struct DiffArgs {
 }
 
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let (mut stack, mut source) = args.source.stack_and_source(context, &args.stack)?;
+    let (stack, source) = args.flags.source.stack_and_source(context, &args.stack)?;
+    if args.flags.build.build && stack.builds.is_empty() {
+        context.say("warning: nothing is built, because no service has \"build\"");
+    }
+    release(context, &args.flags, stack, source).await
+}
+
+/// Builds and deploys a stack, and prints its URLs.
+pub(super) async fn release(
+    context: &Context,
+    args: &DeployFlags,
+    mut stack: Stack,
+    mut source: ReleaseSource,
+) -> Result<(), Failure> {
+    let name = stack.name.clone();
     // The working tree may change during a long build.
     source.git = git::commit_of(&source.directory).await;
     let mode = if args.dry_run {
@@ -99,7 +120,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
     let routed: Vec<&str> = routed.iter().map(String::as_str).collect();
     let command = ReleaseCommand {
         context,
-        stack: &args.stack,
+        stack: &name,
         mode,
         is_detached: args.detach == Some(true),
         is_quiet: args.quiet,

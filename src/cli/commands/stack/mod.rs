@@ -1,5 +1,6 @@
 //! `swarmr stack …`.
 
+pub(crate) mod application;
 mod build;
 mod deploy;
 mod git;
@@ -11,7 +12,7 @@ mod release;
 mod remove;
 mod rollback;
 mod sequential;
-mod source;
+pub(super) mod source;
 
 use clap::{Args, Subcommand};
 use swarmr_client::deploy::{label_of, stack_services};

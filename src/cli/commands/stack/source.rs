@@ -28,8 +28,8 @@ const OVERRIDE_FILES: [&str; 4] = [
 ];
 const STANDARD_INPUT: &str = "-";
 
-#[derive(Debug, Clone, Args)]
-pub(super) struct SourceFlags {
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct SourceFlags {
     /// Compose file; later files override earlier ones, "-" reads standard input [default: $COMPOSE_FILE, or compose.yaml]
     #[arg(short, long, value_name = "FILE")]
     compose_file: Vec<String>,
@@ -91,8 +91,22 @@ impl SourceFlags {
         Ok((stack, kept))
     }
 
+    pub(super) fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
+        let source = self.find(name)?;
+        let source = source
+            .ok_or_else(|| no_compose_file().next("Specify the file with --compose-file."))?;
+        if let Some(file) = source.default_file
+            && let Some(other) = OVERRIDE_FILES.into_iter().find(is_file)
+        {
+            context.say(&format!(
+                "warning: {other} is not loaded; use \"-c {file} -c {other}\" to load it, or \"-c {file}\" to hide this warning"
+            ));
+        }
+        Ok(source)
+    }
+
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
-    fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
+    pub(crate) fn find(&self, name: &str) -> Result<Option<Source>, Failure> {
         let current_dir = std::env::current_dir().map_err(|error| {
             Failure::error(format!("cannot get the working directory: {error}"))
         })?;
@@ -121,8 +135,11 @@ impl SourceFlags {
             expands: true,
         };
         let mut source = Source {
+            shell: request.environment.clone(),
             request,
             files: Files::new(),
+            default_file: None,
+            default_env_files: Vec::new(),
         };
         if self.compose_file.is_empty() {
             // An env file can set COMPOSE_FILE too.
@@ -135,7 +152,11 @@ impl SourceFlags {
                 .list("COMPOSE_FILE", separator.unwrap_or(":"))
                 .collect();
             if request.files.is_empty() {
-                request.files.push(default_file(context)?);
+                source.default_file = DEFAULT_FILES.into_iter().find(is_file);
+                let Some(file) = source.default_file else {
+                    return Ok(None);
+                };
+                request.files.push(file.to_owned());
             } else {
                 request.environment = variables;
             }
@@ -144,29 +165,32 @@ impl SourceFlags {
         if let Some(file) = request.files.first().filter(|file| *file != STANDARD_INPUT) {
             request.folder = current_dir.of_file(file);
         }
-        Ok(source)
+        let mut defaults = vec![request.folder.absolute(".env")];
+        defaults.extend(
+            self.compose_file
+                .is_empty()
+                .then(|| current_dir.absolute(".env")),
+        );
+        defaults.dedup();
+        defaults.retain(|file| request.env_files.is_empty() && Path::new(file).is_file());
+        source.default_env_files = defaults;
+        Ok(Some(source))
     }
 }
 
-fn default_file(context: &Context) -> Result<String, Failure> {
-    let exists = |name: &&str| Path::new(name).is_file();
-    let file = DEFAULT_FILES.into_iter().find(exists).ok_or_else(|| {
-        Failure::usage(format!(
-            "no Compose file in the current directory (tried {})",
-            DEFAULT_FILES.join(", ")
-        ))
-        .next("Specify the file with --compose-file.")
-    })?;
-    if let Some(other) = OVERRIDE_FILES.into_iter().find(exists) {
-        context.say(&format!(
-            "warning: {other} is not loaded; use \"-c {file} -c {other}\" to load it, or \"-c {file}\" to hide this warning"
-        ));
-    }
-    Ok(file.to_owned())
+fn is_file(name: &&str) -> bool {
+    Path::new(name).is_file()
+}
+
+pub(crate) fn no_compose_file() -> Failure {
+    Failure::usage(format!(
+        "no Compose file in the current directory (tried {})",
+        DEFAULT_FILES.join(", ")
+    ))
 }
 
 /// Receives warnings.
-trait WarningSink {
+pub(crate) trait WarningSink {
     fn warn(&self, warning: &Finding);
 }
 
@@ -177,16 +201,22 @@ impl WarningSink for Context {
 }
 
 /// Discards warnings that were already reported.
-struct IgnoreWarnings;
+pub(crate) struct IgnoreWarnings;
 
 impl WarningSink for IgnoreWarnings {
     fn warn(&self, _: &Finding) {}
 }
 
 /// A request, and the files that were read for it. Each is read once, because it may be a pipe.
-struct Source {
-    request: Request,
-    files: Files,
+pub(crate) struct Source {
+    pub(crate) request: Request,
+    /// The variables of this process. Those of the request may also come from `.env`.
+    pub(crate) shell: Variables,
+    /// The `.env` files that apply because no others were chosen.
+    pub(crate) default_env_files: Vec<String>,
+    /// The Compose file, if none was chosen.
+    default_file: Option<&'static str>,
+    pub(super) files: Files,
 }
 
 impl Source {
@@ -199,7 +229,7 @@ impl Source {
     }
 
     /// Calls `load` repeatedly, reading the files that it requests, until it succeeds or fails.
-    fn load_with<T>(
+    pub(crate) fn load_with<T>(
         &mut self,
         sink: &impl WarningSink,
         load: impl Fn(&Request, &Files) -> Outcome<T>,

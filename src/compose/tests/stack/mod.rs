@@ -1,5 +1,6 @@
 //! Tests of the conversion of Compose files, and of the errors for invalid ones.
 
+mod application;
 mod builds;
 mod compatibility;
 mod corpus;

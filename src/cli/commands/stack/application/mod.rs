@@ -1,0 +1,109 @@
+//! `swarmr deploy`: `stack deploy` for the project in the working directory, with other defaults.
+
+mod local_paths;
+mod report;
+
+use clap::builder::Resettable;
+use clap::{Arg, Args, Id};
+use swarmr_client::deploy::stack_services;
+use swarmr_compose::application::Application;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::namespace::{DEFAULT, qualify_stack};
+
+use super::deploy::{self, DeployFlags};
+use crate::commands::project::{PRODUCTION, ProjectArgs};
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+#[command(mut_args(adapt))]
+pub(crate) struct ApplicationArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    #[command(flatten)]
+    flags: DeployFlags,
+}
+
+/// Hides the flags of `stack deploy` that are always on here.
+fn adapt(argument: Arg) -> Arg {
+    match argument.get_id().as_str() {
+        "build" | "rollback" | "wait" => argument.hide(true),
+        "build_arg" | "no_cache" | "pull" => argument.requires(Resettable::<Id>::Reset),
+        "timeout" => argument.help(
+            "Maximum time to wait for an earlier release, and then for this one, such as 5m; this one is \
+             then rolled back [default: no limit]",
+        ),
+        _ => argument,
+    }
+}
+
+pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), Failure> {
+    let ApplicationArgs { project, mut flags } = args;
+    flags.build.build = true;
+    flags.rollback = true;
+    let mut source = flags.source.open(context, "")?;
+    let mut environment = project.select(&mut source)?;
+    let name = context.scope.qualify_stack_checked(&source.request.name)?;
+    source.request.name.clone_from(&name);
+    if let Some(environment) = &mut environment {
+        let plain = qualify_stack(
+            context.scope.name().unwrap_or(DEFAULT),
+            &environment.production.name,
+        );
+        let named = PRODUCTION.map(|suffix| format!("{plain}-{suffix}"));
+        for stack in named.iter().chain([&plain]) {
+            environment
+                .production_services
+                .extend(specs(context, stack).await?);
+        }
+    }
+    let application = Application {
+        inspect: local_paths::inspect,
+        deployed: specs(context, &name).await?,
+        environment,
+    };
+    let (mut stack, kept) = source.load_with(context, |request, files| {
+        application.convert(request, files)
+    })?;
+    if let Some(namespace) = context.scope.name() {
+        stack.qualify(namespace, context.scope.shared_networks());
+    }
+    if !flags.quiet {
+        context.say(&format!(
+            "stack {name}, from {}",
+            source.request.files.join(" and ")
+        ));
+    }
+    for old in &application.deployed {
+        let is_listed = stack.services.iter().any(|spec| spec.name == old.name);
+        if !is_listed && !flags.prune {
+            context.say(&format!(
+                "warning: service {} is not in the Compose files; --prune removes it",
+                old.name
+            ));
+        }
+    }
+    if let Some(environment) = &application.environment {
+        report::warn_of_production_files(context, environment, &source.files, &stack.builds);
+    }
+    let services = stack.services.clone();
+    // Before, while the data still exists, and after, when the new images are known.
+    let mut risks = report::Risks::new(context, &name, &services);
+    risks.warn().await;
+    let deployed = Box::pin(deploy::release(context, &flags, stack, kept)).await;
+    risks.warn().await;
+    deployed?;
+    risks.warn_of_unchecked_routes();
+    if !flags.quiet && !flags.dry_run {
+        report::print_ports(context, &name).await;
+    }
+    Ok(())
+}
+
+async fn specs(context: &Context, stack: &str) -> Result<Vec<ServiceSpec>, Failure> {
+    let services = stack_services(&context.client, stack).await?;
+    Ok(services
+        .iter()
+        .map(|service| ServiceSpec::clone(&service.spec))
+        .collect())
+}

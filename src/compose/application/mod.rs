@@ -1,0 +1,213 @@
+//! The defaults of `swarmr deploy`, as changes to the merged Compose file.
+//!
+//! `mounts` replaces the mounts of the client's paths, and `environment` separates an environment from
+//! production. A release keeps the changes as one more Compose file, so that its files describe it fully.
+
+mod credentials;
+mod environment;
+mod mounts;
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::release::{ReleaseFile, ReleaseSource};
+
+pub use self::environment::Environment;
+pub use self::mounts::{LocalFile, LocalPath};
+use crate::convert::{self, Stack};
+use crate::fields::boolean;
+use crate::file_set::Files;
+use crate::finding::Findings;
+use crate::load::{self, Request};
+use crate::node::{Entry, Node, Place, Value};
+use crate::{Outcome, finish, release, variables, yaml};
+
+/// The name of the file that a release keeps the changes in.
+const GENERATED_FILE: &str = "swarmr.generated.yaml";
+
+/// What the changes depend on, besides the Compose files.
+#[derive(Debug)]
+pub struct Application {
+    /// Describes a path on the client. Its second argument is the project's directory.
+    pub inspect: fn(&str, &str) -> LocalPath,
+    /// The stack's present services.
+    pub deployed: Vec<ServiceSpec>,
+    pub environment: Option<Environment>,
+}
+
+impl Application {
+    /// Returns the stack, and what its release keeps of the files.
+    pub fn convert(&self, request: &Request, files: &Files) -> Outcome<(Stack, ReleaseSource)> {
+        finish(files, |file_set, findings| {
+            let (mut project, sources) = load::load_with_sources(request, file_set, findings);
+            if file_set.has_pending_reads() {
+                return Default::default();
+            }
+            let mut source = release::kept_source(request, files, &project, &sources);
+            let written = project.tree.clone();
+            self.replace_local_mounts(&mut project.tree, &sources, request, findings);
+            if let Some(environment) = &self.environment {
+                // Production's variables and files may be missing here.
+                let ignored = Findings::default();
+                let (mut production, sources) =
+                    load::load_with_sources(&environment.production, file_set, &ignored);
+                self.replace_local_mounts(&mut production.tree, &sources, request, &ignored);
+                let separation = environment::Separation {
+                    environment,
+                    request,
+                    production: &production,
+                    file_set,
+                    findings,
+                };
+                separation.apply(&mut project, &source.variables);
+            }
+            let changes = difference(&written, &project.tree);
+            if !changes.is_empty() && !source.files.is_empty() {
+                let file = ReleaseFile {
+                    path: GENERATED_FILE.to_owned(),
+                    content: format!("# The changes that \"swarmr deploy\" made.\n{changes}"),
+                    included: false,
+                };
+                let position = source.files.iter().filter(|file| !file.included).count();
+                source.files.insert(position, file);
+            }
+            (
+                convert::convert(&request.name, project, file_set, findings),
+                source,
+            )
+        })
+    }
+}
+
+/// The names in a project's files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outline {
+    /// The project's name, as Docker Compose chooses it. It may be empty.
+    pub name: String,
+    /// The services of all profiles.
+    pub services: BTreeSet<String>,
+}
+
+/// Reads the names, despite mistakes elsewhere in the files. Only with an empty `request.name` is
+/// the name that of the project.
+pub fn outline(request: &Request, files: &Files) -> Outcome<Outline> {
+    finish(files, |file_set, findings| {
+        let mistakes = Findings::default();
+        let project = load::load(request, file_set, &mistakes);
+        for mistake in mistakes.into_sorted() {
+            let is_unreadable = project.tree.get("services").is_none();
+            if mistake.is_error && (is_unreadable || mistake.key == "name") {
+                findings.error(&mistake.place, &mistake.key, mistake.message);
+            }
+        }
+        let names = [
+            project.variables.get(load::PROJECT_NAME),
+            text(&project.tree, "name"),
+            request.folder.path.rsplit('/').next(),
+        ];
+        let name = names.into_iter().flatten().find(|name| !name.is_empty());
+        let mut name = name.unwrap_or_default().to_lowercase();
+        name.retain(|char| char.is_ascii_alphanumeric() || "-_".contains(char));
+        let enabled = entries(&project.tree, "services")
+            .iter()
+            .map(|service| service.key.clone());
+        Outline {
+            name: name.trim_start_matches(['-', '_']).to_owned(),
+            services: enabled.chain(project.left_out).collect(),
+        }
+    })
+}
+
+/// Returns the YAML that turns the map `before` into `after` when it is merged with it.
+fn difference(before: &Node, after: &Node) -> String {
+    let key_of = |entry: &Entry| {
+        yaml::write(&Node::text(&entry.place, &entry.key))
+            .trim_end()
+            .to_owned()
+    };
+    let mut lines = String::new();
+    for entry in before.as_map().into_iter().flatten() {
+        if after.get(&entry.key).is_none() {
+            lines.push_str(&format!("{}: !reset null\n", key_of(entry)));
+        }
+    }
+    for entry in after.as_map().into_iter().flatten() {
+        let (tag, body) = match before.get(&entry.key) {
+            Some(old) if *old == entry.node => continue,
+            Some(old) if old.as_map().is_some() => ("", difference(old, &entry.node)),
+            old => {
+                let mut new = entry.node.clone();
+                variables::escape_dollars(&mut new);
+                (
+                    if old.is_some() { " !override" } else { "" },
+                    yaml::write(&new),
+                )
+            }
+        };
+        lines.push_str(&format!("{}:{tag}\n", key_of(entry)));
+        lines.extend(body.lines().map(|line| format!("  {line}\n")));
+    }
+    lines
+}
+
+fn text<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
+    node.get(key)?.as_text()
+}
+
+fn is_true(node: &Node, key: &str) -> bool {
+    text(node, key).and_then(boolean) == Some(true)
+}
+
+fn entries<'a>(node: &'a Node, key: &str) -> &'a [Entry] {
+    node.get(key)
+        .and_then(Node::as_map)
+        .map_or(&[], Vec::as_slice)
+}
+
+fn entries_mut<'a>(node: &'a mut Node, key: &str) -> impl Iterator<Item = &'a mut Entry> + use<'a> {
+    node.get_mut(key)
+        .and_then(Node::as_map_mut)
+        .into_iter()
+        .flatten()
+}
+
+fn items<'a>(node: &'a Node, key: &str) -> &'a [Node] {
+    match node.get(key).map(|list| &list.value) {
+        Some(Value::List(items)) => items,
+        _ => &[],
+    }
+}
+
+fn items_mut<'a>(node: &'a mut Node, key: &str) -> Option<&'a mut Vec<Node>> {
+    match &mut node.get_mut(key)?.value {
+        Value::List(items) => Some(items),
+        _ => None,
+    }
+}
+
+fn map(place: &Place, pairs: &[(&str, &str)]) -> Node {
+    let entries = pairs
+        .iter()
+        .map(|(key, value)| Entry::new(*key, Node::text(place, *value)));
+    Node::new(place, Value::Map(entries.collect()))
+}
+
+fn set(node: &mut Node, key: &str, value: Node) {
+    drop(node.take(key));
+    if let Some(entries) = node.as_map_mut() {
+        entries.push(Entry::new(key, value));
+    }
+}
+
+fn set_text(node: &mut Node, key: &str, text: &str) {
+    let value = Node::text(&node.place, text);
+    set(node, key, value);
+}
+
+/// Sets `key` to `empty`, unless it has a value.
+fn set_default(node: &mut Node, key: &str, empty: Value) {
+    if node.get(key).is_none_or(|old| old.value == Value::Null) {
+        let value = Node::new(&node.place, empty);
+        set(node, key, value);
+    }
+}

@@ -1,0 +1,333 @@
+//! The defaults of `swarmr deploy`: local mounts and environments.
+
+use swarmr_compose::application::{Application, Environment, LocalFile, LocalPath, outline};
+use swarmr_compose::{Content, Request, Stack, convert};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::file::target_in;
+
+use super::{render_findings, request, run_with_files};
+
+const LOCAL: [(&str, &str); 8] = [
+    ("/app/site.conf", "site"),
+    ("/app/start.sh", "#!/bin/sh"),
+    ("/app/conf/a$b.conf", "a"),
+    ("/app/conf/sub/empty", ""),
+    ("/app/conf/tls.key", "key"),
+    ("/app/rows/PG_VERSION", "17"),
+    ("/app/db.sqlite3", "SQLite\0"),
+    ("/shared/other.conf", "other"),
+];
+
+fn inspect(source: &str, _: &str) -> LocalPath {
+    let files = LOCAL.iter().filter_map(|(path, content)| {
+        Some(LocalFile {
+            suffix: path.strip_prefix(source)?.to_owned(),
+            content: content.as_bytes().to_vec(),
+            is_executable: path.ends_with(".sh"),
+        })
+    });
+    match Vec::from_iter(files).as_slice() {
+        [] => LocalPath::Missing,
+        [file] if file.suffix.is_empty() => LocalPath::File(file.clone()),
+        files => LocalPath::Directory(files.to_vec()),
+    }
+}
+
+fn read(files: &[(&str, &str)], path: &str) -> Content {
+    let found = files.iter().chain(&LOCAL).find(|(name, _)| *name == path);
+    found.map_or(Content::Missing, |(_, text)| {
+        Content::Bytes(text.as_bytes().to_vec())
+    })
+}
+
+/// Also checks that the files of the release give the same stack without these defaults.
+fn load(
+    application: &Application,
+    mut request: Request,
+    files: &[(&str, &str)],
+) -> Result<(Stack, String), String> {
+    let loaded = run_with_files(
+        &request,
+        |path| read(files, path),
+        |request, files| application.convert(request, files),
+    );
+    let ((stack, source), warnings) = loaded.map_err(|findings| render_findings(&findings))?;
+    request.files = source.files.iter().map(|file| file.path.clone()).collect();
+    let mut kept = files.to_vec();
+    kept.extend(
+        source
+            .files
+            .iter()
+            .map(|file| (file.path.as_str(), file.content.as_str())),
+    );
+    let (again, _) = run_with_files(&request, |path| read(&kept, path), convert).unwrap();
+    assert_eq!(again, stack, "{:?}", source.files);
+    Ok((stack, render_findings(&warnings)))
+}
+
+fn mounting(mounts: &str, deployed: Vec<ServiceSpec>) -> Result<(Stack, String), String> {
+    let application = Application {
+        inspect,
+        deployed,
+        environment: None,
+    };
+    let file = format!("services: {{web: {{build: ., volumes: [{mounts}]}}}}");
+    load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)])
+}
+
+fn paths(stack: &Stack) -> String {
+    let container = &stack.services[0].task_template.container_spec;
+    let mounts = container
+        .mounts
+        .iter()
+        .map(|mount| format!("{} {}", mount.kind.as_deref().unwrap(), mount.target));
+    let files = container.written_files().map(|(kind, file)| {
+        format!(
+            "{} {} {:o}",
+            kind.word(),
+            target_in(file),
+            file["File"]["Mode"].as_u64().unwrap()
+        )
+    });
+    let mut all = Vec::from_iter(mounts.chain(files));
+    all.sort();
+    all.join(", ")
+}
+
+#[test]
+fn local_mounts_are_replaced() {
+    for (mounts, expected) in [
+        ("./site.conf:/etc/site.conf", "config /etc/site.conf 444"),
+        ("/app/site.conf:/s:ro", "config /s 444"),
+        ("../shared/other.conf:/o", "config /o 444"),
+        (
+            "{type: bind, source: start.sh, target: /s}",
+            "config /s 555",
+        ),
+        (
+            "./conf:/c:ro",
+            "config /c/a$b.conf 444, config /c/sub/empty 444, secret /c/tls.key 444, tmpfs /c",
+        ),
+        (
+            "./conf:/c, ./start.sh:/c/tls.key, /c/sub",
+            "config /c/a$b.conf 444, config /c/tls.key 555, tmpfs /c, volume /c/sub",
+        ),
+        (
+            "./rows:/var/lib/postgresql/data",
+            "volume /var/lib/postgresql/data",
+        ),
+        ("./new:/out, ./new:/in:ro", "volume /in, volume /out"),
+        (".:/code", ""),
+        (
+            "/shared/other.conf:/o:ro, /app/rows:/data",
+            "bind /data, bind /o",
+        ),
+    ] {
+        assert_eq!(paths(&mounting(mounts, Vec::new()).unwrap().0), expected);
+    }
+}
+
+#[test]
+fn missing_files_and_databases_are_refused() {
+    for mount in ["./typo.conf:/a", "./typo:/a:ro", "./db.sqlite3:/db"] {
+        let error = mounting(mount, Vec::new()).unwrap_err();
+        assert!(
+            error.contains("c.yml:1: services.web.volumes: cannot ship ./"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn deployed_data_stays_where_it_is() {
+    let (on_node, _) = mounting("/srv/rows:/data", Vec::new()).unwrap();
+    let (stack, _) = mounting("./rows:/data", on_node.services.clone()).unwrap();
+    assert_eq!(stack.services, on_node.services);
+
+    let (mut in_volume, _) = mounting("./rows:/data", Vec::new()).unwrap();
+    let mount = &mut in_volume.services[0].task_template.container_spec.mounts[0];
+    assert_eq!(mount.source, "s_rows-363ac22f");
+    mount.target = "/other".to_owned();
+    let (stack, _) = mounting("./rows:/other", in_volume.services).unwrap();
+    assert_eq!(paths(&stack), "volume /other");
+}
+
+fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, String), String> {
+    let mut production = request(&["c.yml"], &[]);
+    production.env_files = vec!["/app/.env".to_owned()];
+    let mut request = request(&["c.yml", "c.staging.yml"], &[]);
+    request.name = "s-staging".to_owned();
+    request.env_files = vec!["/app/.env".to_owned(), "/app/.env.staging".to_owned()];
+    let environment = Environment {
+        suffixes: vec!["staging".to_owned()],
+        compose_file: "c.staging.yml".to_owned(),
+        production,
+        production_services: Vec::new(),
+    };
+    let application = Application {
+        inspect,
+        deployed: Vec::new(),
+        environment: Some(environment),
+    };
+    let mut files = others.to_vec();
+    files.extend([
+        ("c.yml", shared),
+        ("c.staging.yml", own),
+        ("/app/.env", ""),
+        ("/app/.env.staging", ""),
+    ]);
+    load(&application, request, &files)
+}
+
+const NAMED: &str = "
+services:
+  web:
+    image: web
+    ports: ['80:8000']
+    volumes: [rows:/rows, media:/media]
+    secrets: [key]
+    deploy: {labels: {swarmr.route: www.shop.test=8000}}
+    x-swarmr: {routes: [shop.test=8000]}
+volumes: {rows: {name: rows}, media: {external: true}}
+networks: {default: {name: shop}}
+secrets: {key: {external: true}}
+";
+
+fn names(stack: &Stack) -> String {
+    let web = &stack.services[0];
+    let mut names = Vec::from_iter(web.routes().iter().map(|route| route.host()));
+    names.extend(
+        web.ports()
+            .iter()
+            .map(|port| port.published_port.to_string()),
+    );
+    names.extend(web.mounts().map(|mount| mount.source.clone()));
+    names.extend([
+        stack.networks[0].spec.name.clone(),
+        stack.secrets[0].name.clone(),
+    ]);
+    names.join(" ")
+}
+
+#[test]
+fn an_environment_inherits_no_host_port_or_name() {
+    let (stack, warnings) = staging(NAMED, "{}", &[]).unwrap();
+    assert_eq!(
+        names(&stack),
+        "0 s-staging_rows s-staging_media s-staging_default s-staging_key"
+    );
+    assert_eq!(warnings.matches("is production's").count(), 6, "{warnings}");
+}
+
+#[test]
+fn the_file_of_an_environment_replaces_or_shares() {
+    let own = "services: {web: {ports: ['81:8000'], x-swarmr: {routes: [staging.test=8000]}}}\n\
+               volumes: {media: {external: true}}\nsecrets: {key: {content: own}}";
+    let (stack, _) = staging(NAMED, own, &[]).unwrap();
+    assert_eq!(
+        names(&stack),
+        "staging.test 81 s-staging_rows media s-staging_default s-staging_key"
+    );
+    assert!(!stack.secrets[0].external);
+}
+
+#[test]
+fn an_environment_inherits_no_credential_or_host_directory() {
+    let files = [
+        (
+            "/app/.env",
+            "DB_PASSWORD=p\nURL=postgres://u:p@db\nPLAIN=p\n",
+        ),
+        ("/app/key", "p"),
+    ];
+    for (service, secret, expected) in [
+        ("env_file: .env", "external: true", "DB_PASSWORD, URL;"),
+        ("command: $URL", "external: true", "URL;"),
+        (
+            "environment: [DB_PASSWORD]",
+            "external: true",
+            "DB_PASSWORD;",
+        ),
+        ("volumes: [/srv/rows:/rows]", "external: true", "/srv/rows"),
+        (
+            "volumes: [./conf:/etc/c]",
+            "external: true",
+            "./conf/tls.key.staging",
+        ),
+        ("secrets: [key]", "file: key", "./key.staging"),
+        ("secrets: [key]", "content: p", "its content"),
+        ("secrets: [key]", "environment: PLAIN", "PLAIN;"),
+    ] {
+        let shared =
+            format!("services: {{web: {{image: web, {service}}}}}\nsecrets: {{key: {{{secret}}}}}");
+        let findings = staging(&shared, "{}", &files).unwrap_err();
+        assert!(
+            findings
+                .lines()
+                .any(|line| line.starts_with("error") && line.contains(expected)),
+            "{findings}"
+        );
+    }
+}
+
+#[test]
+fn an_environment_reads_its_own_files() {
+    let shared = "services: {web: {image: web, env_file: .env, secrets: [key]}}\nsecrets: {key: {file: key}}";
+    let files = [
+        ("/app/.env", "TOKEN=production\nTZ=UTC\n"),
+        ("/app/.env.staging", "TOKEN=own\n"),
+        ("/app/key.staging", "own"),
+    ];
+    let (stack, warnings) = staging(shared, "{}", &files).unwrap();
+    assert_eq!(
+        stack.services[0].task_template.container_spec.env,
+        ["TOKEN=own", "TZ=UTC"]
+    );
+    assert_eq!(stack.secrets[0].data.as_ref().unwrap().0, "own");
+    assert!(warnings.contains("production's values: TZ;"), "{warnings}");
+}
+
+#[test]
+fn the_project_is_named_as_in_compose() {
+    for (top, env_file, expected) in [
+        ("", "", "myshop2"),
+        ("name: named", "", "named"),
+        ("name: named", "COMPOSE_PROJECT_NAME=set", "set"),
+    ] {
+        let mut request = request(&["c.yml"], &[]);
+        request.name.clear();
+        request.folder.path = "/_My Shop.2".to_owned();
+        let file = format!("{top}\nservices: {{web: {{image: '${{TAG:?}}', profiles: [a]}}}}");
+        let files = [("c.yml", file.as_str()), ("/_My Shop.2/.env", env_file)];
+        let (found, _) = run_with_files(&request, |path| read(&files, path), outline).unwrap();
+        assert_eq!(found.name, expected);
+        assert!(found.services.contains("web"));
+    }
+}
+
+#[test]
+fn advice_names_keys() {
+    for (keys, expected) in [
+        ("x-swarmr: {schedule: {cron: '@daily'}}", "deploy.mode"),
+        (
+            "ports: ['80:80'], deploy: {endpoint_mode: dnsrr}",
+            "deploy.endpoint_mode",
+        ),
+        (
+            "x-swarmr: {readiness_probe: tcp=admin}",
+            "x-swarmr.named_ports",
+        ),
+        (
+            "x-swarmr: {autoscale: {max: 3, cpu_percent: 50}}",
+            "deploy.resources.limits.cpus",
+        ),
+        ("pre_stop: [sleep=1m]", "stop_grace_period"),
+    ] {
+        let file = format!("services: {{web: {{image: web, {keys}}}}}");
+        let (Ok((_, findings)) | Err(findings)) = staging(&file, "{}", &[]);
+        assert!(
+            findings.contains(expected) && !findings.contains("--"),
+            "{findings}"
+        );
+    }
+}

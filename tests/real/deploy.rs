@@ -1,0 +1,62 @@
+//! `swarmr deploy`: what a container sees of the files that its project mounts.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use testhosts::{Host, Hosts, IMAGE_WEB_1, Setup};
+
+use super::init;
+
+#[test]
+fn shipped_files_follow_releases_and_environments() {
+    let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))).unwrap();
+    hosts.explain(check(&hosts[0])).unwrap();
+}
+
+fn check(host: &Host) -> Result<()> {
+    host.start_daemon(&[])?;
+    init(host)?;
+    let project = host.folder().join("shop");
+    fs::create_dir_all(project.join("conf/sub"))?;
+    let web = json!({
+        "build": ".", "command": ["/start"], "stop_grace_period": "0s",
+        "volumes": ["./start:/start", "./conf:/etc/app"],
+        "deploy": {"update_config": {"monitor": "100ms"}},
+        "x-swarmr": {"routes": ["shop.test=80,tls=off"]},
+    });
+    let compose = json!({"services": {"web": web}}).to_string();
+    let dockerfile = format!("FROM {IMAGE_WEB_1}\nCOPY Dockerfile /etc/app/hidden\nVOLUME /rows\n");
+    for (path, content) in [
+        ("compose.yaml", compose.as_str()),
+        ("Dockerfile", &dockerfile),
+        ("start", "#!/bin/sh\nexec nginx -c /etc/nginx/nginx.conf\n"),
+        (".env", "TOKEN=production"),
+        ("conf/site", "first\n"),
+        ("conf/sub/empty", ""),
+    ] {
+        fs::write(project.join(path), content)?;
+    }
+    let run = |script: &str| host.sh(&format!("cd {}; {script}", project.display()));
+    let expect = |stack: &str, content: &str| -> Result<()> {
+        let script = "cd /etc/app; echo *; cat site sub/empty && ! (: > new)";
+        let seen = run(&format!("swarmr service exec {stack}_web sh -c '{script}'"))?.ok()?;
+        ensure!(seen.trim() == format!("site sub\n{content}"), "{seen}");
+        Ok(())
+    };
+    let first = run("chmod +x start; swarmr deploy")?;
+    for text in ["http://shop.test", "data in /rows", "no health check"] {
+        ensure!(first.succeeded() && first.stderr.contains(text), "{first}");
+    }
+    let preview = run("echo second > conf/site; swarmr deploy -E preview-1")?;
+    ensure!(
+        preview.succeeded() && preview.stderr.contains(".env is production's"),
+        "{preview}"
+    );
+    expect("shop-preview-1", "second")?;
+    expect("shop", "first")?;
+    run("swarmr deploy")?.ok()?;
+    expect("shop", "second")?;
+    run("swarmr stack rollback shop")?.ok()?;
+    expect("shop", "first")
+}
