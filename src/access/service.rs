@@ -77,6 +77,13 @@ impl Policy<'_> {
                 ))),
             };
         }
+        // A one-off job may lack the setting for which its original is reserved.
+        if let Some(original) = self.state.service_named(service.spec.original_name())
+            && service.spec.is_one_off()
+            && !original.spec.is_one_off()
+        {
+            self.existing_service(original)?;
+        }
         self.service(&service.spec)
             .map_err(|it| it.about(format_args!("service {name} is reserved for admins")))?;
         let tasks = self.state.tasks_of(service.id).filter(|it| !it.has_ended());
@@ -220,6 +227,7 @@ fn extension(own: &Extension, policy: &Policy<'_>, reasons: &mut Reasons) {
         // It runs in a container of the task, as that container's user.
         snapshot_command: _,
         backup_test: _,
+        one_off: _,
         replace_after: _,
         connections: _,
         ports: _,

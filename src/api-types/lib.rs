@@ -34,6 +34,7 @@ pub mod namespace;
 pub mod network;
 pub mod network_policy;
 pub mod node;
+pub mod one_off;
 pub mod page;
 pub mod planning;
 pub mod protection;

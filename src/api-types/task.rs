@@ -6,7 +6,8 @@ use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_spec::service::{Labels, PortConfig, PublishMode};
 use swarmr_spec::{NodeId, ServiceId, TaskId, TaskSpec, Timestamp};
 use swarmr_state::State;
-use swarmr_state::objects::task::{PAUSED, TaskState};
+use swarmr_state::objects::task::PAUSED;
+pub use swarmr_state::objects::task::TaskState;
 
 use crate::Meta;
 use crate::attachment::AttachedNetwork;

@@ -13,6 +13,7 @@ mod drills;
 mod error;
 mod exchange;
 mod json;
+mod one_off;
 mod protection;
 mod releases;
 mod ssh;
@@ -44,6 +45,7 @@ use self::connection::Transport;
 pub use self::error::ClientError;
 use self::error::{decode, error_from_response};
 use self::exchange::Content;
+pub use self::one_off::OneOffJob;
 pub use self::ssh::{SshAddress, SshAddressError, serve_relay, socket_directory};
 use self::stale::Stale;
 pub use self::streamed::Streamed;
@@ -278,8 +280,21 @@ impl Client {
             request: target.to_owned(),
             source,
         })?;
+        self.upgrade_with(target, Some(Content::json(body))).await
+    }
+
+    /// Like [`Self::upgrade`], without a body, which the engine would pass to the container as input.
+    pub async fn attach(&self, target: &str) -> Result<Upgraded, ClientError> {
+        self.upgrade_with(target, None).await
+    }
+
+    async fn upgrade_with(
+        &self,
+        target: &str,
+        content: Option<Content>,
+    ) -> Result<Upgraded, ClientError> {
         let upgrading = async {
-            let mut request = self.request(Method::POST, target, Some(Content::json(body)))?;
+            let mut request = self.request(Method::POST, target, content)?;
             let headers = request.headers_mut();
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));

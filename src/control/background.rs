@@ -13,7 +13,7 @@ use crate::request::caller::Caller;
 use crate::request::traces::Tracer;
 use crate::request::{RequestContext, denials};
 use crate::status::alerts;
-use crate::{backups, certificates, drills, webhooks};
+use crate::{backups, certificates, drills, one_off, webhooks};
 
 /// Starts the event hub, alert evaluation, webhook delivery, the certificate issuer, the leader's
 /// part in backups and the audit of denied requests on `tasks`, until `shutdown`. Call it once per
@@ -35,6 +35,12 @@ pub fn start(
     tasks.spawn_critical(certificates::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(backups::follow(control.clone(), shutdown.clone()));
     tasks.spawn_critical(drills::follow(control.clone(), shutdown.clone()));
+    let one_offs = one_off::OneOffLeases::default();
+    tasks.spawn_critical(one_off::follow(
+        control.clone(),
+        one_offs.clone(),
+        shutdown.clone(),
+    ));
     let context = RequestContext {
         tracer: control
             .traces()
@@ -45,6 +51,7 @@ pub fn start(
         write: None,
         is_stale: false,
         shutdown,
+        one_offs,
         denials,
         restricted: Arc::default(),
     };

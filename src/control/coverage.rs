@@ -7,7 +7,6 @@ use swarmr_api_types::coverage::{Coverage, DataKind};
 use swarmr_api_types::protection::render_backups;
 use swarmr_protocol::image::copies::{ImageUse, is_published};
 use swarmr_spec::container::Mount;
-use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::protection::Setting;
 use swarmr_spec::volume::NameScope;
@@ -53,7 +52,7 @@ pub fn of_mounts(state: &State) -> Vec<Coverage> {
     }
     for service in state
         .services()
-        .filter(|it| it.spec.mounts().next().is_some() && !is_drill_object(it.name()))
+        .filter(|it| it.spec.mounts().next().is_some() && !it.spec.is_temporary())
     {
         rows.add_service(service);
     }
@@ -62,7 +61,7 @@ pub fn of_mounts(state: &State) -> Vec<Coverage> {
             // The spec's own mounts are listed already, and a pod's scratch volumes are disposable.
             let service = state.service(*id).filter(|it| {
                 !it.spec.is_workload()
-                    && !is_drill_object(it.name())
+                    && !it.spec.is_temporary()
                     && it.spec.mounts().all(|mount| mount.target != *target)
             });
             if let Some(service) = service {

@@ -20,6 +20,7 @@ pub mod drills;
 pub mod events;
 pub mod metrics;
 pub mod node_metrics;
+pub mod one_off;
 pub mod request;
 pub mod routes;
 pub mod status;

@@ -38,6 +38,11 @@ impl BackupTest {
 }
 
 impl ServiceSpec {
+    /// Returns whether this is a drill's copy or a one-off job, whose state is not the cluster's health.
+    pub fn is_temporary(&self) -> bool {
+        is_drill_object(&self.name) || self.is_one_off()
+    }
+
     pub fn backup_test(&self) -> Option<&BackupTest> {
         self.swarmr.as_ref()?.backup_test.as_deref()
     }

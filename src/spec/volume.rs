@@ -154,7 +154,8 @@ impl ServiceSpec {
 }
 
 impl ContainerSpec {
-    pub(crate) fn clear_volume_settings(&mut self) {
+    /// Removes the mounts' `pin` options and their replication and backup settings.
+    pub fn clear_volume_settings(&mut self) {
         self.mounts
             .iter_mut()
             .for_each(Mount::clear_volume_settings);

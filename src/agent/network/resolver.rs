@@ -92,7 +92,9 @@ pub(crate) fn configure(
             .iter()
             .any(|it| shadowed.contains(&it.network));
         let config = ClientConfig {
-            stack: spec.stack().map(|stack| stack_key(namespace, stack)),
+            stack: spec
+                .original_stack()
+                .map(|stack| stack_key(namespace, stack)),
             namespace: namespace.clone(),
             upstreams: dns.and_then(|dns| own_upstreams(&dns.nameservers, assignment)),
             has_external_network: spec.combines_default_bridge()

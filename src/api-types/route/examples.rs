@@ -29,6 +29,7 @@ pub const EXAMPLES: &[(&str, &str)] = &[
     ("GET", "/swarmr/v1/services/a/revisions"),
     ("GET", "/swarmr/v1/services/a/revisions/1"),
     ("POST", "/services/a/run"),
+    ("POST", "/swarmr/v1/services/a/one-off"),
     ("GET", "/swarmr/v1/stacks/a"),
     ("POST", "/swarmr/v1/stacks/a/plan"),
     ("POST", "/swarmr/v1/stacks/a/apply"),

@@ -61,6 +61,7 @@ pub enum Route {
     ServiceRevisions(String),
     ServiceRevision(String, String),
     ServiceRun(String),
+    ServiceOneOff(String),
 
     StackStatus(String),
     StackPlan(String),

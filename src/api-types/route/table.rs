@@ -24,6 +24,7 @@ use crate::load::LoadReport;
 use crate::namespace::Namespace;
 use crate::network::Pruned;
 use crate::network_policy::NetworkPolicy;
+use crate::one_off::OneOffCommand;
 use crate::page::{PageLinks, PageOpen};
 use crate::planning::{DryRun, Explanation};
 use crate::protection::{BackupRestore, FailoverPlan, Requested, RestoreEvent, VolumeUpdate};
@@ -330,6 +331,10 @@ fn services() -> Vec<Endpoint> {
             || summary("Runs a job now.").status(StatusCode::CREATED).returns::<RunStarted>()),
         delete("/services/{}", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ServiceRemove(it.name()),
             || summary("Removes a service and its tasks.")),
+        post("/swarmr/v1/services/{}/one-off", Operator).check(BodyCheck::Proposal).namespaced().to(|it| Route::ServiceOneOff(it.name()),
+            || summary("Creates a job that runs a command in a new task of a service once it is started. Empty lines follow the response, and the job is removed when the client disconnects.")
+                .accepts::<OneOffCommand>()
+                .returns::<Created>()),
         get("/swarmr/v1/services/{}/revisions", Viewer).namespaced().to(|it| Route::ServiceRevisions(it.name()),
             || summary("Lists a service's revisions, newest first.").returns::<Vec<Revision>>()),
         get("/swarmr/v1/services/{}/revisions/{}", Viewer).namespaced().to(|it| Route::ServiceRevision(it.name(), it.name()),

@@ -110,6 +110,7 @@ const NON_PROPOSAL_WRITES: &[&str] = &[
     // These are audited, but a stream cannot be replayed under an idempotency key.
     "/swarmr/v1/builds",
     "/swarmr/v1/stacks/a/plan",
+    "/swarmr/v1/services/a/one-off",
     "/swarmr/v1/volumes/a/backup",
     "/swarmr/v1/volumes/a/restore",
     "/swarmr/v1/volumes/a/restore-backup",

@@ -15,7 +15,6 @@ use swarmr_metrics::table::{
     SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
 };
 use swarmr_protocol::status::Consensus;
-use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::{Mode, NodeId};
 use swarmr_state::objects::task::{TaskState, Waiting};
 use swarmr_state::{Service, State};
@@ -63,7 +62,7 @@ pub fn collect(state: &State, report: &StatusReport, page: &mut Page) {
 fn collect_services(state: &State, page: &mut Page) {
     let mut modes = Counts::new();
     let mut rollouts = Counts::new();
-    for service in state.services().filter(|it| !is_drill_object(it.name())) {
+    for service in state.services().filter(|it| !it.spec.is_temporary()) {
         let mode = match service.spec.mode {
             Mode::Replicated(_) => "replicated",
             Mode::Global(_) => "global",

@@ -35,6 +35,7 @@ use self::visibility::RestrictedStates;
 use crate::admission::{self, AdmissionError};
 use crate::daemon::Control;
 use crate::events::hub::EventHub;
+use crate::one_off::OneOffLeases;
 
 /// Deadline for a read or a proposal to the managers. Docker uses the same value.
 const MANAGER_DEADLINE: Duration = Duration::from_secs(20);
@@ -54,6 +55,7 @@ pub struct RequestContext {
     pub tracer: Option<Tracer>,
     /// Cancelled when the daemon stops.
     pub shutdown: CancellationToken,
+    pub one_offs: OneOffLeases,
     pub(crate) denials: mpsc::Sender<Refusal>,
     pub(crate) restricted: Arc<RestrictedStates>,
 }

@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
 use swarmr_protocol::status::{Consensus, LocalNodeState};
-use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::{NodeId, Role, Timestamp};
 use swarmr_state::{Node, State};
 use tokio::time::timeout;
@@ -164,7 +163,7 @@ fn build_report(
     }
     missing_managers(state, consensus, now, &mut report);
     missing_workers(state, now, &mut report);
-    for service in state.services().filter(|it| !is_drill_object(it.name())) {
+    for service in state.services().filter(|it| !it.spec.is_temporary()) {
         describe_service(state, service, &mut report);
         readiness::describe(state, service, &mut report);
     }

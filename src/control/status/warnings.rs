@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use swarmr_api_types::cluster::changed_raft_settings;
 use swarmr_api_types::status::StatusReport;
 use swarmr_protocol::status::Consensus;
-use swarmr_spec::drill::is_drill_object;
 use swarmr_spec::extension::Connections;
 use swarmr_spec::{Availability, Nanos};
 use swarmr_state::objects::level::Release;
@@ -29,7 +28,7 @@ const TASKS_PER_FAILURE: usize = 50;
 const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
 pub(super) fn add_service_warnings(state: &State, report: &mut StatusReport) {
-    for service in state.services().filter(|it| !is_drill_object(it.name())) {
+    for service in state.services().filter(|it| !it.spec.is_temporary()) {
         warn_of_weights(state, service, report);
         warn_of_failures(state, service, report);
         if let Some(why) = state.missing_rollback_file(service) {

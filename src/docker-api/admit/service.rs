@@ -28,6 +28,11 @@ pub(crate) fn service(
     refuse_unsupported_service(&sent)?;
     let mut problems = read_mode(&mut sent);
     let decoded: ServiceSpec = decode(sent.clone())?;
+    if decoded.is_one_off() || stored.is_some_and(ServiceSpec::is_one_off) {
+        return Err(ApiError::bad_request(
+            "a job with Swarmr.OneOff cannot be written; use \"swarmr exec\" to run a command",
+        ));
+    }
     let mut spec = decoded.clone();
     if let Some(stored) = stored.filter(|_| spec.swarmr.is_none()) {
         // Docker's clients omit the extension, which stays in force and decides the defaults.

@@ -171,6 +171,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ServiceRevisions(name) => actions::revisions(api, &name).await,
         Route::ServiceRevision(name, revision) => actions::revision(api, &name, &revision).await,
         Route::ServiceRun(name) => services::run_now(api, &name).await,
+        Route::ServiceOneOff(name) => Box::pin(services::one_off::create(api, req, &name)).await,
         Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
         Route::ServiceLogs(name) => logs::of_service(api, req, &name).await,
         Route::StackStatus(stack) => releases::status(api, &stack).await,

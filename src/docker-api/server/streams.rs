@@ -11,6 +11,7 @@ pub(super) fn is_stream<B>(request: &Request<B>, route: &Route, path: &str) -> b
     match route {
         Route::Events
         | Route::ServiceLogs(_)
+        | Route::ServiceOneOff(_)
         | Route::TaskLogs(_)
         | Route::LogHistory
         | Route::Build

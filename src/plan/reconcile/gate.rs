@@ -4,7 +4,7 @@
 use swarmr_spec::{Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
-use swarmr_state::{ClusterVersion, Task};
+use swarmr_state::{ClusterVersion, Service, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::handover;
@@ -19,6 +19,7 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
     let ready: Vec<_> = reconciler
         .tasks()
         .filter(|task| task.desired == DesiredState::Ready && !task.has_ended())
+        .filter(|task| !awaits_client(reconciler.service, task))
         .cloned()
         .collect();
     for task in ready {
@@ -43,6 +44,15 @@ pub(crate) fn open(reconciler: &mut ServiceReconciler<'_>) {
             }
         }
     }
+}
+
+/// Returns whether no client has attached to this task of a one-off job. A replacement never starts,
+/// because the command must not run twice.
+fn awaits_client(service: &Service, task: &Task) -> bool {
+    service.spec.is_one_off()
+        && service
+            .started_at
+            .is_none_or(|at| at < task.meta.created_at)
 }
 
 /// Returns whether an unresponsive node may still be running this task's predecessor. The caller

@@ -8,6 +8,7 @@ mod connections;
 pub mod dependency;
 mod host;
 pub mod init;
+mod one_off;
 mod ordered;
 mod pod;
 mod port;
@@ -41,6 +42,7 @@ pub use autoscale::{
 pub use budget::DisruptionBudget;
 pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
+pub use one_off::OneOff;
 pub use ordered::{Ordered, SlotVolume};
 pub use pod::{
     ConfigDirectory, ContainerOptions, ContainerRef, ContainerRole, EnvSource, EphemeralContainer,
@@ -155,6 +157,9 @@ pub struct Extension {
     /// How a drill tests the backups of the service's volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_test: Option<Box<BackupTest>>,
+    /// Marks the job of a one-off command. Only the manager sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub one_off: Option<Box<OneOff>>,
     /// The Kubernetes object that owns the service. Only the Kubernetes API sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kubernetes: Option<Box<Workload>>,

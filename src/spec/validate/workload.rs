@@ -100,7 +100,7 @@ fn reject_pod_settings(spec: &ServiceSpec, findings: &mut Findings) {
         for (name, is_set) in [
             ("PullPolicy", options.pull_policy.is_some()),
             ("RunAsNonRoot", options.run_as_non_root),
-            ("StdinOnce", options.stdin_once),
+            ("StdinOnce", options.stdin_once && !spec.is_one_off()),
             ("Variables", !options.variables.is_empty()),
             (
                 "VolumeMounts.ExpandSubPath",

@@ -235,7 +235,8 @@ fn suspend(service: &mut Service, manager: NodeId) -> Result<bool, Rejected> {
 
 fn start(service: &mut Service, at: Timestamp) -> bool {
     service.suspended_by = None;
-    let changed = std::mem::replace(&mut service.stopped, false);
+    let awaits_client = service.spec.is_one_off() && service.started_at.is_none();
+    let changed = std::mem::replace(&mut service.stopped, false) || awaits_client;
     if changed {
         service.started_at = Some(at);
     }

@@ -194,7 +194,7 @@ impl SelectorMember {
 impl LabelGroup<'_> {
     /// The caller compares the namespaces.
     pub(super) fn is_selected_by(&self, it: &SelectorService) -> bool {
-        it.spec.selects_tasks() && self.satisfies(&it.spec.selector)
+        it.spec.selects_tasks() && !self.spec.is_one_off() && self.satisfies(&it.spec.selector)
     }
 }
 

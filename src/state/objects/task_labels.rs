@@ -71,7 +71,8 @@ impl<'a> TaskLabels<'a> {
 
     /// Returns the labels of the service and then those of the main container, as far as they apply.
     fn sources(self) -> [Option<&'a Labels>; 2] {
-        let service = &self.current.labels;
+        let one_off = self.current.one_off();
+        let service = one_off.map_or(&self.current.labels, |one_off| &one_off.labels);
         let own = &self.spec.task_template.container_spec.labels;
         match self.spec.workload().map(|it| it.kind) {
             None => [Some(service), Some(own)],
@@ -82,7 +83,7 @@ impl<'a> TaskLabels<'a> {
 
     fn names(self) -> Option<[(&'static str, &'a str); 2]> {
         let names = [
-            (SERVICE_NAME_LABEL, self.current.name.as_str()),
+            (SERVICE_NAME_LABEL, self.current.original_name()),
             (SHORT_NAME_LABEL, self.short_name),
         ];
         self.spec.semantics().has_name_labels.then_some(names)
@@ -170,7 +171,7 @@ impl State {
         current: &'a ServiceSpec,
         spec: &'a ServiceSpec,
     ) -> TaskLabels<'a> {
-        let short_name = short_name(self.namespace_of(&current.name), &current.name);
+        let short_name = short_name(self.namespace_of(&current.name), current.original_name());
         TaskLabels {
             current,
             spec,

@@ -43,6 +43,9 @@ pub(crate) struct StepInput<'a> {
     /// Whether the main container and its peers may finish after one of them has failed for good, as
     /// in Kubernetes.
     pub(crate) outlives_failures: bool,
+    /// Whether the containers before the main one run while the task is held, so that a client can
+    /// attach to the main one before it starts.
+    pub(crate) holds_only_main: bool,
     /// The task's status has no detail for each container, so its error must include that.
     pub(crate) is_plain: bool,
 }
@@ -221,9 +224,17 @@ impl<'a> StepInput<'a> {
         }
     }
 
+    fn must_not_start(&self) -> bool {
+        let is_main_next = || {
+            self.find(Status::Created)
+                .is_some_and(|(_, member)| member.role == ContainerRole::Main)
+        };
+        self.want == Some(DesiredPhase::Ready) && (!self.holds_only_main || is_main_next())
+    }
+
     /// Returns whether the task has done all that it can before it is allowed to start.
     fn is_held(&self) -> bool {
-        self.want == Some(DesiredPhase::Ready)
+        self.must_not_start()
             && self.find(Status::NeedsImage).is_none()
             && self.find(Status::Blocked).is_none()
             && (self.sandbox == SandboxState::Created || self.find(Status::Created).is_some())
@@ -302,7 +313,7 @@ impl<'a> StepInput<'a> {
 
     /// Returns `step` if a container may be started.
     fn if_may_start(&self, step: Step) -> Step {
-        if self.want == Some(DesiredPhase::Ready) {
+        if self.must_not_start() {
             return Step::Wait(None);
         }
         self.if_networks_ready(match self.permit {

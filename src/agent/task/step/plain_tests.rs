@@ -64,6 +64,7 @@ impl Task {
             listens: self.listens,
             has_containers: !matches!(self.statuses[0], NeedsImage | Absent),
             outlives_failures: false,
+            holds_only_main: false,
             is_plain: true,
             ephemeral: &[],
             replaces_sandbox: false,

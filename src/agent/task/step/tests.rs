@@ -71,6 +71,7 @@ impl Pod {
             listens: self.listens,
             has_containers: self.sandbox != SandboxState::Absent,
             outlives_failures: false,
+            holds_only_main: false,
             is_plain: false,
             ephemeral: &[],
             replaces_sandbox: false,

@@ -307,6 +307,7 @@ impl PodWorker {
                 || !self.base.leftovers.is_empty(),
             is_plain: self.is_plain,
             outlives_failures: self.config.spec.semantics().outlives_container_failures,
+            holds_only_main: self.config.spec.is_one_off(),
         };
         let decision = (next_step(&input), input.is_ending());
         if self.is_plain {

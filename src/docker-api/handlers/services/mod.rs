@@ -6,6 +6,7 @@ pub(crate) mod docker_wait;
 pub(crate) mod mounts;
 mod names;
 mod namespace;
+pub(crate) mod one_off;
 mod planning;
 mod workload;
 

@@ -214,7 +214,10 @@ impl ServiceReconciler<'_> {
 
     fn new_task(&mut self, slot: Slot, successor: Successor) -> NewTask {
         let awaits_old = self.is_recreating && successor.spec_version == self.service.spec_version;
-        let desired = if successor.gate == Gate::default() && !awaits_old {
+        let desired = if successor.gate == Gate::default()
+            && !awaits_old
+            && !self.service.spec.is_one_off()
+        {
             DesiredState::Running
         } else {
             DesiredState::Ready

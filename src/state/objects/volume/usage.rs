@@ -72,6 +72,13 @@ impl VolumeUse {
     }
 }
 
+impl Service {
+    /// Returns the name of a mount's volume in a slot, unless each task gets a new one.
+    pub fn volume_name(&self, mount: &Mount, slot: Slot) -> Option<String> {
+        volume_name(mount, self.id, &self.spec, slot)
+    }
+}
+
 impl State {
     /// The volumes of a slot that runs `spec`. The number of replicas and the `pin` options come from
     /// `current`, the service's newest spec, because changing them replaces no task.
@@ -247,11 +254,13 @@ impl State {
         if scope == NameScope::Node || self.level() < ClusterVersion::THIRD {
             return Affinity::Preferred;
         }
-        let by_default = !mount.read_only && (current.is_single() || scope == NameScope::Slot);
+        let by_default = !mount.read_only
+            && !current.is_one_off()
+            && (current.is_single() || scope == NameScope::Slot);
         let binds = !current.is_global() && pin.unwrap_or(by_default);
         let separate = self
             .volume(name)
-            .and_then(|it| it.separate.get(&current.name));
+            .and_then(|it| it.separate.get(current.original_name()));
         match separate.copied().unwrap_or_else(|| self.volume_node(name)) {
             Some(node) => Affinity::Bound(node),
             None if binds => Affinity::Binds,
