@@ -32,10 +32,12 @@ use crate::commands::registry::RegistryCommand;
 use crate::commands::route::RouteCommand;
 use crate::commands::selector::SelectorCommand;
 use crate::commands::service::ServiceCommand;
-use crate::commands::service::logs::LogsArgs;
+use crate::commands::service::logs::ProjectLogsArgs;
+use crate::commands::service::one_off::OneOffArgs;
 use crate::commands::service::run::RunArgs;
 use crate::commands::stack::StackCommand;
 use crate::commands::stack::application::ApplicationArgs;
+use crate::commands::stack::rollback::ProjectRollbackArgs;
 use crate::commands::status::StatusArgs;
 use crate::commands::system::{InfoArgs, VersionArgs};
 use crate::commands::ui::UiArgs;
@@ -148,8 +150,12 @@ pub(crate) enum Command {
     Build(Box<BuildArgs>),
     /// List the tasks that run in the cluster, with their ports and URLs
     Ps(PsArgs),
-    /// Fetch the logs of a service, task or container
-    Logs(LogsArgs),
+    /// Fetch the logs of this project, or of a service, task or container
+    Logs(ProjectLogsArgs),
+    /// Run a command or a console in a new task of a service
+    Exec(OneOffArgs),
+    /// Return this project to its previous release
+    Rollback(ProjectRollbackArgs),
     /// Show HTTP routes and their certificates
     Route {
         #[command(subcommand)]
@@ -249,6 +255,8 @@ impl Command {
             | Self::Build(_)
             | Self::Ps(_)
             | Self::Logs(_)
+            | Self::Exec(_)
+            | Self::Rollback(_)
             | Self::Events(_)
             | Self::Service { .. }
             | Self::Selector { .. }

@@ -285,6 +285,8 @@ async fn dispatch(
         Command::Build(args) => build::run(context, *args).await,
         Command::Ps(args) => ps::run(context, &args).await,
         Command::Logs(args) => service::logs::run_like_docker(context, args).await,
+        Command::Exec(args) => service::one_off::run(context, args).await,
+        Command::Rollback(args) => stack::rollback::run_in_project(context, args).await,
         Command::Route { command } => route::run(context, command).await,
         Command::User { command } => user::run(context, command).await,
         Command::Service { command } => service::run(context, command).await,

@@ -35,6 +35,7 @@ mod namespaces;
 mod operations;
 mod peer_client;
 mod peer_permissions;
+mod project_commands;
 mod quorum;
 pub(crate) mod random;
 mod reads;

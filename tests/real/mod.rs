@@ -30,6 +30,7 @@ mod mounts;
 mod narrow;
 mod network;
 mod networking;
+mod one_off;
 mod outages;
 mod packages;
 mod page;

@@ -16,6 +16,8 @@ use swarmr_spec::file::{FileId, FileReference};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{Timestamp, parse};
 
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -112,8 +114,10 @@ pub(crate) struct InspectArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
-    /// ID or name of the config or secret
+    /// ID or name of the config or secret, or its name in this directory's Compose file
     name: String,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// File with the new content; "-" reads standard input
     #[arg(value_name = "FILE|-")]
     file: Option<String>,
@@ -172,7 +176,9 @@ pub(crate) async fn run(
     match &mut command {
         FileCommand::Create(args) => args.name = context.scope.qualify_checked(&args.name)?,
         FileCommand::Ls(args) => args.filters = context.scoped_filters(&args.filters).await?,
-        FileCommand::Update(args) => args.name = context.resolve(kind.path(), &args.name).await?,
+        FileCommand::Update(args) => {
+            args.name = short_names::file(context, &args.project, kind.path(), &args.name).await?
+        }
         FileCommand::Inspect(InspectArgs { names, .. }) | FileCommand::Rm(RemoveArgs { names }) => {
             context.resolve_all(kind.path(), names).await?;
         }

@@ -24,6 +24,7 @@ pub(crate) mod registry;
 pub(crate) mod route;
 pub(crate) mod selector;
 pub(crate) mod service;
+mod short_names;
 pub(crate) mod stack;
 pub(crate) mod status;
 pub(crate) mod system;

@@ -11,11 +11,12 @@ use swarmr_api_types::{Node, Service, Task};
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::{ServiceId, Timestamp};
 
-use super::route;
+use super::project::ProjectArgs;
 use super::task_table::{self, Names, cause_first, container_id};
+use super::{route, short_names};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
 use crate::output::{capitalised, familiar_image, short_id, truncate_words, word};
@@ -69,6 +70,11 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 pub(crate) struct PsArgs {
+    /// Service name in this directory's Compose file, or a full name [default: all services of the
+    /// cluster, or of the environment]
+    service: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// Also show tasks that have ended
     #[arg(short, long)]
     all: bool,
@@ -82,6 +88,9 @@ pub(crate) struct PsArgs {
 pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure> {
     let mut tasks = tasks(context, args).await?;
     let services = task_table::services(context, &[]).await?;
+    if let Some(selected) = selected_services(context, args).await? {
+        tasks.retain(|task| selected.contains(&task.service_id));
+    }
     let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
     let mut urls = BTreeMap::<_, Vec<String>>::new();
     if services.iter().any(|service| service.spec.has_routes()) {
@@ -104,6 +113,30 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
     tasks.sort_by(|(left, _), (right, _)| natural::compare(left, right));
     let rows: Vec<Data> = tasks.iter().map(|(name, it)| table.row(name, it)).collect();
     context.print(&format::list(COLUMNS, &rows, args.list.list_options())?)
+}
+
+/// Returns the named service or those of the environment, with their one-off jobs.
+async fn selected_services(
+    context: &Context,
+    args: &PsArgs,
+) -> Result<Option<Vec<ServiceId>>, Failure> {
+    let name = match &args.service {
+        Some(name) => short_names::service(context, &args.project, name).await?,
+        None if short_names::has_environment(&args.project) => {
+            short_names::stack(context, &args.project)?
+        }
+        None => return Ok(None),
+    };
+    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    services.retain(|service| match args.service {
+        Some(_) => service.spec.name == name || service.spec.original_name() == name,
+        None => service.spec.original_stack() == Some(name.as_str()),
+    });
+    if services.is_empty() {
+        let failure = Failure::new(Exit::NotFound, format!("{name} is not deployed"));
+        return Err(failure.next("\"swarmr stack ls\" lists the stacks."));
+    }
+    Ok(Some(services.iter().map(|service| service.id).collect()))
 }
 
 /// Fetches the tasks to list. The daemon applies all filters except `status`.

@@ -48,6 +48,18 @@ pub(crate) struct ProgressFlags {
 }
 
 impl ProgressFlags {
+    pub(crate) const fn new(
+        detach: Option<bool>,
+        quiet: bool,
+        wait_timeout: Option<Nanos>,
+    ) -> Self {
+        Self {
+            detach,
+            quiet,
+            wait_timeout,
+        }
+    }
+
     /// Returns the flags for a command that always waits.
     pub(crate) const fn waiting(quiet: bool) -> Self {
         Self {

@@ -6,6 +6,8 @@ use swarmr_api_types::format::age;
 use swarmr_spec::Timestamp;
 
 use super::{no_destination_failure, short_id};
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -31,6 +33,8 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct LsArgs {
     /// Volume name [default: the cluster state]
     volume: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// Destination to read [default: the volume's own, or all for the cluster state]
     #[arg(long, value_name = "DESTINATION")]
     from: Option<String>,
@@ -44,10 +48,13 @@ pub(crate) struct LsArgs {
 
 pub(super) async fn run(context: &Context, args: &LsArgs) -> Result<(), Failure> {
     if let Some(volume) = &args.volume {
-        let volume = context.scope.qualify_checked(volume)?;
         let from = args.from.as_deref();
+        let volume = short_names::volume(context, &args.project, volume, from).await?;
         let backups = context.client.volume_backups(&volume, from).await?;
         return print(context, &backups, args);
+    }
+    if short_names::has_environment(&args.project) {
+        return Err(super::no_volume_failure());
     }
     if let Some(namespace) = context.scope.name() {
         let message = format!("the cluster state is not part of namespace {namespace}");

@@ -59,6 +59,11 @@ pub(super) fn short_id(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
 }
 
+fn no_volume_failure() -> Failure {
+    Failure::usage("an environment is selected, but no volume")
+        .next("Name a volume, or omit -E and unset SWARMR_ENVIRONMENT.")
+}
+
 fn no_destination_failure() -> Failure {
     Failure::new(Exit::NotFound, "the cluster has no backup destination")
         .next("Create one with \"swarmr backup destination create\".")

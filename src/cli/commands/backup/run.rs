@@ -9,6 +9,8 @@ use swarmr_api_types::protection::{BackupState, RequestOutcome, Requested};
 use swarmr_api_types::volume::VolumeList;
 
 use super::{coverage, no_destination_failure};
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -26,6 +28,8 @@ pub(crate) struct RunArgs {
     /// Volume names [default: the cluster state, and all volumes with a backup policy]
     #[arg(value_name = "VOLUME")]
     volumes: Vec<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// Afterwards, read all stored data and check it
     #[arg(long)]
     verify: bool,
@@ -95,7 +99,7 @@ impl Run {
 pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure> {
     let mut runs = Vec::new();
     let mut failures = Vec::new();
-    for subject in subjects(context, &args.volumes).await? {
+    for subject in subjects(context, args).await? {
         match request(context, &subject, args.verify).await {
             Ok(request) => runs.push(Run {
                 subject,
@@ -158,11 +162,18 @@ async fn backup_states(context: &Context) -> Result<BTreeMap<String, BackupState
 }
 
 /// Returns the named volumes, or else everything in scope that has a destination.
-async fn subjects(context: &Context, names: &[String]) -> Result<Vec<Subject>, Failure> {
+async fn subjects(context: &Context, args: &RunArgs) -> Result<Vec<Subject>, Failure> {
     let scope = &context.scope;
-    if !names.is_empty() {
-        let qualified = names.iter().map(|name| scope.qualify_checked(name));
-        return qualified.map(|name| name.map(Subject::Volume)).collect();
+    if !args.volumes.is_empty() {
+        let mut subjects = Vec::new();
+        for name in &args.volumes {
+            let name = short_names::volume(context, &args.project, name, None).await?;
+            subjects.push(Subject::Volume(name));
+        }
+        return Ok(subjects);
+    }
+    if short_names::has_environment(&args.project) {
+        return Err(super::no_volume_failure());
     }
     for row in coverage::mounts(context).await? {
         if row.awaits_restore {

@@ -18,7 +18,7 @@ use crate::output::frames::{next_frame, write};
 use crate::output::terminal;
 
 /// Attempts to resize the terminal, which fails until the command is running.
-const RESIZE_ATTEMPTS: u32 = 10;
+const RESIZE_ATTEMPTS: u32 = 500;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
@@ -112,7 +112,13 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
     }
     let body = json!({"Detach": false, "Tty": args.tty});
     let stream = context.client.upgrade(&start, &body).await?;
-    relay(context, &args, &created.id, stream).await?;
+    let process = Process {
+        kind: "exec",
+        id: &created.id,
+        interactive: args.interactive,
+        tty: args.tty,
+    };
+    relay(context, &process, stream).await?;
     let status: ExecStatus = context.get(&["exec", &created.id, "json"], &[]).await?;
     match status.exit_code {
         Some(0) => Ok(()),
@@ -144,28 +150,33 @@ fn request_body(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
     }))
 }
 
+/// A process that the client is attached to.
+pub(super) struct Process<'a> {
+    /// The segment of the API's path: `exec` or `containers`.
+    pub(super) kind: &'static str,
+    pub(super) id: &'a str,
+    pub(super) interactive: bool,
+    pub(super) tty: bool,
+}
+
 /// Relays input and output until the command exits.
-async fn relay(
+pub(super) async fn relay(
     context: &Context,
-    args: &ExecArgs,
-    exec: &str,
+    process: &Process<'_>,
     stream: Upgraded,
 ) -> Result<(), Failure> {
     let (from, to) = tokio::io::split(stream);
-    let is_raw_mode = args.tty && args.interactive;
+    let is_raw_mode = process.tty && process.interactive;
     let raw = is_raw_mode.then(terminal::TermiosGuard::raw).transpose();
     let _raw = raw
         .map_err(|error| Failure::error(format!("cannot set the terminal to raw mode: {error}")))?;
     let input_and_resize = async {
-        tokio::join!(
-            send(args.interactive, to),
-            follow_size(context, args.tty, exec)
-        );
+        tokio::join!(send(process.interactive, to), follow_size(context, process));
         // Only the end of the command's output ends the session.
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        result = copy_output(args.tty, from) => result,
+        result = copy_output(process.tty, from) => result,
         () = input_and_resize => Ok(()),
     }
 }
@@ -205,8 +216,8 @@ async fn copy_output(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Fail
 }
 
 /// Keeps the command's terminal the same size as the local one.
-async fn follow_size(context: &Context, tty: bool, exec: &str) {
-    if !tty {
+async fn follow_size(context: &Context, process: &Process<'_>) {
+    if !process.tty {
         return;
     }
     let Ok(mut changes) = signal(SignalKind::window_change()) else {
@@ -220,7 +231,7 @@ async fn follow_size(context: &Context, tty: bool, exec: &str) {
             let lines = lines.to_string();
             let columns = columns.to_string();
             let query = [("h", lines.as_str()), ("w", columns.as_str())];
-            let path = target(&["exec", exec, "resize"], &query);
+            let path = target(&[process.kind, process.id, "resize"], &query);
             if context.client.post_empty(&path).await.is_ok() {
                 break;
             }

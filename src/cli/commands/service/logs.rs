@@ -9,6 +9,8 @@ use swarmr_api_types::{Service, Task};
 use swarmr_client::{Streamed, target};
 use swarmr_spec::{Timestamp, parse};
 
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::commands::task_table::{self, Names, container_id};
 use crate::connect::context::Context;
 use crate::connect::options::long_namespace_option;
@@ -40,6 +42,23 @@ pub(crate) struct LogsArgs {
 pub(crate) struct StackLogsArgs {
     /// Stack name; the stack may have been removed
     pub(crate) stack: String,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(arg = long_namespace_option())]
+pub(crate) struct ProjectLogsArgs {
+    /// Service name in this directory's Compose file, or the ID or full name of a service, task (web.1)
+    /// or container [default: all of the project's services]
+    #[arg(value_name = "SERVICE|TASK")]
+    name: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Only show the tasks of this revision of the service (see "swarmr service history"), including
+    /// removed ones
+    #[arg(long, value_name = "NUMBER", requires = "name", value_parser = clap::value_parser!(u64).range(1..))]
+    revision: Option<u64>,
     #[command(flatten)]
     options: LogOptions,
 }
@@ -95,8 +114,20 @@ pub(super) async fn run(context: &Context, args: LogsArgs) -> Result<(), Failure
 }
 
 /// Like [`run`], but prints the lines of a single container without a prefix, as `docker logs` does.
-pub(crate) async fn run_like_docker(context: &Context, args: LogsArgs) -> Result<(), Failure> {
-    let source = find(context, &args.name).await?;
+pub(crate) async fn run_like_docker(
+    context: &Context,
+    args: ProjectLogsArgs,
+) -> Result<(), Failure> {
+    let source = match &args.name {
+        Some(name) => {
+            find(
+                context,
+                &short_names::log_source(context, &args.project, name).await?,
+            )
+            .await?
+        }
+        None => Source::Stack(short_names::stack(context, &args.project)?),
+    };
     let mut options = args.options;
     let has_prefix_options =
         options.details || options.no_resolve || options.no_task_ids || options.no_trunc;

@@ -15,6 +15,7 @@ mod list;
 mod locate;
 pub(crate) mod logs;
 mod merge;
+pub(crate) mod one_off;
 mod planning;
 mod pod;
 mod pretty;
@@ -44,6 +45,7 @@ pub(crate) use locate::check_container;
 pub(crate) use merge::by_key;
 pub(crate) use pod::ContainerOption;
 pub(crate) use pretty::write_amounts;
+pub(super) use update::roll_back_to_previous;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {

@@ -10,7 +10,7 @@ mod list;
 mod log_tail;
 mod release;
 mod remove;
-mod rollback;
+pub(crate) mod rollback;
 mod sequential;
 pub(super) mod source;
 

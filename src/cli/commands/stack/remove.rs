@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::Network;
+use swarmr_api_types::{Network, Service};
 use swarmr_client::deploy::StackObjects;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, Kind, ListedFile, label_of, remove_object, remove_services,
@@ -58,6 +58,10 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     // Policies must outlast the tasks that they protect, even with `--detach`.
     let has_policies = StackObjects::of(client, stack).await?.has_policies();
     let timeout = timeout.or(has_policies.then_some(DEFAULT_TIMEOUT));
+    // One-off commands would keep the stack's networks and volumes in use.
+    let mut one_offs: Vec<Service> = context.get(&["services"], &[]).await?;
+    one_offs.retain(|job| job.spec.is_one_off() && job.spec.original_stack() == Some(stack));
+    remove_services(client, one_offs, timeout, &mut change_log).await?;
     remove_services(client, services, timeout, &mut change_log).await?;
     let mut failures = Vec::new();
     if let Err(error) = remove_stack_objects(client, stack, &mut change_log).await {

@@ -1,4 +1,4 @@
-//! `swarmr stack rollback`.
+//! `swarmr stack rollback` and `swarmr rollback`.
 
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
@@ -9,15 +9,35 @@ use swarmr_spec::{Nanos, parse};
 use super::history::request_failure;
 use super::release::ReleaseCommand;
 use super::sequential;
+use crate::commands::project::ProjectArgs;
+use crate::commands::{service, short_names};
 use crate::connect::context::Context;
 use crate::output::SafeText;
 use crate::output::failure::{Exit, Failure};
+use crate::progress::ProgressFlags;
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
     /// Stack name
     #[arg(value_parser = stack_name)]
     pub(super) stack: String,
+    #[command(flatten)]
+    flags: RollbackFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ProjectRollbackArgs {
+    /// Only return this service to its previous spec [default: the whole stack]
+    #[arg(conflicts_with_all = ["to", "run_migrations", "stop_migrations", "dry_run"])]
+    service: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
+    #[command(flatten)]
+    flags: RollbackFlags,
+}
+
+#[derive(Debug, Args)]
+struct RollbackFlags {
     /// Release to return to, from "stack history" [default: the previous one that succeeded]
     #[arg(long, value_name = "RELEASE")]
     to: Option<u64>,
@@ -43,7 +63,23 @@ pub(crate) struct RollbackArgs {
 }
 
 pub(super) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    let stack = &args.stack;
+    roll_back(context, &args.stack, &args.flags).await
+}
+
+pub(crate) async fn run_in_project(
+    context: &Context,
+    args: ProjectRollbackArgs,
+) -> Result<(), Failure> {
+    let flags = &args.flags;
+    let Some(name) = &args.service else {
+        return roll_back(context, &short_names::stack(context, &args.project)?, flags).await;
+    };
+    let name = short_names::service(context, &args.project, name).await?;
+    let progress = ProgressFlags::new(flags.detach, flags.quiet, flags.timeout);
+    service::roll_back_to_previous(context, name, progress).await
+}
+
+async fn roll_back(context: &Context, stack: &str, args: &RollbackFlags) -> Result<(), Failure> {
     let mode = if args.dry_run {
         DeployMode::DryRun
     } else {

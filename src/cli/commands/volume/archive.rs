@@ -88,7 +88,8 @@ fn incomplete_backup_failure(args: &BackupArgs, error: &impl std::fmt::Display) 
     })
 }
 
-async fn interrupted() {
+/// Waits for SIGINT or SIGTERM.
+pub(crate) async fn interrupted() {
     match (
         signal(SignalKind::interrupt()),
         signal(SignalKind::terminate()),

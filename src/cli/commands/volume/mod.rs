@@ -17,6 +17,7 @@ use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::go_types;
 
+pub(super) use archive::interrupted;
 pub(crate) use moving::move_all_from;
 
 pub(super) const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
@@ -129,6 +130,9 @@ impl VolumeCommand {
 }
 
 pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
+    if let VolumeCommand::Restore(args) = &mut command {
+        args.resolve_short_names(context).await?;
+    }
     for volume in command.volumes_mut() {
         *volume = context.scope.qualify_checked(volume)?;
     }

@@ -9,6 +9,8 @@ use swarmr_api_types::volume::VolumeList;
 
 use super::{PATH, archive};
 use crate::commands::backup::{self, short_id};
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{Line, ProgressRenderer};
@@ -19,6 +21,8 @@ pub(crate) struct RestoreArgs {
     /// Volume name
     #[arg(value_name = "VOLUME", required_unless_present = "lost")]
     pub(super) name: Option<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// Node to restore the volume on [default: the node that the volume's tasks use]
     #[arg(long, value_name = "NODE")]
     pub(super) node: Option<String>,
@@ -44,7 +48,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, requires = "from", conflicts_with = "time", value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
     /// Restore every volume whose node was removed or has lost it, on a node that can run its tasks
-    #[arg(long, conflicts_with_all = ["name", "node", "source", "id"])]
+    #[arg(long, conflicts_with_all = ["name", "node", "source", "id", "environment"])]
     lost: bool,
     /// Stop all tasks of the services that use the volume, and start them again afterwards
     #[arg(long)]
@@ -52,6 +56,20 @@ pub(crate) struct RestoreArgs {
     /// Replace the content of a volume that is not empty
     #[arg(short, long)]
     pub(super) force: bool,
+}
+
+impl RestoreArgs {
+    pub(super) async fn resolve_short_names(&mut self, context: &Context) -> Result<(), Failure> {
+        let from = self.from.as_deref();
+        // An archive or another volume's backup may be meant for a new volume of exactly this name.
+        let is_own_backup = from.is_some() && self.source.is_none();
+        if let Some(name) = &mut self.name
+            && (is_own_backup || short_names::has_environment(&self.project))
+        {
+            *name = short_names::volume(context, &self.project, name, from).await?;
+        }
+        Ok(())
+    }
 }
 
 pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {

@@ -261,10 +261,18 @@ fn check_rollback_options(args: &UpdateArgs) -> Result<(), Failure> {
 
 async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
     check_rollback_options(args)?;
+    roll_back_to_previous(context, args.service.clone(), args.progress.clone()).await
+}
+
+pub(crate) async fn roll_back_to_previous(
+    context: &Context,
+    service: String,
+    progress: ProgressFlags,
+) -> Result<(), Failure> {
     let args = RollbackArgs {
-        service: args.service.clone(),
+        service,
         to_revision: None,
-        progress: args.progress.clone(),
+        progress,
     };
     roll_back(context, args).await
 }

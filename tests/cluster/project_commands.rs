@@ -1,0 +1,136 @@
+//! Short names in a project's directory, and the lifetime of one-off jobs.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+use testhosts::{LocalNode, Output, eventually};
+
+use super::helpers::{WAIT_LIMIT, cluster, list, run, text};
+
+#[test]
+fn short_names_stay_in_their_environment() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .current_dir(folder.path())
+            .arg("--socket")
+            .arg(node.socket());
+        Output::of(command.args(line.split(' ')))
+    };
+    fs::write(folder.path().join("compose.staging.yaml"), "services: {}")?;
+    for (stack, image) in [
+        ("shop-staging", "web:1"),
+        ("shop", "web:1"),
+        ("shop", "web:2"),
+        ("shop", "web:3"),
+    ] {
+        let web = json!({"image": image, "secrets": ["key"], "deploy": {"update_config": {"monitor": "100ms"}}});
+        let file =
+            json!({"name": "shop", "services": {"web": web}, "secrets": {"key": {"file": "key"}}});
+        fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+        fs::write(folder.path().join("key"), image)?;
+        swarmr(&format!(
+            "stack deploy --resolve-image never -c compose.yaml {stack}"
+        ))?
+        .ok()?;
+    }
+    let images = |arguments: &str| swarmr(&format!("ps --format {{{{.Image}}}} {arguments}"))?.ok();
+    assert_eq!(images("web")?.trim(), "web:3");
+    assert_eq!(images("-E staging")?.trim(), "web:1");
+    for line in ["logs", "logs web", "logs -E staging web.1", "rollback"] {
+        swarmr(line)?.ok()?;
+    }
+    assert_eq!(images("web")?.trim(), "web:2");
+
+    // The stack now uses neither the first nor the newest generation.
+    let rotated = swarmr("secret update key compose.yaml")?;
+    assert!(rotated.stderr.contains("use it: shop_web\n"), "{rotated}");
+    for line in [
+        "rollback -E staging shop_web",
+        "exec -E staging shop_web true",
+        "secret update -E staging shop_key key",
+    ] {
+        let refused = swarmr(line)?;
+        assert_eq!(refused.code, Some(3), "{refused}");
+    }
+    Ok(())
+}
+
+/// Creates a one-off job of `web`, and returns its connection and its prepared task.
+fn create_one_off(node: &LocalNode) -> Result<(UnixStream, Value)> {
+    let mut connection = UnixStream::connect(node.socket())?;
+    let body = json!({"Args": ["console"]}).to_string();
+    let head = "POST /swarmr/v1/services/web/one-off HTTP/1.1\r\nHost: localhost";
+    write!(
+        connection,
+        "{head}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )?;
+    Ok((connection, wait_for_task(node, "ready")?))
+}
+
+fn wait_for_task(node: &LocalNode, state: &str) -> Result<Value> {
+    eventually("the task has its state", WAIT_LIMIT, || {
+        let mut tasks = list(&node.api(), "/tasks")?.into_iter();
+        tasks
+            .find(|task| task["Status"]["State"] == state)
+            .context("none has")
+    })
+}
+
+fn wait_for_removal(node: &LocalNode) -> Result<()> {
+    eventually("the job is removed", WAIT_LIMIT, || {
+        ensure!(list(&node.api(), "/services")?.len() == 1);
+        ensure!(list(&node.api(), "/tasks")?.is_empty());
+        Ok(())
+    })
+}
+
+#[test]
+fn one_off_job_gets_no_traffic_and_ends_with_its_connection() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    run(node, "network create -d overlay back");
+    let web = json!({
+        "Name": "web", "Labels": {"app": "web"}, "Mode": {"Replicated": {"Replicas": 0}},
+        "EndpointSpec": {"Ports": [{"TargetPort": 80}]},
+        "TaskTemplate": {
+            "ContainerSpec": {"Image": "web:1", "Hostname": "www", "Mounts": [
+                {"Type": "volume", "Source": "{{.Service.Name}}-{{.Task.Slot}}", "Target": "/data"},
+            ]},
+            "Networks": [{"Target": "back", "Aliases": ["www"]}],
+        },
+        "Swarmr": {"Containers": [{"Name": "proxy", "ContainerSpec": {"Image": "proxy:1"}}]},
+    });
+    node.api().post("/services/create", &web)?;
+
+    let (connection, task) = create_one_off(node)?;
+    assert_eq!(task["DesiredState"], "ready");
+    assert_eq!(text(&task, "/Spec/ContainerSpec/Mounts/0/Source"), "web-1");
+    let job = text(&task, "/ServiceID");
+    let spec = node.api().get(&format!("/services/{job}"))?["Spec"].take();
+    assert_eq!(spec["Labels"], json!({}));
+    for absent in ["\"www\"", "TargetPort"] {
+        assert!(!spec.to_string().contains(absent), "{spec}");
+    }
+    let status = node.api().get("/swarmr/v1/status")?.to_string();
+    assert!(!status.contains("web-exec-"), "{status}");
+    run(node, &format!("service start --detach {job}"));
+    wait_for_task(node, "running")?;
+    let update = node.swarmr(&["service", "update", "--force", &job])?;
+    assert!(update.stderr.contains("cannot be written"), "{update}");
+    drop(connection);
+    wait_for_removal(node)?;
+
+    let _connected = create_one_off(node)?;
+    node.kill()?;
+    node.start()?;
+    wait_for_removal(node)
+}
