@@ -55,6 +55,7 @@ mod services;
 mod shipping_from_source;
 mod shutdown;
 mod snapshots;
+mod stack_clients;
 mod stack_history;
 mod stacks;
 mod tasks;

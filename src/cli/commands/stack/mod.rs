@@ -13,6 +13,7 @@ mod remove;
 pub(crate) mod rollback;
 mod sequential;
 pub(super) mod source;
+mod volumes;
 
 use clap::{Args, Subcommand};
 use swarmr_client::deploy::{label_of, stack_services};

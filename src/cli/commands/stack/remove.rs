@@ -12,7 +12,8 @@ use swarmr_client::deploy::{
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
-use super::empty_stack_message;
+use super::{empty_stack_message, volumes};
+use crate::commands::project::ProjectArgs;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::Failure;
 
@@ -22,8 +23,18 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
     /// Stack names
-    #[arg(value_name = "STACK", required = true, value_parser = stack_name)]
+    // There is no default, because a script with an empty variable would remove production.
+    #[arg(
+        value_name = "STACK",
+        required_unless_present = "environment",
+        value_parser = stack_name
+    )]
     pub(super) stacks: Vec<String>,
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Also delete the stack's own volumes; "swarmr volume undelete" brings them back
+    #[arg(short, long)]
+    volumes: bool,
     /// Do not wait for tasks to stop, either between dependent services or at the end
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
@@ -32,21 +43,41 @@ pub(crate) struct RemoveArgs {
     timeout: Option<Nanos>,
 }
 
-pub(super) async fn run(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, mut args: RemoveArgs) -> Result<(), Failure> {
+    let environment = args.project.environment.as_deref().unwrap_or_default();
+    if environment.is_empty() == args.stacks.is_empty() {
+        return Err(Failure::usage(
+            "name either stacks or an environment (-E or SWARMR_ENVIRONMENT)",
+        ));
+    }
+    if args.stacks.is_empty()
+        && let Some(project) = args.project.find()?
+    {
+        args.stacks = vec![context.scope.qualify_stack_checked(&project.stack)?];
+    }
     let mut failures = Vec::new();
     let timeout = match args.detach {
+        Some(true) if args.volumes => {
+            let message = "--volumes must wait for the tasks to stop";
+            return Err(Failure::usage(message).next("Omit --detach."));
+        }
         Some(true) => None,
         _ => Some(args.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std)),
     };
     for stack in &args.stacks {
-        if let Err(failure) = remove(context, stack, timeout).await {
+        if let Err(failure) = remove(context, stack, timeout, args.volumes).await {
             failures.push(failure);
         }
     }
     Failure::join(failures)
 }
 
-async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Result<(), Failure> {
+async fn remove(
+    context: &Context,
+    stack: &str,
+    timeout: Option<Duration>,
+    with_volumes: bool,
+) -> Result<(), Failure> {
     let client = &context.client;
     let services = stack_services(client, stack).await?;
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
@@ -62,7 +93,7 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
     let mut one_offs: Vec<Service> = context.get(&["services"], &[]).await?;
     one_offs.retain(|job| job.spec.is_one_off() && job.spec.original_stack() == Some(stack));
     remove_services(client, one_offs, timeout, &mut change_log).await?;
-    remove_services(client, services, timeout, &mut change_log).await?;
+    remove_services(client, services.clone(), timeout, &mut change_log).await?;
     let mut failures = Vec::new();
     if let Err(error) = remove_stack_objects(client, stack, &mut change_log).await {
         failures.push(error.into());
@@ -81,7 +112,13 @@ async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Re
             failures.push(error.into());
         }
     }
-    if change_log.changes == 0 {
+    if with_volumes {
+        match volumes::remove(context, stack, &services).await {
+            Ok(removed) => change_log.changes += removed,
+            Err(failure) => failures.push(failure),
+        }
+    }
+    if change_log.changes == 0 && failures.is_empty() {
         context.say(&empty_stack_message(stack));
     }
     Failure::join(failures)
