@@ -133,6 +133,7 @@ pub(crate) enum Command {
     /// Show the client and daemon versions
     Version(VersionArgs),
     /// Manage the cluster, as with "docker swarm"
+    #[command(hide = true)]
     Swarm {
         #[command(subcommand)]
         command: SwarmCommand,

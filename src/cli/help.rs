@@ -11,32 +11,32 @@ use crate::output;
 
 /// The headings of `swarmr --help`, each with its commands in display order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Common commands", &["run", "build", "ps", "logs"]),
+    (
+        "Common commands",
+        &[
+            "init", "deploy", "ps", "logs", "exec", "rollback", "secret", "backup", "status", "ui",
+        ],
+    ),
     (
         "Workloads",
         &[
-            "service", "stack", "route", "selector", "config", "secret", "network", "volume",
+            "run", "build", "service", "stack", "route", "selector", "config", "network", "volume",
             "image", "registry",
         ],
     ),
     (
         "Cluster",
         &[
-            "init",
             "join",
             "leave",
             "node",
             "namespace",
             "update",
             "upgrade",
-            "swarm",
             "import",
         ],
     ),
-    (
-        "Monitoring",
-        &["status", "top", "ui", "events", "audit", "webhook", "op"],
-    ),
+    ("Monitoring", &["top", "events", "audit", "webhook", "op"]),
     (
         "Security",
         &[
@@ -50,7 +50,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "unlock-key",
         ],
     ),
-    ("Backup and recovery", &["backup", "restore", "recover"]),
+    ("Recovery", &["restore", "recover"]),
     (
         "This host",
         &["daemon", "check", "info", "version", "uninstall"],
@@ -189,7 +189,9 @@ mod tests {
     fn help_lists_commands_under_headings() {
         let help = command().render_help().to_string();
         for text in [
-            "\nWorkloads:\n  service     Manage services\n",
+            "\nCommon commands:\n  init  ",
+            "\nWorkloads:\n  run  ",
+            "\n  service     Manage services\n",
             "\n  ui  ",
             "--socket",
             "Exit codes:",
@@ -198,6 +200,25 @@ mod tests {
         }
         for text in ["Commands:", "\n  page ", "\n  man ", "\n  dataplane "] {
             assert!(!help.contains(text), "{text:?} is in {help}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_work_and_are_not_shown() {
+        for (line, help, hidden) in [
+            ("swarm update --managers 3", "--help", "\n  swarm "),
+            ("stack down shop", "stack --help", "alias"),
+            ("deploy --timeout 1s", "deploy --help", "--timeout"),
+            ("rollback --timeout 1s", "rollback --help", "--timeout"),
+            ("stack rm --timeout 1s a", "stack rm --help", "--timeout"),
+            ("run --timeout 1s nginx", "run --help", "--timeout"),
+        ] {
+            for line in [line, &line.replace("--timeout", "--wait-timeout")] {
+                let line = format!("swarmr {line}");
+                command().try_get_matches_from(line.split(' ')).unwrap();
+            }
+            let text = error(&format!("swarmr {help}"));
+            assert!(!text.contains(hidden), "{text}");
         }
     }
 

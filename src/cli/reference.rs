@@ -76,9 +76,6 @@ fn write_command(
         "\n{level} {path}\n\n{}.",
         inline(about.trim_end_matches('.'))
     )?;
-    for alias in command.get_visible_aliases() {
-        write!(text, " Alias: `{alias}`.")?;
-    }
     writeln!(text, "\n")?;
     write_usage(text, command)?;
     for (heading, options) in sections(command) {

@@ -72,7 +72,7 @@ pub(crate) enum FileCommand {
     /// Create a config or secret from a file or standard input
     Create(CreateArgs),
     /// List configs or secrets
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Show detailed information on one or more configs or secrets
     Inspect(InspectArgs),
@@ -80,7 +80,7 @@ pub(crate) enum FileCommand {
     /// that use it
     Update(UpdateArgs),
     /// Remove one or more configs or secrets that no service uses
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

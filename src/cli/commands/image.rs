@@ -42,12 +42,12 @@ pub(crate) enum ImageCommand {
     /// demand
     Load(LoadArgs),
     /// List images and the nodes that have them
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Remove unused images that the cluster has pulled or built, and the build caches, from all nodes
     Prune(PruneArgs),
     /// Remove one or more images from all nodes
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

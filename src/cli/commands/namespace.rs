@@ -39,7 +39,7 @@ pub(crate) enum NamespaceCommand {
     #[command(after_help = EXAMPLES)]
     Create(CreateArgs),
     /// List namespaces, with their use of their quotas
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Show detailed information on one or more namespaces
     Inspect(InspectArgs),
@@ -47,7 +47,7 @@ pub(crate) enum NamespaceCommand {
     /// next written
     Update(UpdateArgs),
     /// Remove one or more empty namespaces
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

@@ -29,10 +29,10 @@ pub(crate) enum RegistryCommand {
     /// Store registry credentials in the cluster, for services that have none of their own
     Login(LoginArgs),
     /// List the registries that the cluster has credentials for
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Remove the credentials for one or more registries
-    #[command(visible_aliases = ["remove", "logout"])]
+    #[command(aliases = ["remove", "logout"])]
     Rm(RemoveArgs),
 }
 

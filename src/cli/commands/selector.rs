@@ -43,14 +43,14 @@ pub(crate) enum SelectorCommand {
     #[command(after_help = EXAMPLES)]
     Create(CreateArgs),
     /// List selector services
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Show detailed information on one or more selector services, with their members
     Inspect(InspectArgs),
     /// Update a selector service
     Update(UpdateArgs),
     /// Remove one or more selector services
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

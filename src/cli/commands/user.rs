@@ -34,12 +34,12 @@ pub(crate) enum UserCommand {
     /// Create a user; asks for the password on a terminal
     Create(CreateArgs),
     /// List users
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Change a user's roles or password; a new password signs the user out everywhere
     Update(UpdateArgs),
     /// Remove one or more users, and sign them out
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

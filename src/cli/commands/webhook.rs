@@ -38,10 +38,10 @@ pub(crate) enum WebhookCommand {
     /// Create a webhook that receives one HTTP request for each new event
     Create(CreateArgs),
     /// List webhooks and their delivery status
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Remove one or more webhooks
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
     /// Send a test event to a webhook and show the result
     Test(TestArgs),

@@ -32,10 +32,10 @@ pub(crate) enum DestinationCommand {
     /// Test and replace some of a destination's credentials, or take it over
     Update(Box<UpdateArgs>),
     /// List destinations, with the last backup of the cluster state
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(LsArgs),
     /// Remove destinations that no policy uses; the backups stored there are kept
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

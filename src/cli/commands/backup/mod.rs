@@ -29,7 +29,7 @@ pub(crate) enum BackupCommand {
     /// Restore a stack's newest backups in isolation, and check them
     Test(drill::TestArgs),
     /// List the backups of a volume, or of the cluster state, oldest first
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(list::LsArgs),
     /// List all data that tasks write, and built images, with their last backups and replicas
     Coverage(coverage::CoverageArgs),

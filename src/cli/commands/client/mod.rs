@@ -44,10 +44,10 @@ pub(crate) enum ClientCommand {
     /// Create a client, and write its certificate, a Docker context and a kubeconfig
     Create(CreateArgs),
     /// List clients
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Revoke one or more clients immediately on all managers
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

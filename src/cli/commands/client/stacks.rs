@@ -82,7 +82,7 @@ async fn create_namespaces(
             has_prefix(&namespace, &spec.name)
                 && !stacks
                     .iter()
-                    .any(|name| spec.stack() == Some(name.as_str()))
+                    .any(|name| spec.original_stack() == Some(name.as_str()))
         });
         if let Some(spec) = foreign.filter(|_| !is_whole_namespace) {
             let message = format!(
@@ -90,7 +90,7 @@ async fn create_namespaces(
                  with {namespace}_",
                 spec.name
             );
-            let next = match spec.stack() {
+            let next = match spec.original_stack() {
                 Some(other) => format!("To allow that, add --stack {other}."),
                 None => "Remove that service, or add it to the stack.".to_owned(),
             };

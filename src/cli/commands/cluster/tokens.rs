@@ -36,10 +36,10 @@ pub(crate) enum TokenCommand {
     /// Create a join token with an expiry or a limited number of uses
     Create(CreateArgs),
     /// List join tokens
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Revoke one or more join tokens
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

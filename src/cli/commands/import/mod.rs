@@ -57,7 +57,8 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "FILE")]
     save: Option<std::path::PathBuf>,
     /// Maximum time to wait for each service's tasks to run, such as 5m
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }
 

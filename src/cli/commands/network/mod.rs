@@ -38,12 +38,12 @@ pub(crate) enum NetworkCommand {
     /// Create a network
     Create(Box<create::CreateArgs>),
     /// List networks
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(NetworkListArgs),
     /// Show detailed information on one or more networks
     Inspect(InspectArgs),
     /// Remove one or more unused networks
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
     /// Remove all unused networks
     Prune(PruneArgs),

@@ -45,14 +45,14 @@ pub(crate) enum PolicyCommand {
     #[command(after_help = EXAMPLES)]
     Create(CreateArgs),
     /// List network policies
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Show detailed information on one or more network policies
     Inspect(InspectArgs),
     /// Update a network policy; the rules given for a direction replace its current ones
     Update(UpdateArgs),
     /// Remove one or more network policies
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

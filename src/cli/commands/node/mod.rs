@@ -25,7 +25,7 @@ use crate::output::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// List nodes
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// Install swarmr on hosts over SSH, and add them to the cluster
     Add(Box<AddArgs>),
@@ -51,7 +51,7 @@ pub(crate) enum NodeCommand {
     /// Make a manager the leader
     Lead(LeadArgs),
     /// Remove one or more nodes that are down
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

@@ -25,7 +25,7 @@ pub(crate) const FROM_NODES: (&str, &str) = ("traffic", "1");
 pub(crate) enum RouteCommand {
     /// List routes with their backends, certificates and problems
     #[command(
-        visible_alias = "list",
+        alias = "list",
         after_help = "The filters are service=NAME and host=HOST. To add or remove a route, use \
         \"swarmr service update\" with --route-add or --route-rm."
     )]

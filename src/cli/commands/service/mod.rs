@@ -53,7 +53,7 @@ pub(crate) enum ServiceCommand {
     #[command(after_help = create::EXAMPLES)]
     Create(Box<create::CreateArgs>),
     /// List services
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(ListArgs),
     /// List the tasks of one or more services
     Ps(PsArgs),
@@ -101,7 +101,7 @@ pub(crate) enum ServiceCommand {
     /// Forward local ports to a task
     PortForward(forward::ForwardArgs),
     /// Remove one or more services
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
 }
 

@@ -50,10 +50,11 @@ pub(super) struct DeployFlags {
     wait: bool,
     /// Maximum time to wait for an earlier release, and then for this one, such as 5m; the deployment
     /// continues afterwards [default: no limit]
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
     /// Roll back the whole stack after any failure: also a first deployment, a service that pauses on
-    /// failure, or a --timeout
+    /// failure, or a --wait-timeout
     #[arg(long)]
     pub(super) rollback: bool,
     /// Replace a release that is still deploying, instead of waiting for it

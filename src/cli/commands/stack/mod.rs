@@ -26,7 +26,7 @@ use crate::output::failure::{Exit, Failure};
 #[derive(Debug, Subcommand)]
 pub(crate) enum StackCommand {
     /// Deploy a new stack or update an existing one from Compose files
-    #[command(visible_alias = "up")]
+    #[command(alias = "up")]
     Deploy(Box<deploy::DeployArgs>),
     /// Show the changes that deploy would make
     Diff(deploy::DiffArgs),
@@ -37,7 +37,7 @@ pub(crate) enum StackCommand {
     /// Return a stack to an earlier release, and remove the services that it did not have
     Rollback(rollback::RollbackArgs),
     /// List stacks
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(list::StackListArgs),
     /// List the services of a stack
     Services(ServicesArgs),
@@ -47,7 +47,7 @@ pub(crate) enum StackCommand {
     Logs(service::logs::StackLogsArgs),
     /// Remove one or more stacks: services in reverse dependency order, then selector services,
     /// network policies, secrets, configs and networks
-    #[command(visible_aliases = ["remove", "down"])]
+    #[command(aliases = ["remove", "down"])]
     Rm(remove::RemoveArgs),
 }
 

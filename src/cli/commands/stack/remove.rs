@@ -39,7 +39,8 @@ pub(crate) struct RemoveArgs {
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
     /// Maximum time to wait for the tasks to stop [default: 10m]
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }
 

@@ -55,7 +55,8 @@ struct RollbackFlags {
     detach: Option<bool>,
     /// Maximum time to wait for the tasks, such as 5m; the rollback continues afterwards
     /// [default: no limit]
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    #[arg(long = "wait-timeout", alias = "timeout")]
+    #[arg(value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
     /// Only print warnings and errors
     #[arg(short, long)]

@@ -25,14 +25,14 @@ pub(super) const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// List named volumes, with one row for each node that has a copy
-    #[command(visible_alias = "list")]
+    #[command(alias = "list")]
     Ls(LsArgs),
     /// Show which node a volume is bound to, its copies, replicas and backups, and its tasks
     Inspect(InspectArgs),
     /// Change how a volume is replicated and backed up
     Update(update::UpdateArgs),
     /// Delete volumes that no service uses, or one copy of them
-    #[command(visible_alias = "remove")]
+    #[command(alias = "remove")]
     Rm(RemoveArgs),
     /// Bring back the data of a deleted volume
     Undelete(deleted::UndeleteArgs),
