@@ -64,7 +64,7 @@ impl<'a> Storage<'a> {
     }
 
     /// Returns the beginning of every script, with the variables of the manual's commands.
-    fn variables(&self) -> String {
+    pub(super) fn variables(&self) -> String {
         format!(
             "set -euo pipefail; cd; LOCATION=s3:http://{}:{S3_PORT}/backups ACCESS_KEY_ID={ACCESS_KEY_ID}",
             self.host.address()

@@ -1,7 +1,10 @@
-//! Runs the shell blocks of docs/tutorial.md, in order and unchanged, and checks the results that the page promises.
+//! Runs the quick start and the shell blocks of docs/tutorial.md, in order and unchanged, and checks
+//! the results that the page promises.
 //!
 //! They run on a client that has neither an engine nor the `docker` command, and reaches the nodes over SSH.
 //! Local images replace those of Docker Hub, and Pebble replaces Let's Encrypt.
+
+mod production;
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -18,7 +21,8 @@ use testhosts::{Case, Fixture, Host, Hosts, Output, Setup, assert_cases, eventua
 use super::routes::acme::start_pebble_with_lifetime;
 use super::{WAIT_LIMIT, sshd};
 
-const PAGE: &str = include_str!("../../docs/tutorial.md");
+const README: &str = include_str!("../../../README.md");
+const PAGE: &str = include_str!("../../../docs/tutorial.md");
 const NAME: &str = "notes.example.com";
 const FIRST_TITLE: &str = r#""title":"Notes""#;
 const SECOND_TITLE: &str = r#""title":"My notes""#;
@@ -41,14 +45,16 @@ const STEPS: [(&str, Step); 15] = [
     ("scale", scale),
     ("drain", drain),
     ("read-notes", read_notes),
-    ("backup", back_up),
+    ("status", status),
     ("clean-up", clean_up),
 ];
+/// The number of blocks up to the first request.
+const DEPLOYED_STEPS: usize = 5;
 /// The number of blocks that need only one node.
 const ONE_NODE_STEPS: usize = 8;
 
 /// All programs of the client.
-const CLIENT_PROGRAMS: &str = "base64 cat curl grep head mkdir sed ssh swarmr";
+const CLIENT_PROGRAMS: &str = "base64 cat curl head mkdir sed ssh swarmr";
 
 /// Adds what the tutorial uses of the official PostgreSQL image.
 const POSTGRES_SETUP: &str = r#"busybox ln -s /usr/lib/postgresql/*/bin/pg_isready /bin/pg_isready
@@ -68,38 +74,34 @@ const POSTGRES_CONFIG: [&str; 3] = ["ENV PATH=/bin", "USER postgres", r#"CMD ["/
 
 #[test]
 fn every_block_has_a_step() -> Result<()> {
-    scripts(PAGE)?;
+    cases(PAGE, &STEPS)?;
     for added in ["```sh\ntrue\n```", "<!-- new -->\n```sh\ntrue\n```"] {
         let page = format!("{PAGE}\n{added}\n");
-        ensure!(scripts(&page).is_err(), "not detected: {added}");
+        ensure!(cases(&page, &STEPS).is_err(), "not detected: {added}");
     }
     Ok(())
 }
 
 #[test]
 fn the_tutorial_deploys_changes_and_rolls_back_on_one_node() -> Result<()> {
-    follow(1, &STEPS[..ONE_NODE_STEPS])
+    follow(1, ONE_NODE_STEPS)
 }
 
 /// `scripts/test --full` repeats this on the newest engine.
 #[test]
 fn extended_builds_and_all_other_steps_of_the_tutorial_work_as_written() -> Result<()> {
-    follow(3, &STEPS)
+    follow(3, STEPS.len())
 }
 
-fn follow(nodes: u8, steps: &[(&'static str, Step)]) -> Result<()> {
-    let cases = steps
-        .iter()
-        .zip(scripts(PAGE)?)
-        .map(|(&(name, step), script)| {
-            Case::new(name, move |tutorial: &mut Tutorial| step(tutorial, &script)).required()
-        });
+fn follow(nodes: u8, steps: usize) -> Result<()> {
+    let cases = cases(PAGE, &STEPS)?.into_iter().take(steps);
     assert_cases(|| Tutorial::new(nodes), cases);
     Ok(())
 }
 
-/// Returns the page's scripts. Fails unless its blocks, except sample output, are exactly those of [`STEPS`].
-fn scripts(page: &str) -> Result<Vec<String>> {
+/// Returns a case for each block of a page. Fails unless its blocks, except sample output, are exactly
+/// those of `steps`.
+fn cases(page: &str, steps: &[(&'static str, Step)]) -> Result<Vec<Case<Tutorial>>> {
     let mut names = Vec::new();
     let mut scripts = Vec::new();
     let mut lines = page.lines();
@@ -117,12 +119,15 @@ fn scripts(page: &str) -> Result<Vec<String>> {
         let comment = line.strip_prefix("<!-- ");
         name = comment.and_then(|rest| rest.strip_suffix(" -->"));
     }
-    let expected = STEPS.map(|(name, _)| name);
+    let expected = Vec::from_iter(steps.iter().map(|(name, _)| *name));
     ensure!(
         names == expected,
         "the page has the blocks {names:?}, but STEPS has {expected:?}"
     );
-    Ok(scripts)
+    let cases = steps.iter().zip(scripts).map(|(&(name, step), script)| {
+        Case::new(name, move |tutorial: &mut Tutorial| step(tutorial, &script)).required()
+    });
+    Ok(cases.collect())
 }
 
 /// The client, which is the first host, and the nodes.
@@ -152,14 +157,14 @@ impl Tutorial {
         self.hosts.iter().skip(1)
     }
 
-    /// Starts the engines and sshd. The daemons are started by `init` and `join`, as on the page.
+    /// Starts the engines and sshd. The daemons are started by `init` and `node add`, as on the page.
     fn prepare(&self) -> Result<()> {
         let client = self.client();
         sshd::prepare_client(client)?;
         let address = self.hosts[1].address();
         let furnish = format!(
             "cd && mkdir bin && ln -s $(type -P {CLIENT_PROGRAMS}) bin && echo 'PATH=~/bin' >session && \
-             echo {address} {NAME} >>/etc/hosts"
+             echo {address} {NAME} staging.{NAME} preview-12.{NAME} >>/etc/hosts"
         );
         client.sh(&furnish)?.ok()?;
         for (number, node) in (1..).zip(self.nodes()) {
@@ -272,6 +277,11 @@ fn install_images(host: &Host) -> Result<()> {
         host.docker(&["import", "-c", path, &archive, name])?.ok()
     };
     import("build-python-image", "python:3.13-slim")?;
+    let serve = "docker create --name=site python:3.13-slim python -m http.server 80";
+    host.sh(&format!(
+        "{serve} && docker commit site nginx && docker rm site"
+    ))?
+    .ok()?;
     import("build-postgres-image", "base")?;
     let mut run = vec!["run", "--name=setup", "--network=none"];
     run.extend(["base", "/bin/sh", "-ec", POSTGRES_SETUP]);
@@ -300,6 +310,11 @@ fn run(tutorial: &Tutorial, script: &str) -> Result<()> {
 }
 
 fn init(tutorial: &Tutorial, script: &str) -> Result<()> {
+    let after_build = README.split_once("cargo install --locked --path .\n");
+    let quick_start = after_build.and_then(|(_, rest)| rest.split("```").next());
+    let output = tutorial.shell(quick_start.context("the README has no quick start")?)?;
+    contains(&output, "Directory listing")?;
+
     let output = tutorial.shell(script)?;
     ensure!(rows(&output, &["node1", "Leader"]) == 1, "{output}");
     let table = tutorial.shell("ssh root@node1 docker --context swarmr node ls")?;
@@ -327,18 +342,21 @@ fn deploy(tutorial: &Tutorial, script: &str) -> Result<()> {
         !output.contains("swarmr route ls"),
         "the command did not wait for the certificate: {output}"
     );
-    ensure!(sshd::logins(node)? == logins + 1, "more than one login");
+    ensure!(
+        sshd::logins(node)? == logins + 2,
+        "not one login for each command"
+    );
     eventually("the certificate is served", WAIT_LIMIT, || {
         tutorial.shell(&format!("curl -sS -o /dev/null https://{NAME}/missing"))
     })?;
     let files = tutorial.shell("swarmr service exec notes_web ls /app")?;
     ensure!(
-        files.contains("app.py") && !files.contains("db_password"),
+        files.contains("app.py") && !files.contains("compose.yaml"),
         "the image has {files}"
     );
 
     let before = tutorial.containers("notes_web")?;
-    contains(&tutorial.shell(script)?, "nothing to change")?;
+    contains(&tutorial.shell("swarmr deploy")?, "nothing to change")?;
     let after = tutorial.containers("notes_web")?;
     ensure!(after == before, "an unchanged directory restarted tasks");
     Ok(())
@@ -352,12 +370,9 @@ fn first_request(tutorial: &Tutorial, script: &str) -> Result<()> {
 
 fn inspect(tutorial: &Tutorial, script: &str) -> Result<()> {
     let output = tutorial.shell(script)?;
-    for row in [["notes_db", "1/1"], ["notes_web", "2/2"]] {
-        ensure!(rows(&output, &row) == 1, "no row {row:?} in:\n{output}");
-    }
-    ensure!(rows(&output, &["node1", "Running"]) == 2, "{output}");
+    ensure!(rows(&output, &["node1", "Up"]) == 2, "{output}");
     contains(&output, "Listening at: http://0.0.0.0:8000")?;
-    contains(&output, " hello\n")
+    contains(&output, "/health")
 }
 
 fn change(tutorial: &Tutorial, script: &str) -> Result<()> {
@@ -369,8 +384,7 @@ fn change(tutorial: &Tutorial, script: &str) -> Result<()> {
 }
 
 fn roll_back(tutorial: &Tutorial, script: &str) -> Result<()> {
-    // A rollback needs no files.
-    let script = format!("cd ..\n{script}\ncd notes");
+    let script = format!("{script}\nswarmr stack history notes");
     let output = tutorial.shell_without_losing_requests(&script, 1)?;
     for release in ["1", "2"] {
         ensure!(rows(&output, &[release, "succeeded"]) > 0, "{output}");
@@ -390,14 +404,14 @@ fn promote(tutorial: &Tutorial, script: &str) -> Result<()> {
 
 fn scale(tutorial: &Tutorial, script: &str) -> Result<()> {
     let output = tutorial.shell(script)?;
-    let tasks = ["node1", "node2", "node3"].map(|node| rows(&output, &[node, "Running"]));
+    let tasks = ["node1", "node2", "node3"].map(|node| rows(&output, &[node, "Up"]));
     ensure!(tasks == [2, 1, 1], "{output}");
 
     // The directory still has the change. Shipping it now needs transfers between nodes.
-    let ship =
-        "sed -i 's/replicas: 2/replicas: 4/' compose.yaml; swarmr stack deploy --build notes";
+    let ship = "sed -i 's/replicas: 2/replicas: 4/' compose.yaml; swarmr deploy";
     tutorial.shell_without_losing_requests(ship, 3)?;
-    tutorial.shell_without_losing_requests("swarmr stack rollback notes", 3)?;
+    // A rollback needs no files.
+    tutorial.shell_without_losing_requests("(cd; swarmr stack rollback notes)", 3)?;
     let keep = "swarmr service scale notes_web=4; curl -sSf --data note=before-the-drain https://notes.example.com/";
     run(tutorial, keep)
 }
@@ -419,9 +433,8 @@ fn read_notes(tutorial: &Tutorial, script: &str) -> Result<()> {
     contains(&tutorial.shell(script)?, "before-the-drain")
 }
 
-fn back_up(tutorial: &Tutorial, script: &str) -> Result<()> {
-    contains(&tutorial.shell(script)?, "notes_data")?;
-    run(tutorial, "test -s ~/cluster.backup")
+fn status(tutorial: &Tutorial, script: &str) -> Result<()> {
+    contains(&tutorial.shell(script)?, "notes_data")
 }
 
 fn clean_up(tutorial: &Tutorial, script: &str) -> Result<()> {
@@ -435,5 +448,8 @@ fn clean_up(tutorial: &Tutorial, script: &str) -> Result<()> {
     }
     let secrets = tutorial.shell("swarmr secret ls --quiet")?;
     ensure!(secrets.is_empty(), "secrets remain: {secrets}");
+    let volumes = tutorial.shell("swarmr volume ls")?;
+    ensure!(!volumes.contains("notes_data"), "{volumes}");
+    tutorial.shell("swarmr volume undelete notes_data")?;
     contains(&tutorial.shell("swarmr volume ls")?, "notes_data")
 }
