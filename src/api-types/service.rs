@@ -285,7 +285,7 @@ pub fn arrived(service: &swarmr_state::Service, rollout: &Rollout, state: &State
 }
 
 /// Counts a job's running tasks over all runs, and the completed tasks of the latest run. A global
-/// job's desired count is its number of tasks, completed or not.
+/// job's desired count leaves out its completed tasks, because Docker's client adds them.
 fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> ServiceStatus {
     let mut done = BTreeSet::new();
     let mut desired = BTreeSet::new();
@@ -295,11 +295,9 @@ fn job_counts(service: &swarmr_state::Service, job: &Job, state: &State) -> Serv
         if task.slot.run() != Some(job.iteration) || task.desired == DesiredState::Remove {
             continue;
         }
-        let completed = task.status.state == TaskState::Complete;
-        if completed {
+        if task.status.state == TaskState::Complete {
             done.insert(task.slot);
-        }
-        if completed || task.is_wanted() {
+        } else if task.is_wanted() {
             desired.insert(task.slot);
         }
     }

@@ -133,3 +133,20 @@ async fn scheduled_job_runs_on_request_and_docker_clients_keep_its_schedule() {
         .await
         .expect(404);
 }
+
+#[tokio::test]
+async fn a_global_job_does_not_desire_its_completed_tasks() {
+    let server = Server::manager();
+    let template = json!({"ContainerSpec": {"Image": "job:1"}});
+    let spec = json!({"Name": "job", "TaskTemplate": template, "Mode": {"GlobalJob": {}}});
+    server.post("/services/create", &spec).await.expect(201);
+    let node = Recorded::load("api-1.41").node;
+    let id = server.control.state().find_service("job").unwrap().id;
+    let slot = Slot::RunOnNode { run: 0, node };
+    server.control.run_task(id, slot, node, TaskState::Complete);
+    let listed = server.get("/services?status=true").await.json();
+    assert_eq!(
+        listed[0]["ServiceStatus"],
+        json!({"RunningTasks": 0, "DesiredTasks": 0, "CompletedTasks": 1})
+    );
+}

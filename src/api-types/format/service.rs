@@ -54,7 +54,8 @@ pub fn replicas(service: &Service) -> String {
         ),
         Mode::GlobalJob(_) => format!(
             "{counts} ({}/{} completed)",
-            status.completed_tasks, status.desired_tasks
+            status.completed_tasks,
+            status.completed_tasks.saturating_add(status.desired_tasks)
         ),
     }
 }
