@@ -797,6 +797,11 @@ fn extended_tasks_wait_for_the_only_copy_of_a_shared_volume() {
     let lost = id(worker).unwrap();
     worker.kill().unwrap();
     run(manager, &format!("node rm --force {lost}"));
+    let status = run(manager, "status");
+    assert!(
+        status.contains("volume restore uploads --from offsite"),
+        "{status}"
+    );
     run(manager, "volume restore --lost");
     converged(manager, "web", 2).unwrap();
     assert_eq!(read_row(manager, "uploads"), "photo");
@@ -853,6 +858,33 @@ fn extended_a_deployment_ends_backups_only_if_its_file_turns_them_off() {
         manager,
         "service update -q --volume-backup shop_db:to=offsite --volume-backup /media:to=offsite shop_web",
     );
+    let undone = swarmr(manager, "service rollback -q shop_web");
+    assert!(
+        undone.stderr.contains("/db loses its backup policy"),
+        "{undone}"
+    );
+    run(
+        manager,
+        "service update -q --volume-backup shop_db:to=offsite --volume-backup /media:to=offsite shop_web",
+    );
     assert_eq!(policies_after_deploying("{}"), 2);
     assert_eq!(policies_after_deploying("{x-swarmr: {backup: 'off'}}"), 1);
+}
+
+#[test]
+fn extended_a_shared_volume_keeps_its_lineage_when_it_is_bound() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let _offsite = Offsite::create(manager);
+    run(
+        manager,
+        "service create -q --name web --replicas 2 --mount src=uploads,dst=/data web:1",
+    );
+    fs::write(row(manager, "uploads"), "photo").unwrap();
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "uploads");
+    run(manager, "service update -q --replicas 1 --force web");
+    back_up(&local, "uploads");
+    let lineages = run(manager, "backup ls --format {{.Lineage}} uploads");
+    assert_eq!(BTreeSet::from_iter(lineages.lines()).len(), 1, "{lineages}");
 }

@@ -198,7 +198,16 @@ impl Volumes {
             return Ok(stored);
         };
         let bound = assigned.identity().filter(|_| !state.is_outdated());
-        let identity = bound.or(stored.map(|it| it.identity));
+        let identity = match bound.or(stored.map(|it| it.identity)) {
+            // The copy's backups continue their lineage.
+            None => {
+                access(&path, |path| {
+                    Ok(super::snapshot::stored_unbound_identity(path))
+                })
+                .await?
+            }
+            known => known,
+        };
         match self.store(&path, state, identity).await {
             Ok(record) => Ok(Some(record)),
             // A full disk must not keep tasks from starting, or data from being moved off it. The

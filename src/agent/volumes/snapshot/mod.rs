@@ -30,6 +30,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::tree::stored_unbound_identity;
 use self::tree::{DirectoryId, Paths, Proceed, Tree};
 use super::records::CopyError;
 use super::{Claim, Purpose, Volumes, blocking, data_directory};

@@ -16,6 +16,14 @@ const HAD_CONTENT: &str = "had-content";
 /// A file beside it, with the identity of a copy that has no record because it was never bound.
 const IDENTITY: &str = "backup-identity";
 
+/// Returns the identity under which a copy was backed up while it was unbound. `sibling` is beside its data.
+pub(in crate::volumes) fn stored_unbound_identity(sibling: &Path) -> Option<u64> {
+    fs::read_to_string(sibling.with_file_name(IDENTITY))
+        .ok()?
+        .parse()
+        .ok()
+}
+
 /// Cancels a copy by returning an error.
 pub(super) type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
@@ -142,10 +150,7 @@ impl Paths {
     /// Returns the identity of a copy without a record, which its first backup chooses.
     pub(super) fn unbound_identity(&self) -> Result<u64, SnapshotError> {
         let path = self.directory.with_file_name(IDENTITY);
-        let stored = fs::read_to_string(&path)
-            .ok()
-            .and_then(|text| text.parse().ok());
-        if let Some(identity) = stored {
+        if let Some(identity) = stored_unbound_identity(&self.directory) {
             return Ok(identity);
         }
         let identity: u64 = rand::random();

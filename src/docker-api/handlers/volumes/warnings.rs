@@ -19,6 +19,9 @@ pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<
         .filter_map(|used| volume_warning(state, spec, used))
         .take(WARNINGS_MAX)
         .collect();
+    if let Some(service) = state.service(id) {
+        warnings.extend(ended_backups(&service.spec, spec));
+    }
     let mut bound = uses
         .iter()
         .filter(|it| matches!(it.affinity, Affinity::Binds | Affinity::Bound(_)));
@@ -40,6 +43,28 @@ pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<
         ));
     }
     warnings
+}
+
+/// A rollback can end a mount's backups without the user thinking of them.
+fn ended_backups(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let policy = |spec: &ServiceSpec, target: &str| {
+        let mount = spec.mounts().find(|mount| mount.target == target)?;
+        mount
+            .protection()
+            .backup
+            .or_else(|| spec.path_backup(target))?
+            .into_policy()
+    };
+    new.mounts()
+        .map(|mount| mount.target.as_str())
+        .filter(|target| policy(new, target).is_none())
+        .filter_map(|target| {
+            Some(format!(
+                "{target} loses its backup policy, which was {}",
+                policy(old, target)?
+            ))
+        })
+        .collect()
 }
 
 fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {

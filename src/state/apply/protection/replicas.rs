@@ -179,10 +179,16 @@ impl State {
             return;
         }
         let node = after.map(|it| it.node);
-        let has_same_data =
-            after.is_some_and(|it| matches!(it.cause, BindCause::Move | BindCause::Failover));
+        let is_by_task = after.is_some_and(|it| it.cause == BindCause::Task);
+        let was_backed_up_unbound = before.is_none()
+            && is_by_task
+            && self
+                .protection(name)
+                .is_some_and(|record| record.copies.keys().copied().eq(node));
+        let has_same_data = was_backed_up_unbound
+            || after.is_some_and(|it| matches!(it.cause, BindCause::Move | BindCause::Failover));
         // After a release, the next task creates a new volume, which the earlier backups do not protect.
-        let is_new = after.is_some_and(|it| it.cause == BindCause::Task);
+        let is_new = is_by_task && !was_backed_up_unbound;
         self.edit_protection(name, |record| {
             record.epoch = index;
             record.replicas.retain(|holder, _| Some(*holder) != node);
