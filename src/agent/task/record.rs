@@ -83,7 +83,11 @@ pub(crate) fn exit_text(
         return format!("task: {INTERRUPTED}");
     }
     let mut err = format!("task: non-zero exit ({code})");
-    let memory = out_of_memory.then_some("killed because it used more memory than its limit");
+    let memory = out_of_memory.then_some(if code == 137 {
+        "killed because it used more memory than its limit"
+    } else {
+        "at some point, one of its processes was killed for lack of memory"
+    });
     let error = Some(error).filter(|error| !error.is_empty());
     for detail in [stop_reason, memory, error].into_iter().flatten() {
         err.push_str(": ");

@@ -11,8 +11,13 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Binds the socket, replacing a stale one. Members of `group` may use it, if that group exists.
 pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
     let what = || format!("cannot listen on {}", path.display());
-    if let Some(directory) = path.parent() {
+    if let Some(directory) = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty() && !parent.exists())
+    {
         fs::create_dir_all(directory).with_context(what)?;
+        // A strict umask would lock the group out.
+        fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).with_context(what)?;
     }
     match fs::symlink_metadata(path) {
         // The engine creates a directory at this path if it starts a container that mounts the
