@@ -89,6 +89,9 @@ const EXTENDED_FAULTS: &[Fault] = &[
     survived("kill -KILL $proxy"),
     survived("kill -STOP $proxy"),
     survived("kill -KILL $dataplane"),
+    survived(
+        "iptables -A OUTPUT -o lo -j ACCEPT; iptables -A OUTPUT -o eth0 -j ACCEPT; iptables -P OUTPUT DROP",
+    ),
     survived("nft flush ruleset"),
     survived("echo 0 >/proc/sys/net/ipv4/ip_forward"),
     survived("docker kill $(docker ps -q)"),

@@ -9,6 +9,7 @@ use crate::overlay::{DesiredNetwork, DesiredOverlay};
 use crate::tunnel;
 
 const INPUT: &str = "INPUT";
+const OUTPUT: &str = "OUTPUT";
 const FORWARD: &str = "FORWARD";
 /// The engine's chain for the administrator's rules, which it evaluates before its own.
 pub(super) const USER_CHAIN: &str = "DOCKER-USER";
@@ -142,6 +143,17 @@ impl FilterTable {
         };
         if self.filters(INPUT) {
             add(INPUT, 0, &own_input(traffic), "ACCEPT");
+        }
+        if self.dropping.contains(OUTPUT) {
+            // The proxy and the probes connect to tasks, and encrypted networks send through the tunnel.
+            let tunnel = traffic.tunnelled_ports.first().map(|_| tunnel::DEVICE);
+            let devices = bridges().map(String::as_str).chain(tunnel);
+            add(
+                OUTPUT,
+                0,
+                &Vec::from_iter(devices.map(|device| format!("-o {device}"))),
+                "ACCEPT",
+            );
         }
         if let Some(user_jump) = self.jump_to(USER_CHAIN) {
             let relayed = Vec::from_iter(traffic.relayed.iter().map(from_outside));
@@ -329,6 +341,13 @@ mod tests {
             ..network("b")
         };
         let traffic = traffic(encrypted, &[]);
+        assert_eq!(
+            commands("-P OUTPUT DROP\n", &traffic),
+            [
+                format!("-I OUTPUT 1 -o b {ACCEPT}"),
+                format!("-I OUTPUT 2 -o swr-tunnel {ACCEPT}")
+            ]
+        );
         assert_eq!(
             commands("-P INPUT ACCEPT\n-N DOCKER-USER\n", &traffic),
             [""; 0]

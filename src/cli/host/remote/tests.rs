@@ -313,3 +313,18 @@ fn restic_is_installed_if_possible() {
     assert_eq!(steps(&plans[0]), ["install restic"]);
     assert!(plans[0].changes[0].is_optional);
 }
+
+#[test]
+fn a_host_that_denies_outgoing_traffic_may_reach_the_other_nodes() {
+    let goal = Goal {
+        opens_firewall: true,
+        ..goal()
+    };
+    let rules = "iptables -P OUTPUT DROP\niptables -A ufw-user-output -p udp -m udp --dport 2377 -j ACCEPT\n";
+    let plans = plans(&goal, &[host(1, &[DEBIAN, EQUIPPED, UFW, rules])]).unwrap();
+    let script = &plans[0].changes.last().unwrap().script;
+    assert!(
+        script.ends_with("tcp && ufw allow out 2378/udp && ufw allow out 4789/udp"),
+        "{script}"
+    );
+}

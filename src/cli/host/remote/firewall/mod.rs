@@ -62,6 +62,10 @@ pub(super) fn plan(
             host.warnings.push(problem.to_string());
         }
     }
+    if ufw::denies_outgoing(facts) && !opened.contains(&Frontend::Ufw) {
+        let ports = names(&between_nodes);
+        host.warnings.push(format!("its firewall drops outgoing traffic by default, and must allow {ports} to the other nodes"));
+    }
     for (ports, fix) in blocked {
         let problem = PlanError::Firewall {
             ports: names(&ports),

@@ -34,7 +34,20 @@ pub(super) fn commands(goal: &Goal, facts: &Facts, peers: &[Ipv4Addr]) -> Vec<St
             ));
         }
     }
+    if denies_outgoing(facts) {
+        let mut ports = [&node_ports(goal)[..], &[Port::udp(port)]].concat();
+        let accepted = Vec::from_iter(facts.iptables.lines().filter_map(|rule| {
+            rule.strip_prefix("-A ufw-user-output ")?
+                .strip_suffix(" -j ACCEPT")
+        }));
+        ports.retain(|port| !accepted.iter().any(|rule| opens(rule, *port)));
+        commands.extend(ports.iter().map(|port| format!("ufw allow out {port}")));
+    }
     commands
+}
+
+pub(super) fn denies_outgoing(facts: &Facts) -> bool {
+    facts.iptables.contains("-P OUTPUT DROP")
 }
 
 /// Returns those of `ports` that no new rule opens, because ufw puts it after the existing ones.
