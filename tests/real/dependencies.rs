@@ -57,6 +57,11 @@ const FAULTS: &[Fault] = &[
 
 const EXTENDED_FAULTS: &[Fault] = &[
     reported(
+        "head -c 9M /dev/zero >/run/data/filler || true",
+        "/run/data is full",
+        "rm /run/data/filler",
+    ),
+    reported(
         "swarmr update --kubernetes-port 7002",
         "7002: Address already in use",
         "swarmr update --kubernetes-port 6443",
@@ -119,7 +124,12 @@ fn run(faults: &[Fault]) -> Result<()> {
         form(&hosts)?;
         wait_for_cause(host, "7005: Address already in use")?;
         taken.pop();
-        let create = "swarmr service create -q --no-resolve-image --network app";
+        sh(
+            host,
+            "mkdir /run/data; mount -t tmpfs -o size=8m data /run/data",
+        )?;
+        let create = "swarmr service create -q --no-resolve-image --network app \
+                      --mount type=bind,src=/run/data,dst=/data";
         sh(
             host,
             &format!(

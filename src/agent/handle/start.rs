@@ -492,6 +492,7 @@ impl Components {
         };
         group.spawn_until_stopped(engine.run());
         let resources = ResourceMonitor {
+            assignment: shared.assignment.clone(),
             scratch_dir: shared
                 .storage
                 .as_ref()

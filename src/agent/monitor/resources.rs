@@ -8,6 +8,7 @@ use std::time::Duration;
 use swarmr_net::tick;
 use swarmr_runtime::Runtime;
 use swarmr_runtime::counters::kernel::{HostMemory, Kernel};
+use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::condition::{LowDisk, Scarce};
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
@@ -24,6 +25,7 @@ const MEMORY_THRESHOLD_MAX: u64 = 1 << 30;
 pub(crate) struct ResourceMonitor {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) engine: watch::Receiver<EngineState>,
+    pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) state_dir: PathBuf,
     /// May have a disk of its own.
     pub(crate) scratch_dir: Option<PathBuf>,
@@ -36,7 +38,7 @@ impl ResourceMonitor {
         // An engine that hangs must not delay the measurements.
         tokio::join!(
             self.find_directories(&directories),
-            super::writable::run(directories.subscribe(), &self.description),
+            super::writable::run(directories.subscribe(), &self.assignment, &self.description),
             self.measure(&directories)
         );
     }

@@ -1,12 +1,16 @@
-//! Reports a disk that has turned read-only, fails or hangs.
+//! Reports a disk that has turned read-only, fails or hangs, and a full one that tasks mount from the host.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::libc::{EIO, EROFS, EUCLEAN, O_TMPFILE};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use swarmr_net::tick;
+use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -17,9 +21,14 @@ use crate::node::activity::record_attempt;
 const ACTIVITY: &str = "writing to its disk";
 const CHECK_INTERVAL: Duration = Duration::from_secs(16);
 const DEADLINE: Duration = Duration::from_secs(20);
+/// Tasks mount these to read them, often without saying so.
+const SYSTEM_DIRECTORIES: [&str; 7] = ["/boot", "/dev", "/etc", "/lib", "/proc", "/sys", "/usr"];
+/// File systems refuse writes before their last blocks are used.
+const FULL_BYTES: u64 = 256 << 10;
 
 pub(super) async fn run(
     directories: watch::Receiver<Vec<PathBuf>>,
+    assignment: &watch::Receiver<Option<Arc<Assignment>>>,
     description: &watch::Sender<NodeDescription>,
 ) {
     let mut reported = None;
@@ -27,9 +36,16 @@ pub(super) async fn run(
         tick::sleep(CHECK_INTERVAL).await;
         let directories = directories.borrow().clone();
         let mut error = None;
-        for directory in directories {
+        let mounted = assignment
+            .borrow()
+            .as_deref()
+            .map(mounted_paths)
+            .unwrap_or_default();
+        let own = directories.into_iter().map(|path| (path, true));
+        for (directory, is_own) in own.chain(mounted.into_iter().map(|path| (path, false))) {
+            let check = if is_own { write_error } else { mount_error };
             let hung = format!("{}: no answer for {DEADLINE:?}", directory.display());
-            let mut probe = spawn_blocking(move || write_error(&directory));
+            let mut probe = spawn_blocking(move || check(&directory));
             let result = match timeout(DEADLINE, &mut probe).await {
                 Ok(result) => result,
                 Err(_) => {
@@ -47,6 +63,50 @@ pub(super) async fn run(
         record_attempt(description, ACTIVITY, error.as_deref());
         reported = error;
     }
+}
+
+/// Returns the paths of the host that tasks may write to.
+fn mounted_paths(assignment: &Assignment) -> BTreeSet<PathBuf> {
+    assignment
+        .specs
+        .iter()
+        .flat_map(|assigned| assigned.spec.mounts())
+        .filter(|mount| !mount.read_only)
+        .filter_map(|mount| {
+            if mount.is_bind() {
+                Some(mount.source.clone())
+            } else {
+                mount.volume_host_path()
+            }
+        })
+        .map(PathBuf::from)
+        .filter(|path| {
+            path.parent().is_some()
+                && !SYSTEM_DIRECTORIES
+                    .iter()
+                    .any(|system| path.starts_with(system))
+        })
+        .collect()
+}
+
+/// Writes nothing, because programs watch their directories. Performs blocking I/O.
+fn mount_error(path: &Path) -> Option<String> {
+    let disk = statvfs(path).ok()?;
+    let problem = if disk.flags().contains(FsFlags::ST_RDONLY) {
+        "is read-only"
+    } else if disk.blocks() > 0
+        && disk.blocks_available().saturating_mul(disk.fragment_size()) < FULL_BYTES
+    {
+        "is full"
+    } else if disk.files() > 0 && disk.files_available() == 0 {
+        "has no free inodes"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{} {problem}, and a task mounts it for writing",
+        path.display()
+    ))
 }
 
 /// Creates a file without a name. The mount's flags would not do, because a file system that has shut
