@@ -112,6 +112,11 @@ impl Docker {
                  {name}: remove that network or choose another --subnet",
                 desired.name, desired.subnet
             ),
+            None if message.contains("No chain/target/match") => format!(
+                "cannot create network {} on this node: {message}; a firewall has removed the engine's \
+                 chains, so restart the engine",
+                desired.name
+            ),
             None => format!(
                 "cannot create network {} on this node: {message}",
                 desired.name

@@ -341,6 +341,12 @@ async fn wait_until_ready(manager: &Context, id: &str) -> Result<(), Failure> {
             Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut) => {
                 failure.message.to_string()
             }
+            Err(failure) if failure.exit == Exit::NotFound => {
+                let message = format!(
+                    "node {id} was removed from the cluster: run \"swarmr leave --force\" on its host"
+                );
+                return Err(Failure::new(Exit::NotFound, message));
+            }
             Err(failure) => return Err(failure),
         };
         if Instant::now() > deadline {
