@@ -872,7 +872,7 @@ fn extended_a_deployment_ends_backups_only_if_its_file_turns_them_off() {
 }
 
 #[test]
-fn extended_a_shared_volume_keeps_its_lineage_when_it_is_bound() {
+fn extended_a_shared_volume_is_bound_by_a_drain_and_keeps_its_lineage() {
     let local = cluster(1, 1).unwrap();
     let manager = &local[0];
     let _offsite = Offsite::create(manager);
@@ -883,7 +883,15 @@ fn extended_a_shared_volume_keeps_its_lineage_when_it_is_bound() {
     fs::write(row(manager, "uploads"), "photo").unwrap();
     run(manager, &format!("update --backup {ON_REQUEST}"));
     wait_for_first_backup(&local, "uploads");
-    run(manager, "service update -q --replicas 1 --force web");
+    let node = id(manager).unwrap();
+    run(manager, &format!("node update --availability drain {node}"));
+    let volume = manager.api().get("/swarmr/v1/volumes/uploads").unwrap();
+    assert_eq!(text(&volume, "/NodeID"), node);
+    run(
+        manager,
+        &format!("node update --availability active {node}"),
+    );
+    converged(manager, "web", 2).unwrap();
     back_up(&local, "uploads");
     let lineages = run(manager, "backup ls --format {{.Lineage}} uploads");
     assert_eq!(BTreeSet::from_iter(lineages.lines()).len(), 1, "{lineages}");

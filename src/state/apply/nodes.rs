@@ -345,7 +345,7 @@ impl State {
     pub(super) fn nodes_changed(&mut self, index: u64, nodes: &[(NodeId, Option<Arc<Node>>)]) {
         for (node, before) in nodes {
             self.index_node(*node);
-            self.bind_copies_of_lost_node(*node, before.as_deref());
+            self.bind_copies_before_tasks_leave(*node, before.as_deref());
             self.track_node_volumes(index, *node, before.as_deref());
             self.track_suspensions(index, *node, before.as_deref());
         }

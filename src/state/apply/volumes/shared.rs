@@ -1,16 +1,27 @@
 //! The recovery of a volume that several tasks share without a binding.
 
-use swarmr_spec::NodeId;
+use swarmr_spec::{Availability, NodeId};
 
 use crate::State;
 use crate::objects::node::Node;
 use crate::objects::volume::{BindCause, BindProgress};
 
 impl State {
-    /// Binds the backed-up volumes of which a node that has just failed or been removed had the only copy in use.
-    pub(in crate::apply) fn bind_copies_of_lost_node(&mut self, id: NodeId, before: Option<&Node>) {
-        let has_failed = |node: &Node| node.is_down() || node.is_engine_down();
-        if before.is_none_or(has_failed) || self.node(id).is_some_and(|node| !has_failed(node)) {
+    /// Binds the backed-up volumes whose only copy in use is on a node that its tasks would now leave.
+    pub(in crate::apply) fn bind_copies_before_tasks_leave(
+        &mut self,
+        id: NodeId,
+        before: Option<&Node>,
+    ) {
+        let sheds_tasks = |node: &Node| {
+            node.is_down()
+                || node.is_engine_down()
+                || node
+                    .shutdown
+                    .is_some_and(|shutdown| shutdown.start == node.description.start)
+                || node.spec.availability == Availability::Drain
+        };
+        if before.is_none_or(sheds_tasks) || self.node(id).is_some_and(|node| !sheds_tasks(node)) {
             return;
         }
         for (name, record) in &self.protections.clone() {
