@@ -252,7 +252,9 @@ fn keep_file(stack: &mut Stack, kind: FileKind, name: &str, deployed: &[ServiceS
     let mut in_use = references(deployed, kind).into_iter();
     let current = in_use.find(|it| StackFile::generation(it, name).is_some());
     let current = current.unwrap_or_else(|| name.to_owned());
-    let mut mounted = deployed.iter().flat_map(ServiceSpec::files);
+    // A rotation skips jobs, so they may still have the version that it has replaced.
+    let services = deployed.iter().filter(|spec| !spec.mode.is_job());
+    let mut mounted = services.flat_map(ServiceSpec::files);
     let id = mounted
         .find(|it| it.kind == kind && it.name == current)
         .map(|it| it.id);
@@ -337,7 +339,7 @@ fn keep_built_images(stack: &mut Stack, deployed: &[ServiceSpec]) {
 
 #[cfg(test)]
 mod tests {
-    use swarmr_spec::SecretId;
+    use swarmr_spec::{Mode, SecretId};
 
     use super::*;
     use crate::{Content, Folder};
@@ -412,6 +414,26 @@ secrets:
         assert_eq!(result.stack.services, deployed().services);
         assert_eq!(result.stack.secrets, []);
         assert_eq!(result.kept.len(), 2, "{:?}", result.kept);
+    }
+
+    #[test]
+    fn a_job_does_not_bring_back_the_old_version_of_a_rotated_secret() {
+        let mut deployed = deployed();
+        let mut old = Stack {
+            services: deployed.services.clone(),
+            ..Stack::default()
+        };
+        let id = FileId::Secret(SecretId::from_bits(6));
+        rename(&mut old, FileKind::Secret, "s_key.2", "s_key.2", Some(id));
+        let mut job = old.services.remove(0);
+        job.name = "s_migrate".to_owned();
+        job.mode = Mode::ReplicatedJob(Default::default());
+        deployed.services.insert(0, job);
+        let outcome = convert_again(&request(), &files(&[("compose.yaml", FILE)]), &deployed);
+        let Outcome::Made(result, _) = outcome else {
+            panic!("{outcome:?}");
+        };
+        assert_eq!(result.stack.services[0], deployed.services[1]);
     }
 
     #[test]
