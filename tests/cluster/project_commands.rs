@@ -44,9 +44,7 @@ fn short_names_stay_in_their_environment() -> Result<()> {
     let images = |arguments: &str| swarmr(&format!("ps --format {{{{.Image}}}} {arguments}"))?.ok();
     assert_eq!(images("web")?.trim(), "web:3");
     assert_eq!(images("-E staging")?.trim(), "web:1");
-    for line in ["logs", "logs web", "logs -E staging web.1", "rollback"] {
-        swarmr(line)?.ok()?;
-    }
+    swarmr("rollback")?.ok()?;
     assert_eq!(images("web")?.trim(), "web:2");
 
     // The stack now uses neither the first nor the newest generation.

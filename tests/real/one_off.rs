@@ -24,7 +24,7 @@ fn check(hosts: &Hosts) -> Result<()> {
     let file = json!({
         "name": "shop", "volumes": {"data": {}}, "secrets": {"key": {"file": "key"}},
         "services": {"web": {
-            "image": IMAGE_TOOLS, "command": ["sh", "-c", "echo row > /data/row; exec sleep 600"],
+            "image": IMAGE_TOOLS, "command": ["sh", "-c", "echo row > /data/row; echo serving; exec sleep 600"],
             "environment": {"RELEASE": "${RELEASE:-1}"}, "volumes": ["data:/data"], "secrets": ["key"],
             "stop_grace_period": "100ms",
             "deploy": {"placement": {"constraints": ["node.role==worker"]}, "update_config": {"monitor": "100ms"}},
@@ -34,6 +34,10 @@ fn check(hosts: &Hosts) -> Result<()> {
     fs::write(manager.folder().join("key"), "first\n")?;
     in_project(manager, DEPLOY)?.ok()?;
     streams_and_exit_codes(manager)?;
+    for command in ["swarmr logs", "swarmr logs web", "swarmr logs web.1"] {
+        let log = in_project(manager, command)?.ok()?;
+        ensure!(log.contains("serving") && !log.contains("input"), "{log}");
+    }
     console_survives_a_deployment(manager)?;
     stopped_command_is_no_success(manager)?;
     eventually("no container is left", WAIT_LIMIT, || {
