@@ -46,7 +46,7 @@ pub use forms::{Folder, is_remote_context};
 pub use load::Request;
 pub use recover::recover_variables;
 pub use redeploy::{Deployed, Redeployment, convert_again};
-pub use release::{REDACTED_VARIABLE, release_source};
+pub use release::{REDACTED_VARIABLE, lost_variables, release_source};
 pub use same::{filled, same};
 pub use unknown::unknown_value;
 pub use variables::Variables;

@@ -64,6 +64,19 @@ pub(crate) fn kept_source(
     }
 }
 
+/// Returns the variables that the files of `next` use without a value, although `previous` had one.
+pub fn lost_variables(previous: &ReleaseSource, next: &ReleaseSource) -> Vec<String> {
+    let mut used = BTreeSet::new();
+    for file in &next.files {
+        let documents = yaml::documents(&file.path, file.content.as_bytes(), &Findings::default());
+        for document in documents.unwrap_or_default() {
+            add_variables(&document, &mut used);
+        }
+    }
+    used.retain(|name| previous.variables.contains(name) && !next.variables.contains(name));
+    Vec::from_iter(used)
+}
+
 /// Returns the text of a file. One with inline secrets is regenerated from its `documents`, which loses
 /// its comments. Returns `None` if the file cannot be reproduced.
 fn without_secrets(bytes: &[u8], documents: &mut [Node]) -> Option<String> {

@@ -44,7 +44,12 @@ fn short_names_stay_in_their_environment() -> Result<()> {
     let images = |arguments: &str| swarmr(&format!("ps --format {{{{.Image}}}} {arguments}"))?.ok();
     assert_eq!(images("web")?.trim(), "web:3");
     assert_eq!(images("-E staging")?.trim(), "web:1");
-    swarmr("rollback")?.ok()?;
+    let refused = swarmr("rollback")?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains("shop_key.2"),
+        "{refused}"
+    );
+    swarmr("rollback --to 2")?.ok()?;
     assert_eq!(images("web")?.trim(), "web:2");
 
     // The stack now uses neither the first nor the newest generation.
@@ -58,6 +63,45 @@ fn short_names_stay_in_their_environment() -> Result<()> {
         let refused = swarmr(line)?;
         assert_eq!(refused.code, Some(3), "{refused}");
     }
+    Ok(())
+}
+
+#[test]
+fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .current_dir(folder.path())
+            .arg("--socket")
+            .arg(local[0].socket());
+        Output::of(command.args(line.split(' ')))
+    };
+    let web = json!({
+        "image": "web:1", "secrets": ["key"], "volumes": ["data:/data"], "environment": ["SHOP_TOKEN"],
+        "deploy": {"update_config": {"monitor": "100ms"}},
+    });
+    let file = json!({"name": "shop", "services": {"web": web}, "secrets": {"key": {"file": "key"}}, "volumes": {"data": {}}});
+    fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+    fs::write(folder.path().join("key"), "first")?;
+    fs::write(folder.path().join(".env"), "SHOP_TOKEN=1")?;
+    let deploy = || swarmr("deploy --resolve-image never");
+    deploy()?.ok()?;
+    fs::remove_file(folder.path().join(".env"))?;
+    let refused = deploy()?;
+    assert!(
+        refused.code == Some(5) && refused.stderr.contains("SHOP_TOKEN"),
+        "{refused}"
+    );
+
+    swarmr("secret update key compose.yaml")?.ok()?;
+    let rotated = swarmr("secret ls -q")?.ok()?;
+    swarmr("stack rm shop")?.ok()?;
+    deploy()?.ok()?;
+    assert_eq!(swarmr("secret ls -q")?.ok()?, rotated);
+    swarmr("stack rm --volumes shop")?.ok()?;
+    assert_eq!(swarmr("secret ls -q")?.ok()?, "");
     Ok(())
 }
 

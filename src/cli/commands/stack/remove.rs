@@ -84,7 +84,16 @@ async fn remove(
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
     let query = [("filters", filters.as_str())];
     let networks: Vec<Network> = context.get(&["networks"], &query).await?;
-    let secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
+    let mut secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
+    if !with_volumes && !secrets.is_empty() {
+        let kept = volumes::irreplaceable_secrets(context, stack, &query).await?;
+        secrets.retain(|secret| !kept.contains(&secret.spec.name));
+        for name in kept {
+            context.say(&format!(
+                "Keeping secret {name}: it was rotated, and the stack's volumes may need it"
+            ));
+        }
+    }
     let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
     let mut change_log = ChangeLog::new(context, DeployMode::Apply, false);
     // Policies must outlast the tasks that they protect, even with `--detach`.

@@ -1,10 +1,13 @@
 //! `swarmr stack rollback` and `swarmr rollback`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
-use swarmr_client::deploy::{DeployError, DeployMode, Plan, RollbackError};
-use swarmr_compose::stack_name;
-use swarmr_spec::{Nanos, parse};
+use swarmr_client::deploy::{DeployError, DeployMode, Plan, RollbackError, stack_services};
+use swarmr_compose::{StackFile, stack_name};
+use swarmr_spec::file::FileKind;
+use swarmr_spec::{Nanos, ServiceSpec, parse};
 
 use super::history::request_failure;
 use super::release::ReleaseCommand;
@@ -64,7 +67,7 @@ struct RollbackFlags {
 }
 
 pub(super) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
-    roll_back(context, &args.stack, &args.flags).await
+    roll_back(context, &args.stack, &args.flags, OlderSecrets::Warn).await
 }
 
 pub(crate) async fn run_in_project(
@@ -73,14 +76,65 @@ pub(crate) async fn run_in_project(
 ) -> Result<(), Failure> {
     let flags = &args.flags;
     let Some(name) = &args.service else {
-        return roll_back(context, &short_names::stack(context, &args.project)?, flags).await;
+        let stack = short_names::stack(context, &args.project)?;
+        let secrets = if flags.to.is_some() || flags.dry_run {
+            OlderSecrets::Warn
+        } else {
+            OlderSecrets::Refuse
+        };
+        return roll_back(context, &stack, flags, secrets).await;
     };
     let name = short_names::service(context, &args.project, name).await?;
     let progress = ProgressFlags::new(flags.detach, flags.quiet, flags.timeout);
     service::roll_back_to_previous(context, name, progress).await
 }
 
-async fn roll_back(context: &Context, stack: &str, args: &RollbackFlags) -> Result<(), Failure> {
+/// What a rollback does if it returns to the earlier value of a secret, which may have been revoked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OlderSecrets {
+    Warn,
+    Refuse,
+}
+
+/// Returns the secrets of a release that the stack has since replaced.
+async fn older_secrets(
+    context: &Context,
+    stack: &str,
+    release: u64,
+) -> Result<Vec<String>, Failure> {
+    let target = context.client.stack_release(stack, release).await?;
+    let services = stack_services(&context.client, stack).await?;
+    let secrets = |spec: &ServiceSpec| {
+        Vec::from_iter(
+            spec.files()
+                .filter(|file| file.kind == FileKind::Secret)
+                .map(|file| file.name),
+        )
+    };
+    let base = |name: &str| match name.rsplit_once('.') {
+        Some((base, _)) if StackFile::generation(name, base).is_some() => base.to_owned(),
+        _ => name.to_owned(),
+    };
+    let current = Vec::from_iter(services.iter().flat_map(|service| secrets(&service.spec)));
+    let mut older = BTreeSet::from_iter(
+        target
+            .specs
+            .iter()
+            .flat_map(|specs| &specs.services)
+            .flat_map(secrets),
+    );
+    older.retain(|name| {
+        !current.contains(name) && current.iter().any(|other| base(other) == base(name))
+    });
+    Ok(Vec::from_iter(older))
+}
+
+async fn roll_back(
+    context: &Context,
+    stack: &str,
+    args: &RollbackFlags,
+    secrets: OlderSecrets,
+) -> Result<(), Failure> {
     let mode = if args.dry_run {
         DeployMode::DryRun
     } else {
@@ -104,9 +158,24 @@ async fn roll_back(context: &Context, stack: &str, args: &RollbackFlags) -> Resu
             ..ReleaseOptions::default()
         };
         let plan = async || {
-            Plan::rollback(client, stack, &options)
+            let mut plan = Plan::rollback(client, stack, &options)
                 .await
-                .map_err(failure)
+                .map_err(failure)?;
+            let Some(to) = plan.preview.rollback_to else {
+                return Ok(plan);
+            };
+            let older = older_secrets(context, stack, to).await?.join(", ");
+            if !older.is_empty() {
+                let message = format!("release {to} has other values for these secrets: {older}");
+                if secrets == OlderSecrets::Refuse {
+                    return Err(Failure::new(Exit::Denied, message).next(format!(
+                        "Nothing was changed. If they are still valid, add --to {to}. Otherwise check out \
+                         the earlier code, and deploy it with today's secrets."
+)));
+                }
+                plan.preview.warnings.push(message);
+            }
+            Ok(plan)
         };
         let plan = Box::pin(command.run(plan)).await?;
         plan.preview.rollback_to.filter(|_| plan.has_changes())

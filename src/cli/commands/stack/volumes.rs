@@ -1,6 +1,7 @@
 //! `stack rm --volumes`: finds and deletes a stack's own volumes.
 
 use swarmr_api_types::Service;
+use swarmr_api_types::file::Secret;
 use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_client::target;
 use swarmr_spec::mount_options::MountOption;
@@ -56,6 +57,29 @@ pub(super) async fn remove(
         context.say("\"swarmr volume undelete VOLUME\" brings one back, by default for 7 days.");
     }
     Failure::join(failures).map(|()| removed)
+}
+
+/// Returns the rotated secrets among those that `query` lists, if the stack has volumes. No file of the
+/// project has their values.
+pub(super) async fn irreplaceable_secrets(
+    context: &Context,
+    stack: &str,
+    query: &[(&str, &str)],
+) -> Result<Vec<String>, Failure> {
+    let mut secrets: Vec<Secret> = context.get(&["secrets"], query).await?;
+    secrets.retain(|secret| secret.swarmr.is_some());
+    if !secrets.is_empty() {
+        let list: VolumeList = context.get(&PATH, &[]).await?;
+        let prefix = format!("{stack}_");
+        if !list
+            .volumes
+            .iter()
+            .any(|volume| volume.name.starts_with(&prefix))
+        {
+            secrets.clear();
+        }
+    }
+    Ok(secrets.into_iter().map(|secret| secret.spec.name).collect())
 }
 
 /// Returns whether the services mount a volume as the stack's and not as external, or `None` if they

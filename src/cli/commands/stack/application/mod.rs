@@ -7,13 +7,15 @@ use clap::builder::Resettable;
 use clap::{Arg, Args, Id};
 use swarmr_client::deploy::stack_services;
 use swarmr_compose::application::Application;
+use swarmr_compose::lost_variables;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
+use swarmr_spec::release::ReleaseSource;
 
 use super::deploy::{self, DeployFlags};
 use crate::commands::project::{PRODUCTION, ProjectArgs};
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 
 #[derive(Debug, Args)]
 #[command(mut_args(adapt))]
@@ -68,6 +70,9 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     if let Some(namespace) = context.scope.name() {
         stack.qualify(namespace, context.scope.shared_networks());
     }
+    if !application.deployed.is_empty() {
+        check_variables(context, &name, &kept).await?;
+    }
     if !flags.quiet {
         context.say(&format!(
             "stack {name}, from {}",
@@ -98,6 +103,27 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         report::print_ports(context, &name).await;
     }
     Ok(())
+}
+
+/// Refuses a deployment from a checkout that lacks the `.env` of the last one, as in CI.
+async fn check_variables(
+    context: &Context,
+    stack: &str,
+    next: &ReleaseSource,
+) -> Result<(), Failure> {
+    let client = &context.client;
+    let Some(newest) = client.stack_status(stack).await?.newest else {
+        return Ok(());
+    };
+    let previous = client.stack_release(stack, newest.release).await?.source;
+    let lost = lost_variables(&previous.unwrap_or_default(), next).join(", ");
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the last release had variables that are not set here: {lost}");
+    Err(Failure::new(Exit::Denied, message).next(
+        "Nothing was changed. Set them in .env or in the environment; an empty value counts.",
+    ))
 }
 
 async fn specs(context: &Context, stack: &str) -> Result<Vec<ServiceSpec>, Failure> {
