@@ -82,7 +82,8 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
         "image": "web:1", "secrets": ["key"], "volumes": ["data:/data"], "environment": ["SHOP_TOKEN"],
         "deploy": {"update_config": {"monitor": "100ms"}},
     });
-    let file = json!({"name": "shop", "services": {"web": web}, "secrets": {"key": {"file": "key"}}, "volumes": {"data": {}}});
+    let worker = json!({"image": "web:1", "deploy": web["deploy"], "x-swarmr": {"env_secrets": ["KEY=key"]}});
+    let file = json!({"name": "shop", "services": {"web": web, "worker": worker}, "secrets": {"key": {"file": "key"}}, "volumes": {"data": {}}});
     fs::write(folder.path().join("compose.yaml"), file.to_string())?;
     fs::write(folder.path().join("key"), "first")?;
     fs::write(folder.path().join(".env"), "SHOP_TOKEN=1")?;
@@ -95,7 +96,13 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
         "{refused}"
     );
 
+    let before = swarmr("ps -q")?.ok()?;
     swarmr("secret update key compose.yaml")?.ok()?;
+    let after = swarmr("ps -q")?.ok()?;
+    assert_eq!(
+        after.lines().filter(|task| !before.contains(task)).count(),
+        2
+    );
     let rotated = swarmr("secret ls -q")?.ok()?;
     swarmr("stack rm shop")?.ok()?;
     deploy()?.ok()?;

@@ -12,7 +12,7 @@ use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::{Created, Meta, Renewed};
 use swarmr_client::target;
 use swarmr_spec::config::{Payload, Templating};
-use swarmr_spec::file::{FileId, FileReference};
+use swarmr_spec::file::{FileId, FileKind, FileReference};
 use swarmr_spec::service::Labels;
 use swarmr_spec::{Timestamp, parse};
 
@@ -24,6 +24,7 @@ use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
 use crate::output::{SafeText, safe_writeln, terminal};
+use crate::progress::{self, Operation, ProgressFlags};
 
 /// Selects whether a command operates on configs or on secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,9 +177,7 @@ pub(crate) async fn run(
     match &mut command {
         FileCommand::Create(args) => args.name = context.scope.qualify_checked(&args.name)?,
         FileCommand::Ls(args) => args.filters = context.scoped_filters(&args.filters).await?,
-        FileCommand::Update(args) => {
-            args.name = short_names::file(context, &args.project, kind.path(), &args.name).await?
-        }
+        FileCommand::Update(_) => {}
         FileCommand::Inspect(InspectArgs { names, .. }) | FileCommand::Rm(RemoveArgs { names }) => {
             context.resolve_all(kind.path(), names).await?;
         }
@@ -227,7 +226,10 @@ fn read(context: &Context, kind: Kind, file: &str) -> Result<String, Failure> {
         .map_err(|error| Failure::error(format!("{} file {file}: {error}", kind.word())))
 }
 
-async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), Failure> {
+async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(), Failure> {
+    let literal = context.resolve(kind.path(), &args.name).await.ok();
+    args.name = short_names::file(context, &args.project, kind.path(), &args.name).await?;
+    let is_project_name = literal.as_ref() != Some(&args.name);
     if args.file.is_none() && args.label_add.is_empty() && args.label_rm.is_empty() {
         return Err(Failure::usage(format!(
             "nothing to change: specify a file that replaces {}, --label-add or --label-rm",
@@ -259,6 +261,8 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
             .await?;
         return context.print(&format!("{}\n", args.name));
     }
+    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    services.retain(|service| !service.spec.mode.is_job() && !service.spec.is_workload());
     let path = ["swarmr", "v1", kind.path(), &existing.id, "renew"];
     let renewed: Renewed = context
         .client
@@ -268,7 +272,39 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
         let services = renewed.services.join(", ");
         context.say(&format!("Updating the services that use it: {services}"));
     }
+    let mut updating = Vec::new();
+    for service in services {
+        let name = &service.spec.name;
+        if renewed.services.contains(name) {
+            updating.push(service);
+        } else if is_in_variable(&service, kind, &request.name) {
+            if is_project_name {
+                let restart = target(&["swarmr", "v1", "services", name, "restart"], &[]);
+                context.client.post_empty(&restart).await?;
+                updating.push(service);
+            } else {
+                context.say(&format!("warning: a variable keeps the old value until \"swarmr service restart {name}\""));
+            }
+        }
+    }
+    // Scripts that use full names expect the command to return at once.
+    let flags = ProgressFlags::new(Some(!is_project_name), true, None);
+    for service in updating {
+        let operation = Operation::update(service.update_status);
+        progress::wait(context, &service.id.to_string(), operation, &flags).await?;
+    }
     context.print(&format!("{}\n", renewed.id))
+}
+
+fn is_in_variable(service: &Service, kind: Kind, name: &str) -> bool {
+    let mut variables = service
+        .spec
+        .containers()
+        .flat_map(|container| &container.options.env_from);
+    variables.any(|variable| {
+        variable.from.name == name
+            && (variable.from.kind == FileKind::Secret) == (kind == Kind::Secret)
+    })
 }
 
 async fn list(context: &Context, kind: Kind, args: ListArgs) -> Result<(), Failure> {
