@@ -224,7 +224,8 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
         result.stderr.contains("/media was not restored"),
         "{result:?}"
     );
-    assert_eq!(daemon.received().len(), 3);
+    // The fourth asks for the services, to find migrations since the backup.
+    assert_eq!(daemon.received().len(), 4);
 }
 
 #[test]

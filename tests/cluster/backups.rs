@@ -896,3 +896,29 @@ fn extended_a_shared_volume_is_bound_by_a_drain_and_keeps_its_lineage() {
     let lineages = run(manager, "backup ls --format {{.Lineage}} uploads");
     assert_eq!(BTreeSet::from_iter(lineages.lines()).len(), 1, "{lineages}");
 }
+
+#[test]
+fn extended_a_restore_names_the_migrations_that_it_undoes() {
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let offsite = Offsite::create(manager);
+    let file = offsite.path("compose.yaml");
+    let deploy = |more: &str| {
+        let services = format!("{{db: {{image: 'db:1', volumes: ['db:/db']}}{more}}}");
+        fs::write(&file, format!("services: {services}\nvolumes: {{db: }}")).unwrap();
+        run(manager, &format!("stack deploy -c {file} shop"));
+    };
+    deploy("");
+    fs::write(row(manager, "shop_db"), "first").unwrap();
+    run(manager, &format!("update --backup {ON_REQUEST}"));
+    wait_for_first_backup(&local, "shop_db");
+    deploy(", migrate: {image: 'once:1', deploy: {mode: replicated-job}}");
+    let restored = swarmr(
+        manager,
+        "volume restore shop_db --from offsite --stop --force",
+    );
+    assert!(
+        restored.stderr.contains("shop_migrate has run since"),
+        "{restored}"
+    );
+}

@@ -89,6 +89,13 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
     fs::write(folder.path().join(".env"), "SHOP_TOKEN=1")?;
     let deploy = || swarmr("deploy --resolve-image never");
     deploy()?.ok()?;
+    fs::remove_file(folder.path().join("key"))?;
+    let kept = deploy()?;
+    assert!(
+        kept.succeeded() && kept.stderr.contains("keeps its deployed value"),
+        "{kept}"
+    );
+    fs::write(folder.path().join("key"), "first")?;
     fs::remove_file(folder.path().join(".env"))?;
     let refused = deploy()?;
     assert!(

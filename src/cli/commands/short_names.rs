@@ -128,6 +128,15 @@ pub(super) async fn file(
         .filter(|name| StackFile::generation(name, &base).is_some())
         .max_by_key(|name| (used.contains(name), StackFile::generation(name, &base)));
     let literal = context.scope.qualify(name);
+    if let Some(own) = own
+        && !used.contains(own)
+        && !services.is_empty()
+        && !names.contains(&literal)
+    {
+        let message = format!("no service of stack {stack} uses {own}");
+        return Err(Failure::new(Exit::NotFound, message)
+            .next("If the Compose file gives it a \"name\", use that."));
+    }
     match own {
         Some(own) if has_environment(args) || !names.contains(&literal) => return Ok(own.clone()),
         Some(own) if *own != literal => context.say(&format!(

@@ -127,7 +127,8 @@ impl Artifact {
                 directory.display()
             );
             return Err(Failure::usage(message).next(
-                "Put the release's Linux archives and SHA256SUMS there, as install.sh does.",
+                "Put the release's Linux archives and SHA256SUMS there, as install.sh does, \
+                 or give init a file with --artifact.",
             ));
         }
         Ok(artifacts)

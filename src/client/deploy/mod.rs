@@ -36,6 +36,7 @@ pub use self::services::{DeployedService, deploy_services, place as deploy_servi
 use swarmr_api_types::Service;
 pub use swarmr_compose::references::files_of;
 use swarmr_compose::{NAMESPACE, Stack, order, references};
+pub use swarmr_state::objects::migration::runs_once;
 
 use self::builds::BuiltImages;
 use self::services::{Unchanged, deploy_all, shares_a_port};

@@ -20,7 +20,8 @@ use crate::file_set::Files;
 use crate::finding::Findings;
 use crate::load::{self, Request};
 use crate::node::{Entry, Node, Place, Value};
-use crate::{Outcome, finish, release, variables, yaml};
+use crate::references::files_of;
+use crate::{Outcome, StackFile, finish, release, variables, yaml};
 
 /// The name of the file that a release keeps the changes in.
 const GENERATED_FILE: &str = "swarmr.generated.yaml";
@@ -36,6 +37,34 @@ pub struct Application {
 }
 
 impl Application {
+    /// The files of secrets are rarely in Git, so another checkout deploys with the values in the cluster.
+    fn keep_deployed_secrets(&self, tree: &mut Node, request: &Request, findings: &Findings) {
+        let deployed = Vec::from_iter(self.deployed.iter().flat_map(files_of));
+        let is_missing =
+            |file: &str| (self.inspect)(file, &request.folder.path) == LocalPath::Missing;
+        for secret in entries_mut(tree, "secrets") {
+            let base = format!("{}_{}", request.name, secret.key);
+            let newest = deployed
+                .iter()
+                .filter_map(|name| Some((StackFile::generation(name, &base)?, name)))
+                .max();
+            let mut suffixes = self
+                .environment
+                .iter()
+                .flat_map(|environment| &environment.suffixes);
+            if let Some((_, name)) = newest
+                && let Some(file) = text(&secret.node, "file")
+                && is_missing(file)
+                && suffixes.all(|suffix| is_missing(&format!("{file}.{suffix}")))
+            {
+                let place = secret.node.place.clone();
+                let message = format!("{file} does not exist, so it keeps its deployed value");
+                findings.warn(&place, &format!("secrets.{}", secret.key), message);
+                secret.node = map(&place, &[("external", "true"), ("name", name)]);
+            }
+        }
+    }
+
     /// Returns the stack, and what its release keeps of the files.
     pub fn convert(&self, request: &Request, files: &Files) -> Outcome<(Stack, ReleaseSource)> {
         finish(files, |file_set, findings| {
@@ -45,6 +74,7 @@ impl Application {
             }
             let mut source = release::kept_source(request, files, &project, &sources);
             let written = project.tree.clone();
+            self.keep_deployed_secrets(&mut project.tree, request, findings);
             self.replace_local_mounts(&mut project.tree, &sources, request, findings);
             if let Some(environment) = &self.environment {
                 // Production's variables and files may be missing here.

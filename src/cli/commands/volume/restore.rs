@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
+use swarmr_api_types::task::TaskState;
 use swarmr_api_types::volume::VolumeList;
+use swarmr_api_types::{Service, Task};
+use swarmr_client::deploy::runs_once;
+use swarmr_spec::Timestamp;
 
 use super::{PATH, archive};
 use crate::commands::backup::{self, short_id};
@@ -161,10 +165,53 @@ async fn restore_backup(context: &Context, name: &str, args: &RestoreArgs) -> Re
     let backup = chosen.ok_or_else(|| {
         Failure::error("the volume was restored, but the daemon did not report from which backup")
     })?;
+    // The restore has succeeded, whether or not this can be found out.
+    for migration in later_migrations(context, name, backup.time)
+        .await
+        .unwrap_or_default()
+    {
+        context.say(&format!(
+            "warning: {migration} has run since this backup, so the deployed code may expect a newer schema. \
+             Run it again with \"swarmr service update --force {migration}\", or roll the stack back."
+));
+    }
     context.print(&format!(
         "restored volume {name} on node {} from backup {} of {}\n",
         restored.hostname,
         short_id(&backup.id),
         backup.time
     ))
+}
+
+/// Returns the migrations in the stacks that mount a volume which have completed after `time`.
+async fn later_migrations(
+    context: &Context,
+    volume: &str,
+    time: Timestamp,
+) -> Result<Vec<String>, Failure> {
+    let services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let users = services.iter().filter(|service| {
+        service
+            .spec
+            .named_volumes()
+            .any(|mount| mount.source == volume)
+    });
+    let stacks = Vec::from_iter(users.filter_map(|service| service.spec.stack()));
+    let mut names = Vec::new();
+    for Service { id, spec, .. } in &services {
+        if !spec.stack().is_some_and(|stack| stacks.contains(&stack))
+            || !runs_once(spec, services.iter().map(|other| &*other.spec))
+        {
+            continue;
+        }
+        let filters = [("service".to_owned(), id.to_string())];
+        let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+        if tasks
+            .iter()
+            .any(|task| task.status.state == TaskState::Complete && task.status.timestamp > time)
+        {
+            names.push(spec.name.clone());
+        }
+    }
+    Ok(names)
 }
