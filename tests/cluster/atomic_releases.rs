@@ -671,3 +671,20 @@ fn a_database_stays_on_the_old_network_of_tasks_that_await_a_migration() -> Resu
     );
     Ok(())
 }
+
+#[test]
+fn update_of_a_migration_waits_for_its_end() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    deploy(node, &application("once", "web", 1))?.ok()?;
+    run(
+        node,
+        "service update -q --no-resolve-image --image completes-after-7:2 shop_migrate",
+    );
+    let tasks = migrations(node)?;
+    assert!(
+        tasks.contains(&"completes-after-7:2 complete".to_owned()),
+        "{tasks:?}"
+    );
+    Ok(())
+}

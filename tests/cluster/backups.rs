@@ -913,12 +913,15 @@ fn extended_a_restore_names_the_migrations_that_it_undoes() {
     run(manager, &format!("update --backup {ON_REQUEST}"));
     wait_for_first_backup(&local, "shop_db");
     deploy(", migrate: {image: 'once:1', deploy: {mode: replicated-job}}");
+    run(manager, &format!("secret create key {file}"));
+    run(manager, "service update -q --secret-add key shop_db");
     let restored = swarmr(
         manager,
         "volume restore shop_db --from offsite --stop --force",
     );
     assert!(
-        restored.stderr.contains("shop_migrate has run since"),
+        restored.stderr.contains("shop_migrate has run since")
+            && restored.stderr.contains("secret key is newer"),
         "{restored}"
     );
 }

@@ -291,7 +291,13 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
     let flags = ProgressFlags::new(Some(!is_project_name), true, None);
     for service in updating {
         let operation = Operation::update(service.update_status);
-        progress::wait(context, &service.id.to_string(), operation, &flags).await?;
+        let name = &service.spec.name;
+        progress::wait(context, name, operation, &flags).await.map_err(|failure| {
+failure.about(name).next(format!(
+                    "The new value stays stored, and the next deployment uses it. If it is wrong, update it \
+                     again. \"swarmr logs {name}\" shows the service's output."
+))
+})?;
     }
     context.print(&format!("{}\n", renewed.id))
 }

@@ -15,6 +15,7 @@ use clap::Args;
 use swarmr_api_types::service::UpdateStatus;
 use swarmr_api_types::task_detail::AWAITING_PORT;
 use swarmr_api_types::{Node, Service, Task};
+use swarmr_client::deploy::{runs_once, stack_services};
 use swarmr_spec::{Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -262,9 +263,10 @@ impl Watcher<'_> {
         let is_running =
             snapshot.settled.is_none() && snapshot.tasks.iter().any(|it| it.state == "running");
         if view.wait_status == WaitStatus::Converged
-            && self.operation.awaits_completion
             && is_running
+            && (self.operation.awaits_completion || self.is_migration(&service).await?)
         {
+            self.operation.awaits_completion = true;
             view.wait_status = WaitStatus::Waiting;
         }
         self.renderer.paint(&view.lines);
@@ -278,9 +280,9 @@ impl Watcher<'_> {
         }
         Ok(match view.wait_status {
             WaitStatus::Waiting => {
- let closed_port = || self.closed_port(&service, &snapshot);
- self.crash_loop(&snapshot).or_else(closed_port).map(Err)
-}
+                let closed_port = || self.closed_port(&service, &snapshot);
+                self.crash_loop(&snapshot).or_else(closed_port).map(Err)
+            }
             WaitStatus::Converged => Some(Ok(())),
             // The requested step succeeded. The user decides whether to promote the update.
             WaitStatus::AwaitsPromotion(message) => {
@@ -324,6 +326,19 @@ impl Watcher<'_> {
                 self.service
             )))),
         })
+    }
+
+    /// A migration that is still running may yet fail.
+    async fn is_migration(&self, service: &Service) -> Result<bool, Failure> {
+        let spec = &*service.spec;
+        let Some(stack) = spec
+            .stack()
+            .filter(|_| spec.task_template.restart_policy.is_some() && !spec.mode.is_job())
+        else {
+            return Ok(false);
+        };
+        let others = stack_services(&self.context.client, stack).await?;
+        Ok(runs_once(spec, others.iter().map(|other| &*other.spec)))
     }
 
     fn crash_loop(&self, snapshot: &Snapshot) -> Option<Failure> {

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
+use swarmr_api_types::file::Secret;
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::task::TaskState;
 use swarmr_api_types::volume::VolumeList;
 use swarmr_api_types::{Service, Task};
 use swarmr_client::deploy::runs_once;
+use swarmr_compose::references::files_of;
 use swarmr_spec::Timestamp;
 
 use super::{PATH, archive};
@@ -166,14 +168,11 @@ async fn restore_backup(context: &Context, name: &str, args: &RestoreArgs) -> Re
         Failure::error("the volume was restored, but the daemon did not report from which backup")
     })?;
     // The restore has succeeded, whether or not this can be found out.
-    for migration in later_migrations(context, name, backup.time)
+    for warning in later_changes(context, name, backup.time)
         .await
         .unwrap_or_default()
     {
-        context.say(&format!(
-            "warning: {migration} has run since this backup, so the deployed code may expect a newer schema. \
-             Run it again with \"swarmr service update --force {migration}\", or roll the stack back."
-));
+        context.say(&format!("warning: {warning}"));
     }
     context.print(&format!(
         "restored volume {name} on node {} from backup {} of {}\n",
@@ -183,8 +182,8 @@ async fn restore_backup(context: &Context, name: &str, args: &RestoreArgs) -> Re
     ))
 }
 
-/// Returns the migrations in the stacks that mount a volume which have completed after `time`.
-async fn later_migrations(
+/// Describes the changed secrets and the migrations that data from `time` may not fit.
+async fn later_changes(
     context: &Context,
     volume: &str,
     time: Timestamp,
@@ -196,8 +195,18 @@ async fn later_migrations(
             .named_volumes()
             .any(|mount| mount.source == volume)
     });
+    let used = Vec::from_iter(users.clone().flat_map(|service| files_of(&service.spec)));
     let stacks = Vec::from_iter(users.filter_map(|service| service.spec.stack()));
-    let mut names = Vec::new();
+    let mut warnings = Vec::new();
+    let secrets: Vec<Secret> = context.get(&["secrets"], &[]).await?;
+    for Secret { meta, spec, .. } in secrets {
+        if meta.updated_at > time && used.contains(&spec.name) {
+            warnings.push(format!(
+                "secret {} is newer than this backup. If it is a database's password, set it in the \
+                 restored database again.",
+spec.name));
+        }
+    }
     for Service { id, spec, .. } in &services {
         if !spec.stack().is_some_and(|stack| stacks.contains(&stack))
             || !runs_once(spec, services.iter().map(|other| &*other.spec))
@@ -210,8 +219,11 @@ async fn later_migrations(
             .iter()
             .any(|task| task.status.state == TaskState::Complete && task.status.timestamp > time)
         {
-            names.push(spec.name.clone());
+            warnings.push(format!(
+                "{0} has run since this backup, so the deployed code may expect a newer schema. Run it again \
+                 with \"swarmr service update --force {0}\", or roll the stack back.",
+spec.name));
         }
     }
-    Ok(names)
+    Ok(warnings)
 }
