@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 use swarmr_protocol::image::{ImageLayer, LayerOffer};
 use swarmr_spec::{Digest, NodeId};
@@ -18,14 +17,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::lease::Lease;
+use crate::node::disk::{Amount, Disk};
 
 /// A layer that is not requested for this long is evicted.
 const IDLE_MAX: Duration = Duration::from_secs(10 * 60);
 /// Maximum size of the cache. The least recently used layers are evicted first, and a layer that is
 /// being read stays on disk until the read ends.
 const BYTES_MAX: u64 = 8 << 30;
-/// The cache leaves at least `1 / FREE_PARTS_MIN` of the disk free.
-const FREE_PARTS_MIN: u64 = 20;
 
 /// The layer cache, keyed by digest.
 #[derive(Debug)]
@@ -60,7 +58,9 @@ impl LayerCache {
             .recursive(true)
             .mode(0o700)
             .create(&self.dir)?;
-        check_free_space(&self.dir, bytes.saturating_mul(2))?;
+        if let Some(disk) = Disk::of(&self.dir) {
+            check_free_space(&self.dir, disk.bytes, bytes.saturating_mul(2))?;
+        }
         tempfile::tempfile_in(&self.dir)
     }
 
@@ -177,11 +177,10 @@ impl Layer {
     }
 }
 
-fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
-    let disk = statvfs(dir)?;
-    let block = disk.fragment_size();
-    let spare = (disk.blocks() / FREE_PARTS_MIN).saturating_mul(block);
-    let free = disk.blocks_available().saturating_mul(block);
+fn check_free_space(dir: &Path, disk: Amount, bytes: u64) -> io::Result<()> {
+    // Below the threshold, so that a node reports disk pressure before it refuses small images.
+    let spare = disk.threshold / 2;
+    let free = disk.free;
     if free.saturating_sub(spare) >= bytes {
         return Ok(());
     }
@@ -236,10 +235,15 @@ mod tests {
 
     #[test]
     fn layer_cache_checks_free_disk_space() {
-        let dir = tempfile::tempdir().unwrap();
-        let error = check_free_space(dir.path(), u64::MAX)
-            .unwrap_err()
-            .to_string();
-        assert!(error.contains("free up disk space"), "{error}");
+        let check = |total_gib: u64, free_gib: u64, image_gib: u64| {
+            let disk = Amount::of_bytes(total_gib << 30, free_gib << 30);
+            check_free_space(Path::new("/cache"), disk, image_gib << 30)
+        };
+        check(20, 2, 1).unwrap();
+        check(4000, 10, 1).unwrap();
+        for refused in [check(20, 2, 2), check(4000, 3, 1)] {
+            let error = refused.unwrap_err().to_string();
+            assert!(error.contains("free up disk space"), "{error}");
+        }
     }
 }
