@@ -2,17 +2,7 @@
 //! screenshots, not against the user, who can read the same specs through the API.
 
 use maud::{Markup, html};
-
-/// The endings of the words that mark a name, as in `PGPASSWORD` or `apiKey`.
-const ENDINGS: &str = "PASSWORD PASSWD PASS PASSPHRASE PWD PW SECRET TOKEN KEY KEYS SALT CREDENTIAL \
-                       CREDENTIALS AUTH AUTHORIZATION DSN WEBHOOK";
-
-fn is_credential_name(name: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    let mut words = name.split(|char: char| !char.is_ascii_alphabetic());
-    !name.ends_with("_FILE")
-        && words.any(|word| ENDINGS.split(' ').any(|ending| word.ends_with(ending)))
-}
+use swarmr_compose::application::is_credential_name;
 
 /// Returns where the first credential starts: in a URL with a user, or after `NAME=` or `NAME:`.
 pub(crate) fn find(text: &str) -> Option<usize> {

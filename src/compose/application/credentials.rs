@@ -221,29 +221,22 @@ impl Separation<'_> {
     }
 }
 
-fn is_credential(name: &str, value: &str) -> bool {
+/// The endings of the words that mark a name, as in `PGPASSWORD` or `apiKey`.
+const ENDINGS: &str = "PASSWORD PASSWD PASS PASSPHRASE PWD PW SECRET TOKEN KEY KEYS SALT CREDENTIAL \
+                       CREDENTIALS AUTH AUTHORIZATION DSN WEBHOOK";
+
+/// Returns whether the name of a variable suggests that its value is confidential.
+pub fn is_credential_name(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    let words = [
-        "CREDENTIALS",
-        "DSN",
-        "KEY",
-        "KEYS",
-        "PASS",
-        "PASSPHRASE",
-        "PASSWD",
-        "PASSWORD",
-        "PW",
-        "PWD",
-        "SALT",
-        "SECRET",
-        "TOKEN",
-    ];
-    let has_word = name
-        .split('_')
-        .any(|part| words.iter().any(|word| part.ends_with(word)));
+    let mut words = name.split(|char: char| !char.is_ascii_alphabetic());
+    !name.ends_with("_FILE")
+        && words.any(|word| ENDINGS.split(' ').any(|ending| word.ends_with(ending)))
+}
+
+fn is_credential(name: &str, value: &str) -> bool {
     let user = value
         .split_once("://")
         .and_then(|(_, rest)| rest.split_once('@'));
-    (has_word && !value.is_empty() && !name.ends_with("_FILE"))
+    (is_credential_name(name) && !value.is_empty())
         || user.is_some_and(|(user, _)| user.contains(':'))
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
 
+pub use self::credentials::is_credential_name;
 pub use self::environment::Environment;
 pub use self::mounts::{LocalFile, LocalPath};
 use crate::convert::{self, Stack};
