@@ -58,5 +58,12 @@ fn check(host: &Host) -> Result<()> {
     run("swarmr deploy")?.ok()?;
     expect("shop", "second")?;
     run("swarmr stack rollback shop")?.ok()?;
+    for (script, advice) in [("mv conf gone; swarmr deploy", "does not exist here")] {
+        let refused = run(script)?;
+        ensure!(
+            !refused.succeeded() && refused.stderr.contains(advice),
+            "{refused}"
+        );
+    }
     expect("shop", "first")
 }

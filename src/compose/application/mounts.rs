@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use swarmr_spec::file::target_in;
+
 use super::{
     Application, entries, entries_mut, is_true, items, items_mut, map, set, set_default, set_text,
     text,
@@ -11,6 +13,7 @@ use crate::finding::Findings;
 use crate::load::{Request, Sources};
 use crate::node::{Node, Place, Value};
 use crate::redeploy::container_of;
+use crate::references::files_of;
 
 /// The names of directories that programs write to.
 const DATA_DIRECTORIES: [&str; 12] = [
@@ -74,6 +77,8 @@ struct LocalMount {
 enum Replacement {
     File(LocalFile),
     Directory(Vec<LocalFile>),
+    /// A missing directory for configuration. A volume would keep later files from being shipped.
+    Empty,
     Volume,
     /// The service's image is built from the directory.
     Image,
@@ -131,6 +136,22 @@ impl Application {
         }
     }
 
+    /// Returns whether the deployed service has files from the mount's source.
+    fn has_shipped(&self, mount: &LocalMount, request: &Request) -> bool {
+        let Some(container) = container_of(&self.deployed, &request.name, &mount.service) else {
+            return false;
+        };
+        let names = Vec::from_iter(self.deployed.iter().flat_map(files_of));
+        container.written_files().any(|(_, file)| {
+            target_in(file)
+                .strip_prefix(mount.target.trim_end_matches('/'))
+                .is_some_and(|suffix| {
+                    let key = key(&format!("{}{suffix}", mount.source), request);
+                    names.iter().any(|name| name.contains(&key))
+                })
+        })
+    }
+
     fn choose(&self, mount: &LocalMount, tree: &Node, request: &Request) -> Replacement {
         let container = container_of(&self.deployed, &request.name, &mount.service);
         let mut deployed = container
@@ -146,7 +167,12 @@ impl Application {
         let replacement = if mount.is_build_context(tree) && !mount.is_in_etc() {
             Replacement::Image
         } else {
-            mount.replacement((self.inspect)(&mount.source, &request.folder.path))
+            match (self.inspect)(&mount.source, &request.folder.path) {
+                LocalPath::Missing if self.has_shipped(mount, request) => Replacement::Refusal(
+                    "it is deployed, but does not exist here; restore it".to_owned(),
+                ),
+                local => mount.replacement(local),
+            }
         };
         let Some(bind) = deployed.filter(|deployed| deployed.source.starts_with('/')) else {
             return replacement;
@@ -210,8 +236,14 @@ impl LocalMount {
                 .any(|name| file.suffix.ends_with(name))
         };
         let may_be_written = self.is_data() || !(self.is_read_only || self.is_in_etc());
+        // Such as `nginx.conf`, `conf.d` or `Caddyfile`.
+        let is_required = self.is_read_only
+            || looks_like_file
+            || Path::new(&self.target).extension().is_some()
+            || self.target.ends_with("file");
         match local {
             LocalPath::Missing if may_be_written && !looks_like_file => Replacement::Volume,
+            LocalPath::Missing if !is_required => Replacement::Empty,
             LocalPath::Missing => Replacement::Refusal("it does not exist; create it".to_owned()),
             LocalPath::File(file)
                 if may_be_written && (file.content.is_empty() || file.content.contains(&0)) =>
@@ -282,6 +314,12 @@ impl LocalMount {
                         "is shipped read-only; add :ro, or use a named volume if the service writes there",
                     );
                 }
+            }
+            Replacement::Empty => {
+                warn(&format!(
+                    "does not exist, so {target} is empty and read-only; use a named volume if the service writes there"
+                ));
+                self.replace(tree, Replacement::Directory(Vec::new()), request, findings);
             }
             Replacement::Volume => {
                 let key = key(&self.source, request);

@@ -129,13 +129,28 @@ fn local_mounts_are_replaced() {
 
 #[test]
 fn missing_files_and_databases_are_refused() {
-    for mount in ["./typo.conf:/a", "./typo:/a:ro", "./db.sqlite3:/db"] {
+    for mount in [
+        "./typo.conf:/a",
+        "./typo:/a:ro",
+        "./typo:/etc/a.conf",
+        "./Cadyfile:/etc/Caddyfile",
+        "./db.sqlite3:/db",
+    ] {
         let error = mounting(mount, Vec::new()).unwrap_err();
         assert!(
             error.contains("c.yml:1: services.web.volumes: cannot ship ./"),
             "{error}"
         );
     }
+}
+
+#[test]
+fn missing_directory_in_etc_is_empty() {
+    let mounts = "./ssl:/etc/ssl, ./site.conf:/etc/ssl/site";
+    let (first, warnings) = mounting(mounts, Vec::new()).unwrap();
+    assert_eq!(paths(&first), "config /etc/ssl/site 444, tmpfs /etc/ssl");
+    assert!(warnings.contains("./ssl does not exist"), "{warnings}");
+    assert_eq!(mounting(mounts, first.services.clone()).unwrap().0, first);
 }
 
 #[test]
