@@ -55,7 +55,7 @@ fn check(host: &Host) -> Result<()> {
     );
     expect("shop-preview-1", "second")?;
     expect("shop", "first")?;
-    run("swarmr deploy")?.ok()?;
+    run("cd conf/sub; swarmr deploy")?.ok()?;
     expect("shop", "second")?;
     run("swarmr stack rollback shop")?.ok()?;
     for (script, advice) in [("mv conf gone; swarmr deploy", "does not exist here")] {

@@ -95,8 +95,11 @@ impl SourceFlags {
         let source = self.find(name)?;
         let source = source
             .ok_or_else(|| no_compose_file().next("Specify the file with --compose-file."))?;
-        if let Some(file) = source.default_file
-            && let Some(other) = OVERRIDE_FILES.into_iter().find(is_file)
+        if let Some(file) = &source.default_file
+            && let Some(other) = first_file(
+                Path::new(file).parent().unwrap_or(Path::new("")),
+                OVERRIDE_FILES,
+            )
         {
             context.say(&format!(
                 "warning: {other} is not loaded; use \"-c {file} -c {other}\" to load it, or \"-c {file}\" to hide this warning"
@@ -106,10 +109,29 @@ impl SourceFlags {
     }
 
     /// Selects the files. Relative paths in them are resolved against the first file's directory.
+    /// An empty `name` stands for a project, which may also be in a parent directory.
     pub(crate) fn find(&self, name: &str) -> Result<Option<Source>, Failure> {
         let current_dir = std::env::current_dir().map_err(|error| {
             Failure::error(format!("cannot get the working directory: {error}"))
         })?;
+        let source = self.find_in(name, &current_dir, Path::new(""))?;
+        if source.is_some() || !name.is_empty() {
+            return Ok(source);
+        }
+        let mut parents = current_dir.ancestors().skip(1);
+        match parents.find(|parent| first_file(parent, DEFAULT_FILES).is_some()) {
+            Some(parent) => self.find_in(name, &current_dir, parent),
+            None => Ok(None),
+        }
+    }
+
+    /// Flags are relative to `current_dir`, and defaults to `base`, which is empty if it is the same.
+    fn find_in(
+        &self,
+        name: &str,
+        current_dir: &Path,
+        base: &Path,
+    ) -> Result<Option<Source>, Failure> {
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -118,6 +140,7 @@ impl SourceFlags {
             path: current_dir.display().to_string(),
             home: environment.get("HOME").map(str::to_owned),
         };
+        let folder = current_dir.inside(&base.to_string_lossy());
         let mut env_files = self.env_file.clone();
         if env_files.is_empty() {
             env_files.extend(environment.list("COMPOSE_ENV_FILES", ","));
@@ -130,7 +153,7 @@ impl SourceFlags {
                 .map(|file| current_dir.absolute(file))
                 .collect(),
             files: self.compose_file.clone(),
-            folder: current_dir.clone(),
+            folder: folder.clone(),
             environment,
             expands: true,
         };
@@ -150,13 +173,14 @@ impl SourceFlags {
                 .filter(|it| !it.is_empty());
             request.files = variables
                 .list("COMPOSE_FILE", separator.unwrap_or(":"))
+                .map(|file| base.join(file).display().to_string())
                 .collect();
             if request.files.is_empty() {
-                source.default_file = DEFAULT_FILES.into_iter().find(is_file);
-                let Some(file) = source.default_file else {
+                source.default_file = first_file(base, DEFAULT_FILES);
+                let Some(file) = &source.default_file else {
                     return Ok(None);
                 };
-                request.files.push(file.to_owned());
+                request.files.push(file.clone());
             } else {
                 request.environment = variables;
             }
@@ -169,7 +193,7 @@ impl SourceFlags {
         defaults.extend(
             self.compose_file
                 .is_empty()
-                .then(|| current_dir.absolute(".env")),
+                .then(|| folder.absolute(".env")),
         );
         defaults.dedup();
         defaults.retain(|file| request.env_files.is_empty() && Path::new(file).is_file());
@@ -178,8 +202,9 @@ impl SourceFlags {
     }
 }
 
-fn is_file(name: &&str) -> bool {
-    Path::new(name).is_file()
+fn first_file(directory: &Path, names: [&str; 4]) -> Option<String> {
+    let mut paths = names.into_iter().map(|name| directory.join(name));
+    Some(paths.find(|path| path.is_file())?.display().to_string())
 }
 
 pub(crate) fn no_compose_file() -> Failure {
@@ -215,7 +240,7 @@ pub(crate) struct Source {
     /// The `.env` files that apply because no others were chosen.
     pub(crate) default_env_files: Vec<String>,
     /// The Compose file, if none was chosen.
-    default_file: Option<&'static str>,
+    default_file: Option<String>,
     pub(super) files: Files,
 }
 
