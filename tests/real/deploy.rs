@@ -58,12 +58,26 @@ fn check(host: &Host) -> Result<()> {
     run("cd conf/sub; swarmr deploy")?.ok()?;
     expect("shop", "second")?;
     run("swarmr stack rollback shop")?.ok()?;
-    for (script, advice) in [("mv conf gone; swarmr deploy", "does not exist here")] {
+    let diff = run("swarmr stack diff shop")?;
+    ensure!(diff.stderr.contains("swarmr deploy --dry-run"), "{diff}");
+    run("mkdir ../other; cp -a ../shop ../other; cd ../other/shop; swarmr deploy --dry-run")?
+        .ok()?;
+    let other = |edit: &str| format!("cd ../other/shop; sed -i {edit} compose.yaml; swarmr deploy");
+    for (script, advice) in [
+        (
+            other("s/shop.test/blog.test/").as_str(),
+            "none of its routes",
+        ),
+        (other("s/web/blog/").as_str(), "none of its services"),
+        ("swarmr deploy -E production", "without -E"),
+        ("mv conf gone; swarmr deploy", "does not exist here"),
+    ] {
         let refused = run(script)?;
         ensure!(
             !refused.succeeded() && refused.stderr.contains(advice),
             "{refused}"
         );
     }
+    run("cd ../other/shop; COMPOSE_PROJECT_NAME=shop swarmr deploy --dry-run")?.ok()?;
     expect("shop", "first")
 }

@@ -25,7 +25,7 @@ use crate::references::files_of;
 use crate::{Outcome, StackFile, finish, release, variables, yaml};
 
 /// The name of the file that a release keeps the changes in.
-const GENERATED_FILE: &str = "swarmr.generated.yaml";
+pub const GENERATED_FILE: &str = "swarmr.generated.yaml";
 
 /// What the changes depend on, besides the Compose files.
 #[derive(Debug)]
@@ -115,6 +115,8 @@ impl Application {
 pub struct Outline {
     /// The project's name, as Docker Compose chooses it. It may be empty.
     pub name: String,
+    /// Whether the name was set, rather than taken from the directory.
+    pub is_named: bool,
     /// The services of all profiles.
     pub services: BTreeSet<String>,
 }
@@ -143,6 +145,7 @@ pub fn outline(request: &Request, files: &Files) -> Outcome<Outline> {
             .iter()
             .map(|service| service.key.clone());
         Outline {
+            is_named: names[..2].iter().flatten().any(|name| !name.is_empty()),
             name: name.trim_start_matches(['-', '_']).to_owned(),
             services: enabled.chain(project.left_out).collect(),
         }

@@ -3,11 +3,13 @@
 use clap::Args;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployOptions, Plan};
+use swarmr_compose::application::GENERATED_FILE;
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::release::ReleaseSource;
 use swarmr_spec::{Nanos, parse};
 use tokio::time::Instant;
 
+use super::application::guards::last_source;
 use super::build::{self, BuildFlags, BuildSettings};
 use super::git;
 use super::images::ImageFlags;
@@ -158,6 +160,14 @@ pub(super) async fn release(
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
     let (mut stack, source) = args.source.stack_and_source(context, &args.stack)?;
+    if let Ok(last) = last_source(context, &args.stack).await
+        && last.files.iter().any(|file| file.path == GENERATED_FILE)
+    {
+        context.say(
+            "warning: this is the plan of \"stack deploy\", which would undo the defaults of \
+             \"swarmr deploy\"; for its plan, run \"swarmr deploy --dry-run\"",
+        );
+    }
     build::skip(context, &mut stack, DeployMode::DryRun)?;
     let command = ReleaseCommand {
         context,

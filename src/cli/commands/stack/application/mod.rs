@@ -1,21 +1,21 @@
 //! `swarmr deploy`: `stack deploy` for the project in the working directory, with other defaults.
 
+pub(super) mod guards;
 mod local_paths;
 mod report;
 
 use clap::builder::Resettable;
 use clap::{Arg, Args, Id};
 use swarmr_client::deploy::stack_services;
-use swarmr_compose::application::Application;
-use swarmr_compose::lost_variables;
+use swarmr_compose::application::{Application, outline};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
-use swarmr_spec::release::ReleaseSource;
 
 use super::deploy::{self, DeployFlags};
+use super::source::IgnoreWarnings;
 use crate::commands::project::{PRODUCTION, ProjectArgs};
 use crate::connect::context::Context;
-use crate::output::failure::{Exit, Failure};
+use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 #[command(mut_args(adapt))]
@@ -44,6 +44,7 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     flags.build.build = true;
     flags.rollback = true;
     let mut source = flags.source.open(context, "")?;
+    let outline = source.load_with(&IgnoreWarnings, outline)?;
     let mut environment = project.select(&mut source)?;
     let name = context.scope.qualify_stack_checked(&source.request.name)?;
     source.request.name.clone_from(&name);
@@ -71,7 +72,13 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         stack.qualify(namespace, context.scope.shared_networks());
     }
     if !application.deployed.is_empty() {
-        check_variables(context, &name, &kept).await?;
+        let previous = guards::last_source(context, &name).await?;
+        if !outline.is_named && previous.directory != kept.directory {
+            guards::check_project(&outline.name, &application.deployed, &stack)?;
+        }
+        guards::check_variables(&previous, &kept)?;
+    } else if application.environment.is_none() {
+        guards::check_production(context, &outline.name, &name).await?;
     }
     if !flags.quiet {
         context.say(&format!(
@@ -103,27 +110,6 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
         report::print_ports(context, &name).await;
     }
     Ok(())
-}
-
-/// Refuses a deployment from a checkout that lacks the `.env` of the last one, as in CI.
-async fn check_variables(
-    context: &Context,
-    stack: &str,
-    next: &ReleaseSource,
-) -> Result<(), Failure> {
-    let client = &context.client;
-    let Some(newest) = client.stack_status(stack).await?.newest else {
-        return Ok(());
-    };
-    let previous = client.stack_release(stack, newest.release).await?.source;
-    let lost = lost_variables(&previous.unwrap_or_default(), next).join(", ");
-    if lost.is_empty() {
-        return Ok(());
-    }
-    let message = format!("the last release had variables that are not set here: {lost}");
-    Err(Failure::new(Exit::Denied, message).next(
-        "Nothing was changed. Set them in .env or in the environment; an empty value counts.",
-    ))
 }
 
 async fn specs(context: &Context, stack: &str) -> Result<Vec<ServiceSpec>, Failure> {

@@ -1,0 +1,91 @@
+//! Refuses deployments that are valid, but most likely mistakes.
+
+use std::collections::BTreeSet;
+
+use swarmr_compose::{Stack, lost_variables};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::namespace::{DEFAULT, qualify_stack};
+use swarmr_spec::release::ReleaseSource;
+use swarmr_spec::routing::HttpRoute;
+
+use super::specs;
+use crate::commands::project::PRODUCTION;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+/// The result is empty if the stack has no release, or the newest has kept no source.
+pub(crate) async fn last_source(context: &Context, stack: &str) -> Result<ReleaseSource, Failure> {
+    let client = &context.client;
+    let Some(newest) = client.stack_status(stack).await?.newest else {
+        return Ok(ReleaseSource::default());
+    };
+    let release = client.stack_release(stack, newest.release).await?;
+    Ok(release.source.unwrap_or_default())
+}
+
+/// Refuses a deployment from a checkout that lacks the `.env` of the last one, as in CI.
+pub(super) fn check_variables(
+    previous: &ReleaseSource,
+    next: &ReleaseSource,
+) -> Result<(), Failure> {
+    let lost = lost_variables(previous, next).join(", ");
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the last release had variables that are not set here: {lost}");
+    Err(Failure::new(Exit::Denied, message).next(
+        "Nothing was changed. Set them in .env or in the environment; an empty value counts.",
+    ))
+}
+
+/// Tells another checkout of a project from another project in a directory of the same name.
+pub(super) fn check_project(
+    project: &str,
+    deployed: &[ServiceSpec],
+    stack: &Stack,
+) -> Result<(), Failure> {
+    let shares_none = |names: fn(&ServiceSpec) -> Vec<String>| {
+        let old: BTreeSet<String> = deployed.iter().flat_map(names).collect();
+        let new: BTreeSet<String> = stack.services.iter().flat_map(names).collect();
+        !old.is_empty() && old.is_disjoint(&new)
+    };
+    let lost = if shares_none(|spec| vec![spec.name.clone()]) {
+        "services"
+    } else if shares_none(addresses) {
+        "routes"
+    } else {
+        return Ok(());
+    };
+    let message = format!(
+        "stack {} was deployed from elsewhere, and these files have none of its {lost}",
+        stack.name
+    );
+    Err(Failure::new(Exit::Denied, message).next(format!(
+        "Nothing was changed. If this is another project, set another \"name\" at the top of its \
+         Compose file. If it is the same, set \"name: {project}\"."
+    )))
+}
+
+fn addresses(spec: &ServiceSpec) -> Vec<String> {
+    spec.routes().iter().map(HttpRoute::address).collect()
+}
+
+/// Refuses to create the stack `new` if production runs under another of its names.
+pub(super) async fn check_production(
+    context: &Context,
+    project: &str,
+    new: &str,
+) -> Result<(), Failure> {
+    let plain = qualify_stack(context.scope.name().unwrap_or(DEFAULT), project);
+    let named = PRODUCTION.map(|name| (format!("{plain}-{name}"), format!("with -E {name}")));
+    let unnamed = (plain, "without -E or SWARMR_ENVIRONMENT".to_owned());
+    for (stack, how) in named.into_iter().chain([unnamed]) {
+        if stack != new && !specs(context, &stack).await?.is_empty() {
+            let message = format!("{new} would be a second production, beside stack {stack}");
+            return Err(Failure::new(Exit::Denied, message).next(format!(
+                "Nothing was changed. To update {stack}, deploy {how}."
+            )));
+        }
+    }
+    Ok(())
+}
