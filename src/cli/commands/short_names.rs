@@ -27,14 +27,17 @@ pub(super) fn stack(context: &Context, args: &ProjectArgs) -> Result<String, Fai
 }
 
 /// Like [`stack`], for commands that must keep working beside a broken Compose file.
-fn optional_stack(context: &Context, args: &ProjectArgs) -> Result<Option<String>, Failure> {
+pub(super) fn optional_stack(
+    context: &Context,
+    args: &ProjectArgs,
+) -> Result<Option<String>, Failure> {
     match stack(context, args) {
         Err(failure) if has_environment(args) => Err(failure),
         stack => Ok(stack.ok()),
     }
 }
 
-fn in_stack(stack: &str, name: &str) -> String {
+pub(super) fn in_stack(stack: &str, name: &str) -> String {
     let prefix = format!("{stack}_");
     format!("{prefix}{}", name.strip_prefix(&prefix).unwrap_or(name))
 }

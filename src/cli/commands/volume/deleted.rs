@@ -5,12 +5,15 @@ use swarmr_api_types::format::{age, word};
 use swarmr_api_types::volume::DeletedVolume;
 
 use super::post;
+use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::size_or_unknown;
 
+const PATH: [&str; 3] = ["swarmr", "v1", "deleted-volumes"];
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Node}}\t{{.Reason}}\t{{.Size}}\t{{.Deleted}}\t{{.KeptFor}}",
     quiet: "{{.ID}}",
@@ -30,6 +33,8 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct UndeleteArgs {
     /// Volume name
     pub(super) volume: String,
+    #[command(flatten)]
+    project: ProjectArgs,
     /// The ID from "swarmr volume ls --deleted" [default: the latest deletion of this name]
     #[arg(long)]
     id: Option<String>,
@@ -38,9 +43,26 @@ pub(crate) struct UndeleteArgs {
     force: bool,
 }
 
+impl UndeleteArgs {
+    pub(super) async fn resolve_short_name(&mut self, context: &Context) -> Result<(), Failure> {
+        let Some(stack) = short_names::optional_stack(context, &self.project)? else {
+            return Ok(());
+        };
+        let own = short_names::in_stack(&stack, &self.volume);
+        let literal = context.scope.qualify_checked(&self.volume)?;
+        let deleted: Vec<DeletedVolume> = context.get(&PATH, &[]).await?;
+        let is_deleted = |name: &str| deleted.iter().any(|volume| volume.name == name);
+        if short_names::has_environment(&self.project)
+            || (!is_deleted(&literal) && is_deleted(&own))
+        {
+            self.volume = own;
+        }
+        Ok(())
+    }
+}
+
 pub(super) async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let path = ["swarmr", "v1", "deleted-volumes"];
-    let mut volumes: Vec<DeletedVolume> = context.get(&path, &[]).await?;
+    let mut volumes: Vec<DeletedVolume> = context.get(&PATH, &[]).await?;
     context
         .scope
         .retain_and_shorten(&mut volumes, |it| &mut it.name);

@@ -130,8 +130,10 @@ impl VolumeCommand {
 }
 
 pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result<(), Failure> {
-    if let VolumeCommand::Restore(args) = &mut command {
-        args.resolve_short_names(context).await?;
+    match &mut command {
+        VolumeCommand::Restore(args) => args.resolve_short_names(context).await?,
+        VolumeCommand::Undelete(args) => args.resolve_short_name(context).await?,
+        _ => {}
     }
     for volume in command.volumes_mut() {
         *volume = context.scope.qualify_checked(volume)?;
