@@ -171,7 +171,10 @@ fn flags_that_would_have_no_effect_are_refused() {
 fn a_restore_succeeds_only_with_its_last_event() {
     let request = "POST /swarmr/v1/volumes/copy/restore-backup";
     let line = "volume restore copy --from offsite --source db --time 2h";
-    let daemon = Canned::start(&[(request, &[(200, &restored())])]);
+    let daemon = Canned::start(&[
+        (request, &[(200, &restored())]),
+        ("GET /services", &[(200, "[]")]),
+    ]);
     assert_eq!(
         daemon.output(line),
         format!("restored volume copy on node h1 from backup 01234567 of {LATER}\n")
@@ -181,6 +184,7 @@ fn a_restore_succeeds_only_with_its_last_event() {
         json!({"Destination": "offsite", "Source": "db", "Time": "2h"})
     );
 
+    Canned::start(&[(request, &[(200, &restored())])]).assert_fails(line, 3, "was restored, but");
     let failed = restore_events(&json!({"Failed": {"Status": 500, "Message": "the disk is full"}}));
     Canned::start(&[(request, &[(200, &failed)])]).assert_fails(line, 1, "the disk is full");
     let truncated = restore_events(&json!({"Progress": {"Done": 2, "Total": 2}}));
@@ -208,6 +212,7 @@ fn lost_volumes_are_restored_and_those_without_a_policy_are_reported() {
                 r#"[{"Kind": "bind-mount", "Name": "/media", "AwaitsRestore": true}]"#,
             )],
         ),
+        ("GET /services", &[(200, "[]")]),
         (
             "POST /swarmr/v1/volumes/db/restore-backup",
             &[(200, &restored())],

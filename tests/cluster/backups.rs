@@ -925,3 +925,55 @@ fn extended_a_restore_names_the_migrations_that_it_undoes() {
         "{restored}"
     );
 }
+
+#[test]
+fn extended_a_restore_repeats_the_migration_and_waits() {
+    const STACK: &str = "
+services:
+  db: {image: 'db:1', volumes: ['db:/db']}
+  migrate: {image: 'once:1', restart: 'no', depends_on: [db]}
+  web: {image: 'web:1', depends_on: {migrate: {condition: service_completed_successfully}}}
+volumes: {db: }
+";
+    let local = cluster(1, 1).unwrap();
+    let manager = &local[0];
+    let files = Offsite::new();
+    let (file, archive) = (files.path("compose.yaml"), files.path("db.tar"));
+    fs::write(&file, STACK).unwrap();
+    run(
+        manager,
+        &format!("stack deploy --detach=false -c {file} shop"),
+    );
+    fs::write(row(manager, "shop_db"), "first").unwrap();
+    run(
+        manager,
+        &format!("volume backup shop_db --stop -o {archive}"),
+    );
+    let restore = format!("volume restore shop_db --stop --force -i {archive}");
+    let migrations = || run(manager, "service ps -q shop_migrate").lines().count();
+
+    run(manager, &format!("{restore} --detach"));
+    assert_eq!(migrations(), 1);
+    let restored = swarmr(manager, &restore);
+    assert!(
+        restored.succeeded() && restored.stderr.contains("shop_web converged"),
+        "{restored}"
+    );
+    assert_eq!(migrations(), 2);
+
+    run(manager, "service stop shop_db");
+    let stopped = swarmr(manager, &restore);
+    assert!(
+        stopped.succeeded() && stopped.stderr.contains("is not repeated"),
+        "{stopped}"
+    );
+    run(manager, "service start shop_db");
+
+    let update = "service update --update-failure-action pause --image broken:1 shop_migrate";
+    assert!(!swarmr(manager, update).succeeded());
+    let failed = swarmr(manager, &restore);
+    assert!(!failed.succeeded(), "{failed}");
+    for text in ["was restored, but", "update --force shop_migrate"] {
+        assert!(failed.stderr.contains(text), "{failed}");
+    }
+}

@@ -104,7 +104,11 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     fixture.expect(&format!("{restore} --stop"), 4, "use --force");
     assert_eq!(fs::read(fixture.row()).unwrap(), b"later");
     let task = fixture.task();
-    fixture.expect(&format!("{restore} --stop --force"), 0, "");
+    fixture.expect(
+        &format!("{restore} --stop --force"),
+        0,
+        "Service db converged",
+    );
     assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
     assert_ne!(fixture.task(), task);
 

@@ -122,8 +122,14 @@ impl Run {
             _ => String::new(),
         };
         let is_stable = self.is_stable(workload)?;
+        // A fault may keep the service from starting. Earlier releases lack the flag, and never wait.
+        let detach = if is_stable {
+            ""
+        } else {
+            "$(swarmr volume restore --help | grep -o -e --detach)"
+        };
         let script = format!(
-            "swarmr volume restore --stop --force --from offsite {flag} {}",
+            "swarmr volume restore --stop --force --from offsite {detach} {flag} {}",
             workload.volume()
         );
         let output = self.command_within(0, &script, WAIT_LIMIT)?;

@@ -88,7 +88,7 @@ pub(super) async fn request_each(
 }
 
 /// Requests an action on a service, and returns the service as it was before.
-pub(super) async fn request(
+pub(crate) async fn request(
     context: &Context,
     name: &str,
     verb: &str,

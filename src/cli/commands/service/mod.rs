@@ -1,6 +1,6 @@
 //! `swarmr service …`.
 
-mod action;
+pub(super) mod action;
 mod copy;
 mod create;
 mod exec;

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use swarmr_api_types::Task;
 use swarmr_client::target;
 use swarmr_spec::TaskId;
 
 use crate::connect::context::Context;
 use crate::output::frames::next_frame;
-use crate::output::{SafeText, safe_format};
+use crate::output::{SafeText, safe_format, word};
 
 const LOG_LINES: &str = "20";
 const LOG_DEADLINE: Duration = Duration::from_secs(10);
@@ -18,6 +19,17 @@ pub(super) async fn log_tail(context: &Context, task: TaskId) -> Option<SafeText
     tokio::time::timeout(LOG_DEADLINE, read(context, &task.to_string()))
         .await
         .ok()?
+}
+
+/// Applies [`log_tail`] to a service's newest failed task.
+pub(crate) async fn failed_task_log(context: &Context, service: &str) -> Option<SafeText> {
+    let filter = [("service".to_owned(), service.to_owned())];
+    let tasks: Vec<Task> = context.list(&["tasks"], &filter).await.ok()?;
+    let failed = tasks
+        .iter()
+        .filter(|task| word(&task.status.state) == "failed");
+    let task = failed.max_by_key(|task| task.meta.created_at)?.id;
+    log_tail(context, task).await
 }
 
 async fn read(context: &Context, task: &str) -> Option<SafeText> {

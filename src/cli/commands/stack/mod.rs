@@ -7,7 +7,7 @@ mod git;
 mod history;
 mod images;
 mod list;
-mod log_tail;
+pub(super) mod log_tail;
 mod release;
 mod remove;
 pub(crate) mod rollback;

@@ -6,6 +6,7 @@ mod list;
 mod moving;
 mod replicas;
 mod restore;
+mod resume;
 mod update;
 
 use clap::{Args, Subcommand};

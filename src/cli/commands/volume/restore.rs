@@ -4,21 +4,16 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
-use swarmr_api_types::file::Secret;
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
-use swarmr_api_types::task::TaskState;
 use swarmr_api_types::volume::VolumeList;
-use swarmr_api_types::{Service, Task};
-use swarmr_client::deploy::runs_once;
-use swarmr_compose::references::files_of;
-use swarmr_spec::Timestamp;
 
+use super::resume::{self, Restored, ResumeFlags};
 use super::{PATH, archive};
 use crate::commands::backup::{self, short_id};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, ProgressRenderer};
 
 #[derive(Debug, Args)]
@@ -62,6 +57,8 @@ pub(crate) struct RestoreArgs {
     /// Replace the content of a volume that is not empty
     #[arg(short, long)]
     pub(super) force: bool,
+    #[command(flatten)]
+    resume: ResumeFlags,
 }
 
 impl RestoreArgs {
@@ -79,11 +76,18 @@ impl RestoreArgs {
 }
 
 pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
-    match &args.name {
-        None => restore_lost(context, args).await,
-        Some(name) if args.from.is_some() => restore_backup(context, name, args).await,
-        Some(name) => archive::restore(context, name, args).await,
-    }
+    let restored = match &args.name {
+        None => return restore_lost(context, args).await,
+        Some(name) if args.from.is_some() => restore_backup(context, name, args).await?,
+        Some(name) => {
+            archive::restore(context, name, args).await?;
+            Restored {
+                volume: name.clone(),
+                backup: None,
+            }
+        }
+    };
+    resume::run(context, &restored, &args.resume).await
 }
 
 async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
@@ -96,6 +100,7 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
         );
     }
     let mut failures = Vec::new();
+    let mut restored = Vec::new();
     for volume in &volumes {
         let name = &volume.name;
         if volume.backups.is_none() && args.from.is_none() {
@@ -103,8 +108,11 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
             failures.push(Failure::error(message).next(
                 "Use --from if it was backed up earlier. \"swarmr volume release\" gives up its data.",
             ));
-        } else if let Err(failure) = restore_backup(context, name, args).await {
-            failures.push(failure.about(name));
+        } else {
+            match restore_backup(context, name, args).await {
+                Ok(volume) => restored.push(volume),
+                Err(failure) => failures.push(failure.about(name)),
+            }
         }
     }
     let mut remaining = backup::mounts(context).await?;
@@ -120,10 +128,20 @@ async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failu
             row.backup_name
         )));
     }
+    for volume in &restored {
+        match resume::run(context, volume, &args.resume).await {
+            Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+            result => failures.extend(result.err()),
+        }
+    }
     Failure::join(failures)
 }
 
-async fn restore_backup(context: &Context, name: &str, args: &RestoreArgs) -> Result<(), Failure> {
+async fn restore_backup(
+    context: &Context,
+    name: &str,
+    args: &RestoreArgs,
+) -> Result<Restored, Failure> {
     let node = match &args.node {
         Some(node) => context.node_name(node).await?,
         None => String::new(),
@@ -167,63 +185,14 @@ async fn restore_backup(context: &Context, name: &str, args: &RestoreArgs) -> Re
     let backup = chosen.ok_or_else(|| {
         Failure::error("the volume was restored, but the daemon did not report from which backup")
     })?;
-    // The restore has succeeded, whether or not this can be found out.
-    for warning in later_changes(context, name, backup.time)
-        .await
-        .unwrap_or_default()
-    {
-        context.say(&format!("warning: {warning}"));
-    }
     context.print(&format!(
         "restored volume {name} on node {} from backup {} of {}\n",
         restored.hostname,
         short_id(&backup.id),
         backup.time
-    ))
-}
-
-/// Describes the changed secrets and the migrations that data from `time` may not fit.
-async fn later_changes(
-    context: &Context,
-    volume: &str,
-    time: Timestamp,
-) -> Result<Vec<String>, Failure> {
-    let services: Vec<Service> = context.get(&["services"], &[]).await?;
-    let users = services.iter().filter(|service| {
-        service
-            .spec
-            .named_volumes()
-            .any(|mount| mount.source == volume)
-    });
-    let used = Vec::from_iter(users.clone().flat_map(|service| files_of(&service.spec)));
-    let stacks = Vec::from_iter(users.filter_map(|service| service.spec.stack()));
-    let mut warnings = Vec::new();
-    let secrets: Vec<Secret> = context.get(&["secrets"], &[]).await?;
-    for Secret { meta, spec, .. } in secrets {
-        if meta.updated_at > time && used.contains(&spec.name) {
-            warnings.push(format!(
-                "secret {} is newer than this backup. If it is a database's password, set it in the \
-                 restored database again.",
-spec.name));
-        }
-    }
-    for Service { id, spec, .. } in &services {
-        if !spec.stack().is_some_and(|stack| stacks.contains(&stack))
-            || !runs_once(spec, services.iter().map(|other| &*other.spec))
-        {
-            continue;
-        }
-        let filters = [("service".to_owned(), id.to_string())];
-        let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
-        if tasks
-            .iter()
-            .any(|task| task.status.state == TaskState::Complete && task.status.timestamp > time)
-        {
-            warnings.push(format!(
-                "{0} has run since this backup, so the deployed code may expect a newer schema. Run it again \
-                 with \"swarmr service update --force {0}\", or roll the stack back.",
-spec.name));
-        }
-    }
-    Ok(warnings)
+    ))?;
+    Ok(Restored {
+        volume: name.to_owned(),
+        backup: Some((short_id(&backup.id).to_owned(), backup.time)),
+    })
 }

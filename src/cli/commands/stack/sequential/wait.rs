@@ -4,17 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use swarmr_api_types::Task;
 use swarmr_client::deploy::DeployedService;
 
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, ServiceSpec};
 
-use crate::commands::stack::log_tail::log_tail;
+use crate::commands::stack::log_tail::failed_task_log;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-use crate::output::{SafeText, word};
 use crate::progress::{self, Operation, ProgressFlags};
 
 pub(super) struct Waiter<'a> {
@@ -118,7 +116,7 @@ impl<'a> Waiter<'a> {
                 Err(mut failure) => {
                     if self.run_once.contains(name) {
                         self.forget_dependants(name, &mut pending);
-                        let log = self.log_tail(&service.id).await;
+                        let log = failed_task_log(self.context, &service.id).await;
                         if let Some(log) = log {
                             failure.message.push(&log);
                         }
@@ -147,17 +145,5 @@ impl<'a> Waiter<'a> {
                 self.forget_dependants(dependant, pending);
             }
         }
-    }
-
-    /// Returns the last lines of a service's newest failed task, indented. `None` if there are none, or
-    /// they cannot be read.
-    async fn log_tail(&self, service: &str) -> Option<SafeText> {
-        let filter = [("service".to_owned(), service.to_owned())];
-        let tasks: Vec<Task> = self.context.list(&["tasks"], &filter).await.ok()?;
-        let failed = tasks
-            .iter()
-            .filter(|task| word(&task.status.state) == "failed");
-        let task = failed.max_by_key(|task| task.meta.created_at)?.id;
-        log_tail(self.context, task).await
     }
 }

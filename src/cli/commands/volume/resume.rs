@@ -1,0 +1,324 @@
+//! After a restore: waits for the services that need the data, and repeats the migrations that it lacks.
+
+use clap::Args;
+use serde_json::json;
+use swarmr_api_types::file::Secret;
+use swarmr_api_types::volume::VolumeList;
+use swarmr_api_types::{Service, Task};
+use swarmr_client::deploy::runs_once;
+use swarmr_client::target;
+use swarmr_compose::references::files_of;
+use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::{Nanos, ServiceSpec, Timestamp, parse};
+
+use super::PATH;
+use crate::commands::service::action;
+use crate::commands::stack::log_tail::failed_task_log;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::progress::{self, Operation, ProgressFlags};
+
+const START_TIMEOUT: Nanos = Nanos::from_secs(600);
+
+#[derive(Debug, Args)]
+pub(super) struct ResumeFlags {
+    /// Exit once the data is restored, without waiting for services or repeating migrations
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time to wait for each service afterwards [default: 10m, and no limit for a migration]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "detach")]
+    wait_timeout: Option<Nanos>,
+}
+
+pub(super) struct Restored {
+    pub(super) volume: String,
+    /// The backup's short ID and time. `None` for an archive, which may be of any age.
+    pub(super) backup: Option<(String, Timestamp)>,
+}
+
+impl Restored {
+    fn predates(&self, change: Timestamp) -> bool {
+        self.backup.as_ref().is_none_or(|(_, time)| *time < change)
+    }
+}
+
+/// In the order of their turns, unless a dependency requires another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    VolumeUser,
+    Migration,
+    Dependant,
+}
+
+type Step<'a> = (Role, &'a Service);
+
+pub(super) async fn run(
+    context: &Context,
+    restored: &Restored,
+    flags: &ResumeFlags,
+) -> Result<(), Failure> {
+    let volume = &restored.volume;
+    let summary = format!("volume {volume} was restored, but its services are not ready");
+    let result = resume(context, restored, flags).await;
+    result.map_err(|failure| failure.about(&summary))
+}
+
+async fn resume(
+    context: &Context,
+    restored: &Restored,
+    flags: &ResumeFlags,
+) -> Result<(), Failure> {
+    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    services.retain(|service| !service.spec.is_workload() && !service.spec.is_one_off());
+    let users = Vec::from_iter(
+        services
+            .iter()
+            .filter(|service| mounts(service, &restored.volume)),
+    );
+    if users.is_empty() {
+        return Ok(());
+    }
+    let stacks = Vec::from_iter(users.iter().filter_map(|user| user.spec.stack()));
+    let members = Vec::from_iter(services.iter().filter(|service| {
+        service
+            .spec
+            .stack()
+            .is_some_and(|stack| stacks.contains(&stack))
+    }));
+    let has_newer_secret = warn_of_newer_secrets(context, restored, &users).await?;
+    let related = [users.as_slice(), &members].concat();
+    let waits = !flags.detach
+        && !users.iter().copied().all(is_off)
+        && !lacks_another_volume(context, restored, &related).await?;
+
+    let mut steps = Vec::new();
+    for &service in &members {
+        let name = &service.spec.name;
+        if !runs_once(&service.spec, members.iter().map(|other| &*other.spec)) {
+            continue;
+        }
+        // A job that nothing waits for may send mail or import data, so it is not repeated unasked.
+        let is_awaited = services.iter().flat_map(dependencies).any(|dependency| {
+            dependency.service == *name && dependency.condition == Condition::Completed
+        });
+        let can_run = !is_off(service)
+            && !services
+                .iter()
+                .any(|other| depends_on(service, other) && is_off(other));
+        let has_run = has_run_since(context, restored, service).await?;
+        if waits && is_awaited && can_run && (has_run || has_newer_secret) {
+            steps.push((Role::Migration, service));
+        } else if has_run {
+            context.say(&format!(
+                "warning: {name} has run since this backup, and is not repeated now. If the deployed code \
+                 needs its changes, run {} once its database runs.",
+                repeat_command(service)
+            ));
+        }
+    }
+    if !waits {
+        return Ok(());
+    }
+    add_services(&mut steps, &services, &restored.volume);
+    follow(context, restored, steps, flags).await
+}
+
+fn mounts(service: &Service, volume: &str) -> bool {
+    service
+        .spec
+        .named_volumes()
+        .any(|mount| mount.source == volume)
+}
+
+fn is_off(service: &Service) -> bool {
+    service.swarmr.stopped || service.spec.replicas() == Some(0)
+}
+
+fn dependencies(service: &Service) -> impl Iterator<Item = &Dependency> {
+    service
+        .spec
+        .swarmr
+        .iter()
+        .flat_map(|extension| &extension.depends_on)
+}
+
+fn depends_on(service: &Service, other: &Service) -> bool {
+    dependencies(service).any(|dependency| dependency.service == other.spec.name)
+}
+
+fn repeat_command(service: &Service) -> String {
+    format!("\"swarmr service update --force {}\"", service.spec.name)
+}
+
+/// Returns whether there are any.
+async fn warn_of_newer_secrets(
+    context: &Context,
+    restored: &Restored,
+    users: &[&Service],
+) -> Result<bool, Failure> {
+    let used = Vec::from_iter(users.iter().flat_map(|user| files_of(&user.spec)));
+    if used.is_empty() || restored.backup.is_none() {
+        return Ok(false);
+    }
+    let mut secrets: Vec<Secret> = context.get(&["secrets"], &[]).await?;
+    secrets.retain(|secret| {
+        restored.predates(secret.meta.updated_at) && used.contains(&secret.spec.name)
+    });
+    for secret in &secrets {
+        let name = &secret.spec.name;
+        context.say(&format!(
+            "warning: secret {name} is newer than this backup. If it is a database's password, set it in \
+             the restored database again."
+        ));
+    }
+    Ok(!secrets.is_empty())
+}
+
+/// An application that has lost several volumes starts only after the last restore.
+async fn lacks_another_volume(
+    context: &Context,
+    restored: &Restored,
+    services: &[&Service],
+) -> Result<bool, Failure> {
+    let VolumeList { volumes, .. } = context.get(&PATH, &[]).await?;
+    let lost = volumes.iter().find(|volume| {
+        volume.is_lost()
+            && volume.name != restored.volume
+            && services.iter().any(|service| mounts(service, &volume.name))
+    });
+    if let Some(volume) = lost {
+        let name = &volume.name;
+        context.say(&format!(
+            "warning: not waiting for the services, because volume {name} is still lost"
+        ));
+    }
+    Ok(lost.is_some())
+}
+
+async fn has_run_since(
+    context: &Context,
+    restored: &Restored,
+    service: &Service,
+) -> Result<bool, Failure> {
+    let filters = [("service".to_owned(), service.id.to_string())];
+    let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+    // Its tasks may have been removed with their node.
+    let last = tasks.iter().map(|task| task.status.timestamp).max();
+    Ok(last.is_none_or(|time| restored.predates(time)))
+}
+
+/// Adds the services that use the volume, and all that depend on a step, also through others.
+fn add_services<'a>(steps: &mut Vec<Step<'a>>, services: &'a [Service], volume: &str) {
+    while let Some(service) = services.iter().find(|service| {
+        !is_off(service)
+            && steps.iter().all(|(_, added)| added.id != service.id)
+            && (mounts(service, volume)
+                || steps.iter().any(|(_, added)| depends_on(service, added)))
+    }) {
+        let role = if mounts(service, volume) {
+            Role::VolumeUser
+        } else {
+            Role::Dependant
+        };
+        steps.push((role, service));
+    }
+    steps.sort_by_key(|(role, _)| *role);
+}
+
+async fn follow(
+    context: &Context,
+    restored: &Restored,
+    mut steps: Vec<Step<'_>>,
+    flags: &ResumeFlags,
+) -> Result<(), Failure> {
+    let flags = ProgressFlags::new(None, false, flags.wait_timeout);
+    while !steps.is_empty() {
+        let unblocked = steps
+            .iter()
+            .position(|(_, service)| !steps.iter().any(|(_, other)| depends_on(service, other)));
+        let index = unblocked.unwrap_or(0);
+        let (role, service) = steps[index];
+        let result = match role {
+            Role::Migration => migrate(context, restored, service, &flags).await,
+            _ if service.spec.mode.is_job() => Ok(()),
+            _ => wait(context, service, &flags).await,
+        };
+        if let Err(mut failure) = result {
+            if !matches!(failure.exit, Exit::Interrupted | Exit::TimedOut)
+                && let Some(log) = failed_task_log(context, &service.id.to_string()).await
+            {
+                failure.message.push(&log);
+            }
+            return Err(failure
+                .about(&service.spec.name)
+                .next(advice(service, &steps)));
+        }
+        steps.remove(index);
+    }
+    Ok(())
+}
+
+async fn wait(context: &Context, service: &Service, flags: &ProgressFlags) -> Result<(), Failure> {
+    let name = &service.spec.name;
+    context.say(&format!("Waiting for {name}."));
+    let mut operation = Operation::update(service.update_status.clone());
+    // The others may have crashed only because their database was away.
+    if dependencies(service).next().is_none() {
+        operation = operation.failing_on_crash_loop();
+    }
+    progress::wait(context, name, operation, &flags.or_timeout(START_TIMEOUT)).await
+}
+
+async fn migrate(
+    context: &Context,
+    restored: &Restored,
+    service: &Service,
+    flags: &ProgressFlags,
+) -> Result<(), Failure> {
+    let name = &service.spec.name;
+    let same = match &restored.backup {
+        Some((id, _)) => format!("with --id {id}"),
+        None => "from the same archive".to_owned(),
+    };
+    context.say(&format!(
+        "Running {name} again, so that the data fits the deployed release. If that release's migration is \
+         what you want to undo, run \"swarmr rollback\" first, and then restore again {same}."
+    ));
+    let id = service.id.to_string();
+    let before: Service = context.get(&["services", &id], &[]).await?;
+    if before.spec.mode.is_job() {
+        let path = target(&["services", &id, "run"], &[]);
+        context.client.post_bytes(&path, &json!({})).await?;
+    } else if before
+        .update_status
+        .as_ref()
+        .is_some_and(|update| update.state.is_paused())
+    {
+        // A restart keeps the release's spec, but is refused after a failed attempt.
+        let mut spec = ServiceSpec::clone(&before.spec);
+        spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
+        let version = before.meta.version.index.to_string();
+        let path = target(&["services", &id, "update"], &[("version", &version)]);
+        context.client.post_bytes(&path, &spec).await?;
+    } else {
+        action::request(context, &id, "restart", &[]).await?;
+    }
+    let operation = Operation::update(before.update_status).awaiting_completion();
+    progress::wait(context, name, operation, flags).await
+}
+
+fn advice(service: &Service, unfinished: &[Step<'_>]) -> String {
+    let name = &service.spec.name;
+    let advice = format!(
+        "See \"swarmr service ps {name}\" and \"swarmr service logs {name}\". A restored database has the \
+         passwords of its backup: set any newer ones in it with \"swarmr service exec\"."
+    );
+    let migrations = unfinished
+        .iter()
+        .filter(|(role, _)| *role == Role::Migration);
+    let commands = Vec::from_iter(migrations.map(|(_, migration)| repeat_command(migration)));
+    if commands.is_empty() {
+        return advice;
+    }
+    format!("{advice} Then finish with {}.", commands.join(" and "))
+}
