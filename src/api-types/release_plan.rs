@@ -27,7 +27,7 @@ pub struct StackStatus {
     pub newest: Option<StackRelease>,
 }
 
-/// A deployment or a rollback.
+/// A deployment, a rollback or a rotation.
 #[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReleaseRequest {
@@ -36,7 +36,25 @@ pub struct ReleaseRequest {
     pub stack: Option<DesiredStack>,
     /// Whether to roll the stack back instead.
     pub rollback: bool,
+    /// What to rotate instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<Rotation>,
     pub options: ReleaseOptions,
+}
+
+/// New content for an existing secret or config, as in the body that creates one.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "FileRotation")]
+pub enum Rotation {
+    Secret(Value),
+    Config(Value),
+}
+
+/// Leaves out the content.
+impl fmt::Debug for Rotation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rotation").finish_non_exhaustive()
+    }
 }
 
 /// The objects of a stack. They refer to each other by their names in the Compose files, with the prefix.

@@ -211,6 +211,10 @@ impl Evaluation<'_> {
         {
             return false;
         }
+        // A wrong value that stayed would reach every task that starts later.
+        if self.active.release.is_rotation {
+            return true;
+        }
         let action = |it: &Convergence<'_>| explicit_failure_action(&it.service.spec);
         if !self.state.runs_once(failed.service) {
             return action(failed).is_none_or(|it| it == FailureAction::Rollback);

@@ -119,6 +119,57 @@ fn values_that_only_the_cluster_has_are_not_dropped() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn rotation_runs_a_skipped_migration_and_is_undone_if_that_fails() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let folder = tempfile::tempdir()?;
+    let swarmr = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .current_dir(folder.path())
+            .arg("--socket")
+            .arg(local[0].socket());
+        Output::of(command.args(line.split(' ')))
+    };
+    let deploy = |migration: &str| {
+        let quick = json!({"update_config": {"monitor": "100ms"}});
+        let service = |image: &str| json!({"image": image, "secrets": ["key"], "deploy": quick});
+        let mut file = json!({"name": "shop", "secrets": {"key": {"file": "key"}}});
+        for name in ["web", "stopped", "zero"] {
+            file["services"][name] = service("web:1");
+        }
+        file["services"]["zero"]["deploy"]["replicas"] = json!(0);
+        file["services"]["migrate"] = service(migration);
+        file["services"]["web"]["depends_on"] =
+            json!({"migrate": {"condition": "service_completed_successfully"}});
+        fs::write(folder.path().join("compose.yaml"), file.to_string())?;
+        swarmr("deploy --resolve-image never")
+    };
+    fs::write(folder.path().join("key"), "first")?;
+    assert!(!deploy("broken:1")?.succeeded());
+    deploy("once:2")?.ok()?;
+    deploy("once:3")?.ok()?;
+    swarmr("service stop shop_stopped")?.ok()?;
+    swarmr("secret update key compose.yaml")?.ok()?;
+    let rollback = swarmr("rollback")?;
+    for words in ["rolled back to release 2", "keeps its rotated value"] {
+        assert!(rollback.stderr.contains(words), "{rollback}");
+    }
+
+    swarmr("rollback --to 1")?.ok()?;
+    let before = swarmr("secret ls -q")?.ok()?;
+    // The rollback of the first attempt skips the migration again.
+    for _ in 0..2 {
+        let failed = swarmr("secret update key key")?;
+        assert!(
+            !failed.succeeded() && failed.stderr.contains("keeps its earlier value"),
+            "{failed}"
+        );
+        assert_eq!(swarmr("secret ls -q")?.ok()?, before);
+    }
+    Ok(())
+}
+
 /// Creates a one-off job of `web`, and returns its connection and its prepared task.
 fn create_one_off(node: &LocalNode) -> Result<(UnixStream, Value)> {
     let mut connection = UnixStream::connect(node.socket())?;

@@ -96,6 +96,7 @@ fn stack_history_formats_are_compatible_with_releases() {
         progress: None,
         failure: None,
         was_rolled_back: false,
+        is_rotation: false,
         outcome: Some(ReleaseOutcome {
             status: ReleaseStatus::Failed,
             message: "service shop_web: a task has failed".to_owned(),
@@ -118,6 +119,7 @@ pub(super) fn commit() -> ReleaseStep {
         effects: vec![Op::RemoveService { id: WEB }],
         removals: vec![StackObject::Service(WEB)],
         skips_migrations: true,
+        is_rotation: true,
         always_rolls_back: true,
         timeout: Some(Nanos::from_secs(60)),
     })
@@ -232,6 +234,7 @@ fn release_progress_formats_are_compatible_with_releases() {
         progress: Some(Arc::new(progress)),
         failure: Some(failure),
         was_rolled_back: true,
+        is_rotation: true,
     };
     check_sample(&mut group, "Release", &release);
     check_sample(

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use swarmr_api_types::Service;
 use swarmr_api_types::format::{age, natural};
+use swarmr_api_types::release_plan::Rotation;
 use swarmr_api_types::{Created, Meta, Renewed};
 use swarmr_client::target;
 use swarmr_spec::config::{Payload, Templating};
@@ -18,9 +19,10 @@ use swarmr_spec::{Timestamp, parse};
 
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
+use crate::commands::stack::rotation;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
 use crate::output::template::LABEL;
 use crate::output::{SafeText, safe_writeln, terminal};
@@ -261,6 +263,13 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
             .await?;
         return context.print(&format!("{}\n", args.name));
     }
+    if is_project_name {
+        let stack = short_names::stack(context, &args.project)?;
+        let status = context.client.stack_status(&stack).await?;
+        if status.applies_releases && status.newest.is_some() {
+            return rotate_in_release(context, kind, &stack, &existing.id, &request).await;
+        }
+    }
     let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
     services.retain(|service| !service.spec.mode.is_job() && !service.spec.is_workload());
     let path = ["swarmr", "v1", kind.path(), &existing.id, "renew"];
@@ -288,7 +297,7 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
         }
     }
     // Scripts that use full names expect the command to return at once.
-    let flags = ProgressFlags::new(Some(!is_project_name), true, None);
+    let flags = ProgressFlags::new(Some(!is_project_name), !is_project_name, None);
     for service in updating {
         let operation = Operation::update(service.update_status);
         let name = &service.spec.name;
@@ -300,6 +309,39 @@ failure.about(name).next(format!(
 })?;
     }
     context.print(&format!("{}\n", renewed.id))
+}
+
+async fn rotate_in_release(
+    context: &Context,
+    kind: Kind,
+    stack: &str,
+    former_id: &str,
+    request: &FileRequest,
+) -> Result<(), Failure> {
+    let body = serde_json::json!(request);
+    let content = match kind {
+        Kind::Config => Rotation::Config(body),
+        Kind::Secret => Rotation::Secret(body),
+    };
+    let (word, name) = (kind.word(), request.name.as_str());
+    let path = [kind.path(), name];
+    let Err(failure) = rotation::run(context, stack, content).await else {
+        let current: File = context.get(&path, &[]).await?;
+        return context.print(&format!("{}\n", current.id));
+    };
+    if matches!(failure.exit, Exit::RolledBack | Exit::JobFailed)
+        && context
+            .get::<File>(&path, &[])
+            .await
+            .is_ok_and(|current| current.id == former_id)
+    {
+        return Err(failure.next(format!(
+            "The {word} keeps its earlier value. If the new one is right, as when an old \
+             migration refuses a newer schema, \"swarmr {word} update {name} FILE\" stores it \
+             without this check."
+        )));
+    }
+    Err(failure)
 }
 
 fn is_in_variable(service: &Service, kind: Kind, name: &str) -> bool {

@@ -5,7 +5,7 @@ use std::io;
 use serde_json::{Value, json};
 use swarmr_api_types::release::{ReleaseStatus, RollbackStatus, StackRelease};
 use swarmr_api_types::release_plan::{
-    DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest,
+    DesiredStack, PlannedAction, ReleaseOptions, ReleasePlan, ReleaseRequest, Rotation,
 };
 use swarmr_compose::{Stack, StackFile, advice_with_keys};
 use swarmr_spec::network::is_nodes_own;
@@ -61,6 +61,7 @@ impl Plan {
         let request = ReleaseRequest {
             stack: Some(desired),
             rollback: false,
+            rotation: None,
             options: ReleaseOptions {
                 prune: options.prunes,
                 ..release_options.clone()
@@ -85,6 +86,7 @@ impl Plan {
         let request = ReleaseRequest {
             stack: None,
             rollback: true,
+            rotation: None,
             options: ReleaseOptions {
                 supersede: true,
                 ..options.clone()
@@ -99,6 +101,20 @@ impl Plan {
             release: plan.preview.rollback_to.unwrap_or_default(),
             problems: plan.preview.problems,
         })
+    }
+
+    /// Plans the rotation of a secret or config. It only reads.
+    pub async fn rotation(
+        client: &Client,
+        stack: &str,
+        rotation: Rotation,
+    ) -> Result<Self, ClientError> {
+        let newest = client.stack_status(stack).await?.newest;
+        let request = ReleaseRequest {
+            rotation: Some(rotation),
+            ..ReleaseRequest::default()
+        };
+        Self::request(client, stack.to_owned(), request, newest).await
     }
 
     async fn request(

@@ -85,7 +85,16 @@ pub(crate) async fn renew<S: FileResource>(
 ) -> HandlerResult {
     let version = req.query.version(S::KIND.word())?;
     let previous = S::find(&*api.read().await?, name)?.id;
-    let (spec, warnings) = S::admit_new(&req.body)?;
+    let spec = admit_renewal::<S>(&req.body)?;
+    let id = S::id(api.control.fresh_id());
+    api.propose(S::renew(previous, version, id, Box::new(spec)))
+        .await?;
+    renew_response::<S>(&api.local_state(), &id.to_string())
+}
+
+/// Decodes and validates the next version of a secret or config.
+pub(crate) fn admit_renewal<S: FileResource>(body: &[u8]) -> Result<S, ApiError> {
+    let (spec, warnings) = S::admit_new(body)?;
     // Running services receive the new payload immediately, so a probable mistake is an error
     // instead of a warning.
     if let Some(warning) = warnings.first() {
@@ -94,10 +103,7 @@ pub(crate) async fn renew<S: FileResource>(
             S::KIND.word()
         )));
     }
-    let id = S::id(api.control.fresh_id());
-    api.propose(S::renew(previous, version, id, Box::new(spec)))
-        .await?;
-    renew_response::<S>(&api.local_state(), &id.to_string())
+    Ok(spec)
 }
 
 /// Responds with the new version and the services that use it.

@@ -50,6 +50,9 @@ pub struct ReleaseCommit {
     /// Whether any failure rolls the release back, whatever its services' policies are.
     pub always_rolls_back: bool,
     pub timeout: Option<Nanos>,
+    /// Whether it only replaces the content of a secret or config. A secret's former value is revoked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rotation: bool,
 }
 
 /// The result of a deployment, or of its rollback.

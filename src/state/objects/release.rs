@@ -102,6 +102,9 @@ pub struct Release {
     /// Whether the stack has returned to what it was before this release, which has failed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_rolled_back: bool,
+    /// Whether it has only replaced the content of a secret or config. From format level 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rotation: bool,
 }
 
 /// A service as a release left it.

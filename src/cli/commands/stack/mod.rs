@@ -11,6 +11,7 @@ pub(super) mod log_tail;
 mod release;
 mod remove;
 pub(crate) mod rollback;
+pub(super) mod rotation;
 mod sequential;
 pub(super) mod source;
 mod volumes;

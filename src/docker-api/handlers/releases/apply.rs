@@ -6,13 +6,14 @@ use futures::StreamExt as _;
 use hyper::StatusCode;
 use swarmr_api_types::ErrorCode;
 use swarmr_api_types::release as wire;
-use swarmr_api_types::release_plan::{ReleasePlan, StackStatus};
+use swarmr_api_types::release_plan::{ReleasePlan, Rotation, StackStatus};
 use swarmr_control::compute;
 use swarmr_control::request::WriteError;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{ConfigSpec, SecretSpec};
 use swarmr_state::objects::release::{Release, ReleaseStatus};
 use swarmr_state::{ClusterVersion, Reply, State};
 
@@ -46,7 +47,7 @@ pub(crate) async fn preview(api: &Api, req: &BufferedRequest, stack: &str) -> Ha
     let request = Request::parse(&req.body)?;
     let unrestricted = api.read_unrestricted().await?;
     let state = api.restrict(unrestricted.clone());
-    if request.stack.is_none() {
+    if request.rollback {
         let target = compute::in_place(|| rollback_target(api, &state, stack, &request))?;
         let problems = rollback_problems(api, &unrestricted, stack, target).await?;
         if !problems.is_empty() {
@@ -97,7 +98,7 @@ pub(crate) async fn apply(api: &Api, req: &BufferedRequest, stack: &str) -> Hand
     let state = api.restrict(unrestricted.clone());
     if let Some(newest) = state
         .newest_release(stack)
-        .filter(|_| request.stack.is_some() && !options.supersede)
+        .filter(|_| !request.rollback && !options.supersede)
     {
         let now = api.control.cluster_time(&state);
         if compute::in_place(|| wire::summary(&state, newest, now)).blocks_deployments() {
@@ -128,9 +129,11 @@ fn plan(api: &Api, state: &State, stack: &str, request: &Request) -> Result<Plan
         return Err(changed_since_plan(stack));
     }
     let planner = Planner::new(api, state, stack, &request.options);
-    match &request.stack {
-        Some(desired) => planner.deployment(desired),
-        None => planner.rollback(rollback_target(api, state, stack, request)?),
+    match (&request.stack, &request.rotation) {
+        (Some(desired), _) => planner.deployment(desired),
+        (None, Some(Rotation::Secret(body))) => planner.rotation::<SecretSpec>(body),
+        (None, Some(Rotation::Config(body))) => planner.rotation::<ConfigSpec>(body),
+        (None, None) => planner.rollback(rollback_target(api, state, stack, request)?),
     }
 }
 
@@ -143,10 +146,13 @@ fn rollback_target<'a>(
     request: &Request,
 ) -> Result<&'a Arc<Release>, ApiError> {
     let not_found = |message| ApiError::new(StatusCode::NOT_FOUND, message);
-    let history = state
-        .stack_history(stack)
-        .and_then(|it| it.releases.split_last());
-    let Some((newest, earlier)) = history else {
+    let history = state.stack_history(stack).into_iter();
+    let mut releases = Vec::from_iter(history.flat_map(|history| &history.releases));
+    // A rollback keeps rotated values, so undoing only a rotation would change nothing.
+    if releases.iter().any(|release| !release.is_rotation) {
+        releases.retain(|release| !release.is_rotation || release.progress.is_some());
+    }
+    let Some(newest) = releases.pop() else {
         require_services(state, stack)?;
         return Err(not_found(format!(
             "stack {stack} has no releases, because only \"swarmr stack deploy\" and the web UI record them; \
@@ -164,7 +170,7 @@ fn rollback_target<'a>(
     {
         return Ok(newest);
     }
-    earlier.iter().rfind(|it| has_succeeded(it)).ok_or_else(|| {
+    releases.into_iter().rfind(|it| has_succeeded(it)).ok_or_else(|| {
         not_found(format!(
             "stack {stack} has no earlier release that succeeded; choose one from \"swarmr stack history {stack}\" with --to"
         ))

@@ -6,7 +6,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarmr_api_types::release_plan::ReleaseOptions;
+use swarmr_api_types::release_plan::{ReleaseOptions, Rotation};
 use swarmr_control::admission::limits::CLUSTER;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::MAX_BYTES;
@@ -19,7 +19,8 @@ use crate::http::lenient;
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub(super) struct Request {
     pub(super) stack: Option<RawStack>,
-    rollback: bool,
+    pub(super) rollback: bool,
+    pub(super) rotation: Option<Rotation>,
     pub(super) options: ReleaseOptions,
 }
 
@@ -50,16 +51,24 @@ impl Request {
         let request: Self = serde_json::from_slice(body)
             .map_err(|error| ApiError::bad_request(format!("invalid request: {error}")))?;
         let options = &request.options;
+        let kinds = [
+            request.stack.is_some(),
+            request.rollback,
+            request.rotation.is_some(),
+        ];
         let problem = match &request.stack {
-            stack if stack.is_some() == request.rollback => "expected either Stack or Rollback",
+            _ if kinds.into_iter().filter(|is_set| *is_set).count() != 1 => {
+                "expected either Stack or Rollback or Rotation"
+            }
             _ if options.timeout.is_some_and(|it| it < Nanos::ZERO) => {
                 "Options.Timeout must not be negative"
             }
-            Some(_) if options.rollback_to.is_some() || options.run_migrations => {
+            _ if !request.rollback && (options.rollback_to.is_some() || options.run_migrations) => {
                 "Options.RollbackTo and Options.RunMigrations are for a rollback, which has no Stack"
             }
             None if options.prune => "Options.Prune is for a deployment, which needs Stack",
             Some(stack) => return stack.check_size().map(|()| request),
+            None if body.len() > MAX_BYTES => "it is too large",
             None => return Ok(request),
         };
         Err(ApiError::bad_request(format!("invalid request: {problem}")))

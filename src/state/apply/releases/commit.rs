@@ -90,7 +90,7 @@ impl State {
         let written: BTreeSet<ServiceId> = commit.written_services().map(|(id, _)| id).collect();
         for effect in &commit.effects {
             check(effect, &next)?;
-            next.apply_release_effect(index, at, effect.clone(), &written)?;
+            next.apply_release_effect(index, at, effect.clone(), &written, commit.is_rotation)?;
         }
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
@@ -107,6 +107,7 @@ impl State {
         let mut release = Release {
             meta: Meta::new(index, at),
             author: commit.author.clone(),
+            is_rotation: commit.is_rotation,
             progress: Some(Arc::new(progress)),
             ..next.capture_release(stack, commit.origin.clone())?
         };
@@ -262,6 +263,7 @@ impl State {
         at: Timestamp,
         effect: Op,
         written: &BTreeSet<ServiceId>,
+        is_rotation: bool,
     ) -> Applied {
         match effect {
             // New content from the stack's files is no rotation, so the old one may return.
@@ -277,7 +279,7 @@ impl State {
                     id,
                     spec: *spec,
                     except: written.clone(),
-                    revokes: false,
+                    revokes: is_rotation,
                 };
                 let applied = self.renew_file(index, at, |state| &mut state.secrets, renewal);
                 applied.inspect(|_| self.secret_written(index, id))

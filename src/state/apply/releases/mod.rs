@@ -147,6 +147,7 @@ impl State {
             progress: None,
             failure: None,
             was_rolled_back: false,
+            is_rotation: false,
         })
     }
 

@@ -4,6 +4,7 @@
 mod files;
 mod network_moves;
 mod prune;
+mod rotation;
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +115,7 @@ impl<'a> Planner<'a> {
         self.skips_migrations = !self.options.run_migrations;
         self.preview.rollback_to = Some(target.number);
         self.plan_restore(target)?;
+        self.note_rotated_secrets(target);
         Ok(self.finish(ReleaseOrigin::Rollback { to: target.number }))
     }
 
@@ -297,6 +299,7 @@ impl<'a> Planner<'a> {
                 skips_migrations: self.skips_migrations,
                 always_rolls_back: self.options.always_roll_back,
                 timeout: self.options.timeout,
+                is_rotation: false,
             },
         }
     }

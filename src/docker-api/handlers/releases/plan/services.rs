@@ -322,7 +322,7 @@ impl Planner<'_> {
     }
 }
 
-fn update(service: &Service, spec: ServiceSpec, login: Option<RegistryAuth>) -> Op {
+pub(super) fn update(service: &Service, spec: ServiceSpec, login: Option<RegistryAuth>) -> Op {
     Op::UpdateService {
         id: service.id,
         version: service.meta.version,
