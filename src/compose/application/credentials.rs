@@ -6,6 +6,7 @@ use super::environment::Separation;
 use super::mounts::relative;
 use super::{entries, entries_mut, items_mut, set_text, text};
 use crate::dotenv;
+use crate::fields::boolean;
 use crate::finding::Findings;
 use crate::load::Project;
 use crate::node::{Node, Place, path};
@@ -237,6 +238,18 @@ fn is_credential(name: &str, value: &str) -> bool {
     let user = value
         .split_once("://")
         .and_then(|(_, rest)| rest.split_once('@'));
-    (is_credential_name(name) && !value.is_empty())
+    (is_credential_name(name) && !value.is_empty() && boolean(value).is_none())
         || user.is_some_and(|(user, _)| user.contains(':'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_credential;
+
+    #[test]
+    fn boolean_is_no_credential() {
+        assert!(!is_credential("AUTH_ENABLED", "true"));
+        assert!(!is_credential("AUTH_ENABLED", "False"));
+        assert!(is_credential("AUTH", "true-story"));
+    }
 }
