@@ -68,7 +68,29 @@ fn check(host: &Host) -> Result<()> {
             other("s/shop.test/blog.test/").as_str(),
             "none of its routes",
         ),
+        ("cd ../other/shop; swarmr rollback", "none of its routes"),
+        (
+            "cd ../other/shop; swarmr exec web true",
+            "none of its routes",
+        ),
+        ("cd ../other/shop; swarmr logs web", "none of its routes"),
         (other("s/web/blog/").as_str(), "none of its services"),
+        (
+            "cd ../other/shop; swarmr stack rm -E preview-1",
+            "none of its services",
+        ),
+        (
+            "cd ../other/shop; swarmr volume undelete -E preview-1 data",
+            "none of its services",
+        ),
+        (
+            "cd ../other/shop; swarmr backup ls -E preview-1 data",
+            "none of its services",
+        ),
+        (
+            "cd ../other/shop; swarmr secret update -E preview-1 key start",
+            "none of its services",
+        ),
         ("swarmr deploy -E production", "without -E"),
         ("mv conf gone; swarmr deploy", "does not exist here"),
     ] {
@@ -79,5 +101,15 @@ fn check(host: &Host) -> Result<()> {
         );
     }
     run("cd ../other/shop; COMPOSE_PROJECT_NAME=shop swarmr deploy --dry-run")?.ok()?;
+    run("cd ../other/shop; swarmr ps shop_web")?.ok()?;
+    run("cp compose.yaml ../other/shop; cd ../other/shop; rm -r .env conf; swarmr ps web")?.ok()?;
+    run("echo SWARMR_ENVIRONMENT=staging > .env; swarmr ps -E preview-1 web")?.ok()?;
+    for script in ["swarmr deploy", "swarmr rollback", "swarmr exec web true"] {
+        let refused = run(script)?;
+        ensure!(
+            !refused.succeeded() && refused.stderr.contains("cannot select"),
+            "{refused}"
+        );
+    }
     expect("shop", "first")
 }

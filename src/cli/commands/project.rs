@@ -7,7 +7,9 @@ use clap::Args;
 use swarmr_compose::application::{Environment, outline};
 use swarmr_compose::{Request, Variables, stack_name};
 
+use super::stack::application::guards::check_project;
 use super::stack::source::{IgnoreWarnings, Source, SourceFlags, no_compose_file};
+use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
 const ENVIRONMENT_VARIABLE: &str = "SWARMR_ENVIRONMENT";
@@ -49,9 +51,38 @@ impl ProjectArgs {
         }))
     }
 
+    /// Like [`Self::select`], but with the stack's full name. It fails if that stack is probably not the
+    /// intended one, so every command calls it before it uses a stack that the user has not named.
+    pub(super) async fn select_checked(
+        &self,
+        context: &Context,
+        source: &mut Source,
+    ) -> Result<Option<Environment>, Failure> {
+        // `.env` holds production's values. If it selected an environment, no flag would lead back.
+        let variables = source.load_with(&IgnoreWarnings, swarmr_compose::variables)?;
+        if self.environment.is_none()
+            && let Some(name) = variables.get(ENVIRONMENT_VARIABLE)
+            && !PRODUCTION.contains(&name)
+        {
+            let message = format!(
+                "an env file cannot select an environment, but sets {ENVIRONMENT_VARIABLE}={name}"
+            );
+            return Err(Failure::usage(message)
+                .next("Use -E, or export the variable. For production, remove it from the file."));
+        }
+        let project = source.load_with(&IgnoreWarnings, outline)?;
+        let environment = self.select(source)?;
+        let stack = context.scope.qualify_stack_checked(&source.request.name)?;
+        source.request.name.clone_from(&stack);
+        if !project.is_named {
+            Box::pin(check_project(context, &project.name, &stack, source)).await?;
+        }
+        Ok(environment)
+    }
+
     /// Names the stack of `source`, and adds the environment's files. Returns the environment, unless it is
     /// production.
-    pub(super) fn select(&self, source: &mut Source) -> Result<Option<Environment>, Failure> {
+    fn select(&self, source: &mut Source) -> Result<Option<Environment>, Failure> {
         let project = source.load_with(&IgnoreWarnings, outline)?.name;
         if project.is_empty() {
             return Err(

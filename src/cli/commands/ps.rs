@@ -123,7 +123,7 @@ async fn selected_services(
     let name = match &args.service {
         Some(name) => short_names::service(context, &args.project, name).await?,
         None if short_names::has_environment(&args.project) => {
-            short_names::stack(context, &args.project)?
+            short_names::stack(context, &args.project).await?
         }
         None => return Ok(None),
     };

@@ -10,6 +10,7 @@ use swarmr_compose::StackFile;
 use swarmr_compose::references::files_of;
 
 use super::project::ProjectArgs;
+use super::stack::source::SourceFlags;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
@@ -17,8 +18,29 @@ pub(super) fn has_environment(args: &ProjectArgs) -> bool {
     args.environment.is_some()
 }
 
-/// Returns the full name of the project's stack.
-pub(super) fn stack(context: &Context, args: &ProjectArgs) -> Result<String, Failure> {
+/// Returns the full name of the project's stack. Fails if it is another project's.
+pub(super) async fn stack(context: &Context, args: &ProjectArgs) -> Result<String, Failure> {
+    if let Some(mut source) = SourceFlags::default().find("")? {
+        args.select_checked(context, &mut source).await?;
+    }
+    unchecked_stack(context, args)
+}
+
+/// Returns `full_name`. Unless the user gave that as `name`, the stack must be this project's.
+pub(super) async fn checked(
+    context: &Context,
+    args: &ProjectArgs,
+    name: &str,
+    full_name: String,
+) -> Result<String, Failure> {
+    if full_name != name && full_name != context.scope.qualify(name) {
+        Box::pin(stack(context, args)).await?;
+    }
+    Ok(full_name)
+}
+
+/// Names that are derived from the result must pass [`checked`].
+pub(super) fn unchecked_stack(context: &Context, args: &ProjectArgs) -> Result<String, Failure> {
     let project = args.find()?.ok_or_else(|| {
         Failure::usage("this directory has no Compose file")
             .next("Name a service, or change to the project's directory.")
@@ -26,12 +48,12 @@ pub(super) fn stack(context: &Context, args: &ProjectArgs) -> Result<String, Fai
     context.scope.qualify_stack_checked(&project.stack)
 }
 
-/// Like [`stack`], for commands that must keep working beside a broken Compose file.
+/// Like [`unchecked_stack`], for commands that must keep working beside a broken Compose file.
 pub(super) fn optional_stack(
     context: &Context,
     args: &ProjectArgs,
 ) -> Result<Option<String>, Failure> {
-    match stack(context, args) {
+    match unchecked_stack(context, args) {
         Err(failure) if has_environment(args) => Err(failure),
         stack => Ok(stack.ok()),
     }
@@ -51,11 +73,12 @@ pub(super) async fn service(
     let project = args.find()?;
     let full_name = match &project {
         Some(project) if project.service_name(name).is_some() => {
-            format!("{}_{name}", stack(context, args)?)
+            format!("{}_{name}", unchecked_stack(context, args)?)
         }
-        Some(_) if has_environment(args) => in_stack(&stack(context, args)?, name),
+        Some(_) if has_environment(args) => in_stack(&unchecked_stack(context, args)?, name),
         _ => context.scope.qualify_checked(name)?,
     };
+    let full_name = checked(context, args, name, full_name).await?;
     if has_service(context, &full_name).await? {
         return Ok(full_name);
     }
@@ -101,7 +124,7 @@ pub(super) async fn log_source(
             if has_environment(args)
                 || !has_service(context, &context.scope.qualify(service)).await? =>
         {
-            Ok(format!("{stack}_{name}"))
+            checked(context, args, name, format!("{stack}_{name}")).await
         }
         _ => Ok(name.to_owned()),
     }
@@ -131,6 +154,9 @@ pub(super) async fn file(
         .filter(|name| StackFile::generation(name, &base).is_some())
         .max_by_key(|name| (used.contains(name), StackFile::generation(name, &base)));
     let literal = context.scope.qualify(name);
+    if has_environment(args) || (own.is_some() && !names.contains(&literal)) {
+        checked(context, args, name, base.clone()).await?;
+    }
     if let Some(own) = own
         && !used.contains(own)
         && !services.is_empty()
@@ -165,7 +191,7 @@ pub(super) async fn volume(
     let own = in_stack(&stack, name);
     let is_own = has_environment(args)
         || (!has_data(context, &literal, from).await? && has_data(context, &own, from).await?);
-    Ok(if is_own { own } else { literal })
+    checked(context, args, name, if is_own { own } else { literal }).await
 }
 
 async fn has_data(context: &Context, volume: &str, from: Option<&str>) -> Result<bool, Failure> {

@@ -291,7 +291,7 @@ impl Separation<'_> {
 }
 
 /// Returns the routes of a service or a selector service.
-fn routes(owner: &Node) -> impl Iterator<Item = &Node> {
+pub(super) fn routes(owner: &Node) -> impl Iterator<Item = &Node> {
     let labels = owner
         .get("deploy")
         .into_iter()
@@ -305,12 +305,19 @@ fn routes(owner: &Node) -> impl Iterator<Item = &Node> {
 }
 
 fn host(route: &Node) -> Option<String> {
+    Some(parse_address(route)?.host())
+}
+
+/// Of the long form, it reads only what [`HttpRoute::address`] needs.
+pub(super) fn parse_address(route: &Node) -> Option<HttpRoute> {
     let route = match route.as_text() {
         Some(short) => short.parse::<HttpRoute>().ok()?,
         None => HttpRoute {
             host: text(route, "host")?.to_owned(),
+            path: text(route, "path").unwrap_or_default().to_owned(),
+            exact: is_true(route, "exact"),
             ..HttpRoute::default()
         },
     };
-    Some(route.host())
+    Some(route)
 }

@@ -152,6 +152,36 @@ pub fn outline(request: &Request, files: &Files) -> Outcome<Outline> {
     })
 }
 
+/// Reads the addresses of the routes of all profiles, despite mistakes elsewhere in the files. Returns `None`
+/// if a route is invalid, or depends on one of the `expected` variables that is not set.
+pub fn route_addresses(
+    request: &Request,
+    files: &Files,
+    expected: &[String],
+) -> Outcome<Option<BTreeSet<String>>> {
+    finish(files, |file_set, _| {
+        let ignored = Findings::default();
+        let addresses = |tree: &Node| -> Option<BTreeSet<String>> {
+            entries(tree, "services")
+                .iter()
+                .flat_map(|service| environment::routes(&service.node))
+                .map(|route| Some(environment::parse_address(route)?.address()))
+                .collect()
+        };
+        let mut request = request.clone();
+        request.profiles.insert("*".to_owned());
+        let project = load::load(&request, file_set, &ignored);
+        for name in expected {
+            if project.variables.get(name).is_none() {
+                // Any value shows the dependency. This one is also valid as a port.
+                request.environment.0.insert(name.clone(), "1".to_owned());
+            }
+        }
+        let with_values = addresses(&load::load(&request, file_set, &ignored).tree)?;
+        addresses(&project.tree).filter(|found| *found == with_values)
+    })
+}
+
 /// Returns the YAML that turns the map `before` into `after` when it is merged with it.
 fn difference(before: &Node, after: &Node) -> String {
     let key_of = |entry: &Entry| {

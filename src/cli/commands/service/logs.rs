@@ -126,7 +126,7 @@ pub(crate) async fn run_like_docker(
             )
             .await?
         }
-        None => Source::Stack(short_names::stack(context, &args.project)?),
+        None => Source::Stack(short_names::stack(context, &args.project).await?),
     };
     let mut options = args.options;
     let has_prefix_options =

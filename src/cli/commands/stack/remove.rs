@@ -14,6 +14,7 @@ use swarmr_spec::{Nanos, parse};
 
 use super::{empty_stack_message, volumes};
 use crate::commands::project::ProjectArgs;
+use crate::commands::short_names;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::Failure;
 
@@ -51,10 +52,8 @@ pub(super) async fn run(context: &Context, mut args: RemoveArgs) -> Result<(), F
             "name either stacks or an environment (-E or SWARMR_ENVIRONMENT)",
         ));
     }
-    if args.stacks.is_empty()
-        && let Some(project) = args.project.find()?
-    {
-        args.stacks = vec![context.scope.qualify_stack_checked(&project.stack)?];
+    if args.stacks.is_empty() {
+        args.stacks = vec![short_names::stack(context, &args.project).await?];
     }
     let mut failures = Vec::new();
     let timeout = match args.detach {

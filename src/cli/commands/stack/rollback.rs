@@ -76,7 +76,7 @@ pub(crate) async fn run_in_project(
 ) -> Result<(), Failure> {
     let flags = &args.flags;
     let Some(name) = &args.service else {
-        let stack = short_names::stack(context, &args.project)?;
+        let stack = short_names::stack(context, &args.project).await?;
         let secrets = if flags.to.is_some() || flags.dry_run {
             OlderSecrets::Warn
         } else {

@@ -55,7 +55,7 @@ impl UndeleteArgs {
         if short_names::has_environment(&self.project)
             || (!is_deleted(&literal) && is_deleted(&own))
         {
-            self.volume = own;
+            self.volume = short_names::checked(context, &self.project, &self.volume, own).await?;
         }
         Ok(())
     }

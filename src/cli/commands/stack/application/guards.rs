@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_compose::{Stack, lost_variables};
+use swarmr_compose::application::{outline, route_addresses};
+use swarmr_compose::lost_variables;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::namespace::{DEFAULT, qualify_stack};
 use swarmr_spec::release::ReleaseSource;
@@ -10,6 +11,7 @@ use swarmr_spec::routing::HttpRoute;
 
 use super::specs;
 use crate::commands::project::PRODUCTION;
+use crate::commands::stack::source::{IgnoreWarnings, Source};
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
@@ -39,26 +41,38 @@ pub(super) fn check_variables(
 }
 
 /// Tells another checkout of a project from another project in a directory of the same name.
-pub(super) fn check_project(
+pub(crate) async fn check_project(
+    context: &Context,
     project: &str,
-    deployed: &[ServiceSpec],
-    stack: &Stack,
+    stack: &str,
+    source: &mut Source,
 ) -> Result<(), Failure> {
-    let shares_none = |names: fn(&ServiceSpec) -> Vec<String>| {
-        let old: BTreeSet<String> = deployed.iter().flat_map(names).collect();
-        let new: BTreeSet<String> = stack.services.iter().flat_map(names).collect();
-        !old.is_empty() && old.is_disjoint(&new)
-    };
-    let lost = if shares_none(|spec| vec![spec.name.clone()]) {
+    let deployed = specs(context, stack).await?;
+    if deployed.is_empty() {
+        return Ok(());
+    }
+    let previous = last_source(context, stack).await?;
+    if previous.directory == source.request.folder.path {
+        return Ok(());
+    }
+    let services = source.load_with(&IgnoreWarnings, outline)?.services;
+    let names: BTreeSet<String> = services
+        .iter()
+        .map(|name| format!("{stack}_{name}"))
+        .collect();
+    let old: BTreeSet<String> = deployed.iter().flat_map(addresses).collect();
+    let new = source.load_with(&IgnoreWarnings, |request, files| {
+        route_addresses(request, files, &previous.variables)
+    })?;
+    let lost = if !deployed.iter().any(|spec| names.contains(&spec.name)) {
         "services"
-    } else if shares_none(addresses) {
+    } else if !old.is_empty() && new.is_some_and(|new| old.is_disjoint(&new)) {
         "routes"
     } else {
         return Ok(());
     };
     let message = format!(
-        "stack {} was deployed from elsewhere, and these files have none of its {lost}",
-        stack.name
+        "stack {stack} was deployed from elsewhere, and these files have none of its {lost}"
     );
     Err(Failure::new(Exit::Denied, message).next(format!(
         "Nothing was changed. If this is another project, set another \"name\" at the top of its \

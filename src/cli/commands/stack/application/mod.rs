@@ -1,6 +1,6 @@
 //! `swarmr deploy`: `stack deploy` for the project in the working directory, with other defaults.
 
-pub(super) mod guards;
+pub(crate) mod guards;
 mod local_paths;
 mod report;
 
@@ -45,9 +45,8 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     flags.rollback = true;
     let mut source = flags.source.open(context, "")?;
     let outline = source.load_with(&IgnoreWarnings, outline)?;
-    let mut environment = project.select(&mut source)?;
-    let name = context.scope.qualify_stack_checked(&source.request.name)?;
-    source.request.name.clone_from(&name);
+    let mut environment = project.select_checked(context, &mut source).await?;
+    let name = source.request.name.clone();
     if let Some(environment) = &mut environment {
         let plain = qualify_stack(
             context.scope.name().unwrap_or(DEFAULT),
@@ -73,9 +72,6 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     }
     if !application.deployed.is_empty() {
         let previous = guards::last_source(context, &name).await?;
-        if !outline.is_named && previous.directory != kept.directory {
-            guards::check_project(&outline.name, &application.deployed, &stack)?;
-        }
         guards::check_variables(&previous, &kept)?;
     } else if application.environment.is_none() {
         guards::check_production(context, &outline.name, &name).await?;
