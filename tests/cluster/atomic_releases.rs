@@ -207,7 +207,7 @@ fn a_new_leader_rolls_back_and_prunes_without_a_client() -> Result<()> {
 }
 
 #[test]
-fn rollbacks_run_no_migration_unless_asked() -> Result<()> {
+fn rollbacks_run_no_older_migration_unless_asked() -> Result<()> {
     for form in [std::convert::identity, as_job] {
         let local = cluster(1, 1)?;
         let node = &local[0];
@@ -241,6 +241,14 @@ fn rollbacks_run_no_migration_unless_asked() -> Result<()> {
         );
         run(node, "stack rollback --to 1 --run-migrations shop");
         assert_eq!(image(&newest_task()?), "once:1");
+
+        // Forward to a newer migration than the last, and then to the last one itself.
+        for _ in 0..2 {
+            run(node, "stack rollback --to 4 shop");
+            assert_eq!(image(&newest_task()?), "once:3");
+            assert!(attempts.insert(text(&newest_task()?, "/ID")));
+            run(node, "stack rollback --to 1 shop");
+        }
     }
     Ok(())
 }

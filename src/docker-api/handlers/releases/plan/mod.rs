@@ -2,6 +2,7 @@
 //! operations together with their description. It writes nothing.
 
 mod files;
+mod migrations;
 mod network_moves;
 mod prune;
 mod rotation;
@@ -112,7 +113,7 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn rollback(mut self, target: &Release) -> Result<Planned, ApiError> {
-        self.skips_migrations = !self.options.run_migrations;
+        self.skips_migrations = !self.options.run_migrations && self.has_outdated_migration(target);
         self.preview.rollback_to = Some(target.number);
         self.plan_restore(target)?;
         self.note_rotated_secrets(target);

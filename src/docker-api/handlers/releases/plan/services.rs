@@ -247,7 +247,10 @@ impl Planner<'_> {
         let id = service.id;
         let name = service.name();
         let convergence = self.state.convergence(service, self.now);
-        let is_requested = service.is_skipped() && self.options.run_migrations;
+        let is_requested = service.is_skipped()
+            && !self.skips_migrations
+            && (self.options.run_migrations
+                || (is_migration && self.is_current_migration(&service.spec)));
         if !self.retries || !(is_requested || matches!(convergence.phase, Phase::Failed(_))) {
             // Tasks that another client has just started need no release to monitor them.
             let has_started = convergence

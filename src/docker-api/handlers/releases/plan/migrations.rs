@@ -1,0 +1,55 @@
+//! Which migrations are safe to run. An older one than the last may refuse or damage the schema.
+
+use swarmr_spec::ServiceSpec;
+use swarmr_state::objects::migration::runs_once;
+use swarmr_state::objects::release::Release;
+use swarmr_state::objects::task::TaskState;
+
+use super::Planner;
+
+impl Planner<'_> {
+    pub(super) fn has_outdated_migration(&self, target: &Release) -> bool {
+        let specs = || target.services.iter().map(|service| &*service.spec);
+        specs().any(|spec| runs_once(spec, specs()) && !self.is_current_migration(spec))
+    }
+
+    /// Returns whether a migration is newer than the one that ran last, or is that one and has succeeded.
+    pub(super) fn is_current_migration(&self, spec: &ServiceSpec) -> bool {
+        let Some(history) = self.state.stack_history(self.stack) else {
+            return false;
+        };
+        let first_release = |migration: &ServiceSpec| {
+            let releases = history.releases.iter();
+            releases
+                .filter(|release| contains(release, migration))
+                .map(|release| release.rollback_to.unwrap_or(release.number))
+                .min()
+        };
+        let last_run = self.state.service_named(&spec.name).and_then(|service| {
+            let tasks = self.state.tasks_of(service.id);
+            let task = tasks.max_by_key(|task| task.meta.created_at)?;
+            Some((service.spec_at(task.spec_version)?, task.status.state))
+        });
+        let Some((last_spec, state)) = last_run else {
+            let mut releases = history.releases.iter();
+            return releases
+                .rfind(|release| release.rollback_to.is_none())
+                .is_some_and(|release| contains(release, spec));
+        };
+        first_release(spec)
+            .zip(first_release(last_spec))
+            .is_some_and(|(own, last)| own > last || (own == last && state == TaskState::Complete))
+    }
+}
+
+fn contains(release: &Release, migration: &ServiceSpec) -> bool {
+    // A rotated secret does not make it another migration.
+    let container = |spec: &ServiceSpec| {
+        let mut container = spec.task_template.container_spec.clone();
+        container.secrets.clear();
+        container
+    };
+    release.services.iter().any(|service| {
+        service.spec.name == migration.name && container(&service.spec) == container(migration)
+    })
+}
