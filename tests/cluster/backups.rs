@@ -964,10 +964,21 @@ volumes: {db: }
     run(manager, "service stop shop_db");
     let stopped = swarmr(manager, &restore);
     assert!(
-        stopped.succeeded() && stopped.stderr.contains("is not repeated"),
+        stopped.succeeded() && stopped.stderr.contains("runs again once"),
         "{stopped}"
     );
     run(manager, "service start shop_db");
+    let deploy = format!("stack deploy --detach=false -c {file} shop");
+    run(manager, &deploy);
+    assert_eq!(migrations(), 3);
+
+    run(manager, "service scale shop_db=0");
+    run(manager, &restore);
+    run(manager, "volume undelete --force shop_db");
+    assert_eq!(migrations(), 3);
+    run(manager, "service scale shop_db=1");
+    run(manager, &deploy);
+    assert_eq!(migrations(), 4);
 
     let update = "service update --update-failure-action pause --image broken:1 shop_migrate";
     assert!(!swarmr(manager, update).succeeded());

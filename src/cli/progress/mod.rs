@@ -269,6 +269,10 @@ impl Watcher<'_> {
             self.operation.awaits_completion = true;
             view.wait_status = WaitStatus::Waiting;
         }
+        if self.operation.awaits_completion && snapshot.settled.is_none() {
+            // Its task is meant to exit, so stability says nothing.
+            view.lines.retain(|line| line.id != "verify");
+        }
         self.renderer.paint(&view.lines);
         if matches!(view.wait_status, WaitStatus::Converged) {
             // Warn about closed ports and images that could not be refreshed, even with --quiet.

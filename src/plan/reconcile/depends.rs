@@ -27,6 +27,33 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Opt
         .iter()
         .filter(|dependency| dependency.on_update || !for_update)
         .find_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
+        .or_else(|| absent_for_rerun(reconciler))
+}
+
+/// A migration that is repeated after a restore waits for its database, even if that is scaled to 0.
+fn absent_for_rerun(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
+    let state = reconciler.state;
+    let rollout = reconciler.service.rollout.as_ref()?;
+    if !rollout.restart || !rollout.state.is_active() || !state.is_migration(reconciler.service) {
+        return None;
+    }
+    let dependencies = &reconciler.service.spec.swarmr.as_ref()?.depends_on;
+    let absent = dependencies.iter().find(|dependency| {
+        state
+            .find_service_named(&dependency.service)
+            .is_some_and(|service| {
+                service.spec.named_volumes().next().is_some()
+                    && (service.stopped || service.spec.replicas() == Some(0))
+            })
+    })?;
+    Some(Unmet {
+        service: absent.service.clone(),
+        condition: absent.condition,
+        standing: DependencyState::Tasks {
+            reached: 0,
+            wanted: 1,
+        },
+    })
 }
 
 /// Returns whether the tasks of every run of a job wait for its dependencies, and not only the first.

@@ -4,7 +4,7 @@ use clap::Args;
 use swarmr_api_types::format::{age, word};
 use swarmr_api_types::volume::DeletedVolume;
 
-use super::post;
+use super::{post, resume};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
 use crate::connect::context::{Context, ListArgs};
@@ -86,5 +86,6 @@ pub(super) async fn undelete(context: &Context, args: &UndeleteArgs) -> Result<(
     let mut query = vec![("force", if args.force { "1" } else { "0" })];
     query.extend(args.id.as_deref().map(|id| ("id", id)));
     post(context, &args.volume, "undelete", &query).await?;
+    resume::after_undelete(context, &args.volume).await?;
     context.print(&format!("{}\n", args.volume))
 }

@@ -59,7 +59,22 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let volume = &restored.volume;
     let summary = format!("volume {volume} was restored, but its services are not ready");
-    let result = resume(context, restored, flags).await;
+    let result = resume(context, restored, flags, !flags.detach).await;
+    result.map_err(|failure| failure.about(&summary))
+}
+
+/// Requests the migrations, and waits for nothing.
+pub(super) async fn after_undelete(context: &Context, volume: &str) -> Result<(), Failure> {
+    let restored = Restored {
+        volume: volume.to_owned(),
+        backup: None,
+    };
+    let flags = ResumeFlags {
+        detach: true,
+        wait_timeout: None,
+    };
+    let summary = format!("volume {volume} is back, but its migration was not requested");
+    let result = resume(context, &restored, &flags, true).await;
     result.map_err(|failure| failure.about(&summary))
 }
 
@@ -67,6 +82,7 @@ async fn resume(
     context: &Context,
     restored: &Restored,
     flags: &ResumeFlags,
+    migrates: bool,
 ) -> Result<(), Failure> {
     let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
     services.retain(|service| !service.spec.is_workload() && !service.spec.is_one_off());
@@ -87,9 +103,9 @@ async fn resume(
     }));
     let has_newer_secret = warn_of_newer_secrets(context, restored, &users).await?;
     let related = [users.as_slice(), &members].concat();
-    let waits = !flags.detach
-        && !users.iter().copied().all(is_off)
-        && !lacks_another_volume(context, restored, &related).await?;
+    let migrates = migrates && !lacks_another_volume(context, restored, &related).await?;
+    let is_in_use = !users.iter().copied().all(is_off);
+    let waits = migrates && is_in_use && !flags.detach;
 
     let mut steps = Vec::new();
     for &service in &members {
@@ -101,16 +117,39 @@ async fn resume(
         let is_awaited = services.iter().flat_map(dependencies).any(|dependency| {
             dependency.service == *name && dependency.condition == Condition::Completed
         });
-        let can_run = !is_off(service)
-            && !services
-                .iter()
-                .any(|other| depends_on(service, other) && is_off(other));
-        let has_run = has_run_since(context, restored, service).await?;
-        if waits && is_awaited && can_run && (has_run || has_newer_secret) {
-            steps.push((Role::Migration, service));
-        } else if has_run {
+        let is_blocked = services
+            .iter()
+            .any(|other| depends_on(service, other) && is_off(other));
+        let can_run = migrates && is_awaited && !is_off(service);
+        let last = last_task(context, service).await?;
+        // Its tasks may have been removed with their node.
+        let has_run = last
+            .as_ref()
+            .is_none_or(|task| restored.predates(task.status.timestamp));
+        if is_awaited && was_skipped(service, last.as_ref()) && !has_run && !has_newer_secret {
             context.say(&format!(
-                "warning: {name} has run since this backup, and is not repeated now. If the deployed code \
+                "warning: {name} is not repeated: a rollback has skipped it, and this backup may have a \
+                 newer schema. If it has an older one, run {}.",
+                repeat_command(service)
+            ));
+        } else if can_run && waits && !is_blocked {
+            steps.push((Role::Migration, service));
+        } else if can_run && (is_blocked || is_in_use) {
+            if !(is_blocked && has_unfinished_run(service)) {
+                request_run(context, service).await?;
+            }
+            context.say(&format!(
+                "{name} runs again once the services that it depends on run. The next deployment waits \
+                 for it, and retries it if it has failed or timed out."
+            ));
+        } else if has_run || is_awaited {
+            let reason = if has_run {
+                "has run since this backup"
+            } else {
+                "may not have run on this data"
+            };
+            context.say(&format!(
+                "warning: {name} {reason}, and is not repeated now. If the deployed code \
                  needs its changes, run {} once its database runs.",
                 repeat_command(service)
             ));
@@ -195,16 +234,15 @@ async fn lacks_another_volume(
     Ok(lost.is_some())
 }
 
-async fn has_run_since(
-    context: &Context,
-    restored: &Restored,
-    service: &Service,
-) -> Result<bool, Failure> {
+async fn last_task(context: &Context, service: &Service) -> Result<Option<Task>, Failure> {
     let filters = [("service".to_owned(), service.id.to_string())];
     let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
-    // Its tasks may have been removed with their node.
-    let last = tasks.iter().map(|task| task.status.timestamp).max();
-    Ok(last.is_none_or(|time| restored.predates(time)))
+    Ok(tasks.into_iter().max_by_key(|task| task.meta.created_at))
+}
+
+/// A rollback gives a migration its earlier spec without a task.
+fn was_skipped(service: &Service, last: Option<&Task>) -> bool {
+    last.is_some_and(|task| task.spec.container_spec != service.spec.task_template.container_spec)
 }
 
 /// Adds the services that use the volume, and all that depend on a step, also through others.
@@ -281,20 +319,35 @@ async fn migrate(
         None => "from the same archive".to_owned(),
     };
     context.say(&format!(
-        "Running {name} again, so that the data fits the deployed release. If that release's migration is \
-         what you want to undo, run \"swarmr rollback\" first, and then restore again {same}."
+        "Running {name} again, so that the data fits the deployed release."
     ));
+    if !was_skipped(service, last_task(context, service).await?.as_ref()) {
+        context.say(&format!(
+            "If that release's migration is what you want to undo, run \"swarmr rollback\" first, and then \
+             restore again {same}."
+        ));
+    }
+    let before = request_run(context, service).await?;
+    let operation = Operation::update(before.update_status).awaiting_completion();
+    progress::wait(context, name, operation, flags).await
+}
+
+fn has_unfinished_run(service: &Service) -> bool {
+    service
+        .update_status
+        .as_ref()
+        .is_some_and(|update| update.state.is_paused() || update.state.is_active())
+}
+
+/// Returns the service as it was before.
+async fn request_run(context: &Context, service: &Service) -> Result<Service, Failure> {
     let id = service.id.to_string();
     let before: Service = context.get(&["services", &id], &[]).await?;
     if before.spec.mode.is_job() {
         let path = target(&["services", &id, "run"], &[]);
         context.client.post_bytes(&path, &json!({})).await?;
-    } else if before
-        .update_status
-        .as_ref()
-        .is_some_and(|update| update.state.is_paused())
-    {
-        // A restart keeps the release's spec, but is refused after a failed attempt.
+    } else if has_unfinished_run(&before) {
+        // A restart keeps the release's spec, but is refused while an earlier attempt is unfinished.
         let mut spec = ServiceSpec::clone(&before.spec);
         spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
         let version = before.meta.version.index.to_string();
@@ -303,8 +356,7 @@ async fn migrate(
     } else {
         action::request(context, &id, "restart", &[]).await?;
     }
-    let operation = Operation::update(before.update_status).awaiting_completion();
-    progress::wait(context, name, operation, flags).await
+    Ok(before)
 }
 
 fn advice(service: &Service, unfinished: &[Step<'_>]) -> String {
