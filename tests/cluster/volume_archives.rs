@@ -112,11 +112,15 @@ fn a_backup_is_restored_on_the_bound_node_or_on_another() {
     assert_eq!(fs::read(fixture.row()).unwrap(), b"first");
     assert_ne!(fixture.task(), task);
 
-    fixture.expect(
-        &format!("{restore} --node self"),
-        0,
-        "swarmr volume bind data",
+    let aside = manager
+        .swarmr(&["volume", "restore", "data", "-i", &file, "--node", "self"])
+        .unwrap();
+    assert_eq!(aside.code, Some(0), "{aside:?}");
+    assert!(
+        aside.stderr.contains("swarmr volume bind data"),
+        "{aside:?}"
     );
+    assert!(!aside.stderr.contains("Waiting for db"), "{aside:?}");
     assert_eq!(
         fs::read(volume(manager, "data").join("row")).unwrap(),
         b"first"

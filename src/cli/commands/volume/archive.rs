@@ -16,6 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::restore::RestoreArgs;
+use super::resume::Restored;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
@@ -106,7 +107,7 @@ pub(super) async fn restore(
     context: &Context,
     name: &str,
     args: &RestoreArgs,
-) -> Result<(), Failure> {
+) -> Result<Restored, Failure> {
     let flags = [("stop", args.stop), ("force", args.force)];
     let path = request_target(context, name, "restore", args.node.as_deref(), flags).await?;
     let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
@@ -135,7 +136,12 @@ pub(super) async fn restore(
     context.print(&format!(
         "restored volume {name} on node {}\n",
         restored.hostname
-    ))
+    ))?;
+    Ok(Restored {
+        volume: name.to_owned(),
+        node: Some(restored.node_id),
+        backup: None,
+    })
 }
 
 /// Builds the URL of a backup or restore request.

@@ -79,13 +79,7 @@ pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Fai
     let restored = match &args.name {
         None => return restore_lost(context, args).await,
         Some(name) if args.from.is_some() => restore_backup(context, name, args).await?,
-        Some(name) => {
-            archive::restore(context, name, args).await?;
-            Restored {
-                volume: name.clone(),
-                backup: None,
-            }
-        }
+        Some(name) => archive::restore(context, name, args).await?,
     };
     resume::run(context, &restored, &args.resume).await
 }
@@ -193,6 +187,7 @@ async fn restore_backup(
     ))?;
     Ok(Restored {
         volume: name.to_owned(),
+        node: Some(restored.node_id),
         backup: Some((short_id(&backup.id).to_owned(), backup.time)),
     })
 }

@@ -3,13 +3,13 @@
 use clap::Args;
 use serde_json::json;
 use swarmr_api_types::file::Secret;
-use swarmr_api_types::volume::VolumeList;
+use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_api_types::{Service, Task};
 use swarmr_client::deploy::runs_once;
 use swarmr_client::target;
 use swarmr_compose::references::files_of;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
-use swarmr_spec::{Nanos, ServiceSpec, Timestamp, parse};
+use swarmr_spec::{Nanos, NodeId, ServiceSpec, Timestamp, parse};
 
 use super::PATH;
 use crate::commands::service::action;
@@ -32,11 +32,20 @@ pub(super) struct ResumeFlags {
 
 pub(super) struct Restored {
     pub(super) volume: String,
+    pub(super) node: Option<NodeId>,
     /// The backup's short ID and time. `None` for an archive, which may be of any age.
     pub(super) backup: Option<(String, Timestamp)>,
 }
 
 impl Restored {
+    fn is_unused_copy_of(&self, volume: &Volume) -> bool {
+        volume.name == self.volume
+            && volume
+                .node_id
+                .zip(self.node)
+                .is_some_and(|(bound, own)| bound != own)
+    }
+
     fn predates(&self, change: Timestamp) -> bool {
         self.backup.as_ref().is_none_or(|(_, time)| *time < change)
     }
@@ -67,6 +76,7 @@ pub(super) async fn run(
 pub(super) async fn after_undelete(context: &Context, volume: &str) -> Result<(), Failure> {
     let restored = Restored {
         volume: volume.to_owned(),
+        node: None,
         backup: None,
     };
     let flags = ResumeFlags {
@@ -94,6 +104,13 @@ async fn resume(
     if users.is_empty() {
         return Ok(());
     }
+    let VolumeList { volumes, .. } = context.get(&PATH, &[]).await?;
+    if volumes
+        .iter()
+        .any(|volume| restored.is_unused_copy_of(volume))
+    {
+        return Ok(());
+    }
     let stacks = Vec::from_iter(users.iter().filter_map(|user| user.spec.stack()));
     let members = Vec::from_iter(services.iter().filter(|service| {
         service
@@ -103,7 +120,7 @@ async fn resume(
     }));
     let has_newer_secret = warn_of_newer_secrets(context, restored, &users).await?;
     let related = [users.as_slice(), &members].concat();
-    let migrates = migrates && !lacks_another_volume(context, restored, &related).await?;
+    let migrates = migrates && !lacks_another_volume(context, restored, &related, &volumes);
     let is_in_use = !users.iter().copied().all(is_off);
     let waits = migrates && is_in_use && !flags.detach;
 
@@ -214,12 +231,12 @@ async fn warn_of_newer_secrets(
 }
 
 /// An application that has lost several volumes starts only after the last restore.
-async fn lacks_another_volume(
+fn lacks_another_volume(
     context: &Context,
     restored: &Restored,
     services: &[&Service],
-) -> Result<bool, Failure> {
-    let VolumeList { volumes, .. } = context.get(&PATH, &[]).await?;
+    volumes: &[Volume],
+) -> bool {
     let lost = volumes.iter().find(|volume| {
         volume.is_lost()
             && volume.name != restored.volume
@@ -231,7 +248,7 @@ async fn lacks_another_volume(
             "warning: not waiting for the services, because volume {name} is still lost"
         ));
     }
-    Ok(lost.is_some())
+    lost.is_some()
 }
 
 async fn last_task(context: &Context, service: &Service) -> Result<Option<Task>, Failure> {
