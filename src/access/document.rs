@@ -15,6 +15,8 @@ use crate::{Denied, Policy};
 
 /// The fields of roles and bindings that determine rights.
 const GRANT_FIELDS: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
+const TRUST_HINT: &str = "a controller is exempt if an admin has created its workload or token, \
+                          its role and its binding, at format level 5";
 
 impl Policy<'_> {
     fn rbac(&self) -> &Rbac {
@@ -23,19 +25,43 @@ impl Policy<'_> {
 
     fn subject(&self) -> Subject {
         let account = self.account.and_then(Subject::account);
-        account.unwrap_or_else(|| Subject::Person {
+        account.unwrap_or_else(|| self.operator())
+    }
+
+    fn operator(&self) -> Subject {
+        Subject::Person {
             name: "operator".to_owned(),
             role: ClientRole::Operator,
             namespaces: self.namespaces.cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Checks that the caller is trusted, or gains nothing from a workload's service account.
+    pub(crate) fn service_account(&self, spec: &ServiceSpec) -> Verdict {
+        if self.is_trusted || !spec.is_workload() {
+            return Ok(());
+        }
+        let verdict = self
+            .rbac()
+            .check_workload(self.state, &self.subject(), spec);
+        verdict.map_err(|why| match self.account {
+            Some(_) => format!("{why} ({TRUST_HINT})"),
+            None => why,
         })
     }
 
-    /// Checks that a workload's service account has no right that the caller lacks.
-    pub(crate) fn service_account(&self, spec: &ServiceSpec) -> Verdict {
-        spec.workload().map_or(Ok(()), |workload| {
-            let namespace = self.state.namespace_of(&spec.name);
-            (self.rbac()).check_account(&self.subject(), namespace, &workload.service_account)
-        })
+    /// Authorizes creating, changing or revoking a lasting token.
+    fn token_secret(&self, change: &DocumentChange) -> Verdict {
+        let key = &change.key;
+        let stored = self.state.document(key).map(|document| &document.content);
+        stored
+            .into_iter()
+            .chain(&change.content)
+            .filter_map(|content| content.token_account(key))
+            .try_for_each(|account| {
+                self.rbac()
+                    .check_account(&self.subject(), &key.namespace, &account)
+            })
     }
 
     pub(crate) fn document(&self, change: &DocumentChange) -> Result<(), Denied> {
@@ -45,8 +71,11 @@ impl Policy<'_> {
         if let Some(service) = self.state.document_service(key) {
             self.existing_service(service)?;
         }
-        let users = self.state.document_users(key);
-        self.file_users(&users, |spec| self.state.uses_document(spec, key))?;
+        if !self.is_trusted {
+            let users = self.state.document_users(key);
+            self.file_users(&users, |spec| self.state.uses_document(spec, key))?;
+            self.token_secret(change).map_err(Denied::admin_required)?;
+        }
         let is_rbac = rbac::RESOURCES.contains(&key.resource.as_str());
         let is_ingress = key.resource == "ingresses.networking.k8s.io";
         if !is_rbac && !is_ingress {
@@ -113,8 +142,24 @@ impl Policy<'_> {
             verdict.map_err(Denied::admin_required)
         };
         // Otherwise an operator could take an account's rights away, and then control its workloads.
+        let is_guarded = !self.is_trusted && !key.namespace.is_empty();
+        if is_guarded
+            && self
+                .state
+                .document(key)
+                .is_some_and(|document| rbac.confers_trust(document))
+        {
+            return Err(Denied::admin_required(format!(
+                "{key} is reserved for admins: an admin created it, and it lets a controller \
+                 change workloads or what they use"
+            )));
+        }
         let is_effective = |it: &&Value| it.get("roleRef").is_none() || rbac.has_role_of(it);
-        if let Some(stored) = stored.filter(|it| self.account.is_none() && is_effective(it)) {
+        if let Some(stored) = stored.filter(|it| is_guarded && is_effective(it))
+            && rbac
+                .check_write(&self.operator(), &key.resource, stored)
+                .is_err()
+        {
             check(stored).map_err(|it| it.about(format_args!("{key} is reserved for admins")))?;
         }
         let is_unchanged = |new: &&Value| {

@@ -16,6 +16,8 @@ pub struct Policy<'a> {
     pub(crate) namespaces: Option<&'a NamespaceRoles>,
     /// The caller's user name, if it is a service account.
     pub(crate) account: Option<&'a str>,
+    /// Whether the caller is a trusted controller.
+    pub(crate) is_trusted: bool,
     /// The host paths that operators may mount.
     pub(crate) mounts: &'a [String],
     pub(crate) log_destinations: &'a [String],
@@ -41,6 +43,7 @@ impl<'a> Policy<'a> {
             state,
             namespaces: None,
             account: None,
+            is_trusted: false,
             mounts: &[],
             log_destinations: &[],
             host_volumes: OnceCell::new(),
@@ -53,6 +56,12 @@ impl<'a> Policy<'a> {
     #[must_use]
     pub fn acting_as(self, account: Option<&'a str>) -> Self {
         Self { account, ..self }
+    }
+
+    /// Sets whether the caller is a trusted controller, which may act on reserved workloads.
+    #[must_use]
+    pub fn trusted(self, is_trusted: bool) -> Self {
+        Self { is_trusted, ..self }
     }
 
     /// Limits the policy to a caller's namespaces, if it has any. The state must be the whole

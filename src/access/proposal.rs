@@ -49,11 +49,20 @@ pub fn account_proposal(
     op: &Op,
     state: &State,
 ) -> Result<(), Denied> {
-    let policy = Policy::new(state).limited_to(roles);
-    if is_internal(op) {
-        proposal(ClientRole::Operator, op, state)
-    } else {
-        authorize_operator(op, &policy.acting_as(Some(account)))
+    Policy::new(state)
+        .limited_to(roles)
+        .acting_as(Some(account))
+        .proposal(op)
+}
+
+impl Policy<'_> {
+    /// Authorizes an operation of the caller that this policy is limited to.
+    pub fn proposal(&self, op: &Op) -> Result<(), Denied> {
+        if is_internal(op) {
+            proposal(ClientRole::Operator, op, self.state)
+        } else {
+            authorize_operator(op, self)
+        }
     }
 }
 
@@ -91,6 +100,7 @@ fn authorize_operator(op: &Op, policy: &Policy<'_>) -> Result<(), Denied> {
         Op::UpdateService { id, change, .. } => {
             affected_services()?;
             match &**change {
+                ServiceChange::Spec(spec) if policy.may_reconfigure(*id, spec) => Ok(()),
                 ServiceChange::Spec(spec) => policy.service(spec),
                 ServiceChange::RollBack => {
                     let previous = state.service(*id).and_then(|it| it.previous.as_ref());

@@ -7,8 +7,9 @@ use serde::Serialize;
 use serde_json::Value;
 use swarmr_spec::drill::{ORIGINAL_LABEL, is_drill_object};
 use swarmr_spec::extension::{ContainerOptions, Extension, TaskContainer};
+use swarmr_spec::service::Mode;
 use swarmr_spec::volume_name::NamePattern;
-use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
+use swarmr_spec::{ContainerSpec, ServiceId, ServiceSpec, TaskSpec};
 use swarmr_state::objects::service::Rollout;
 use swarmr_state::{Job, Service};
 
@@ -33,6 +34,15 @@ impl Policy<'_> {
         reasons(spec, self).into_result()?;
         let namespace = self.state.namespace_of(&spec.name);
         self.authentication(namespace, |name| self.state.answers_for(spec, name))
+    }
+
+    /// Returns whether a trusted controller only restarts or scales a workload, or changes its
+    /// variables. That adds no host access to what an admin has given it.
+    pub(crate) fn may_reconfigure(&self, id: ServiceId, spec: &ServiceSpec) -> bool {
+        self.is_trusted
+            && self.state.service(id).is_some_and(|service| {
+                service.spec.is_workload() && fixed_part(&service.spec) == fixed_part(spec)
+            })
     }
 
     /// Refuses control over who may use the routes of a service with host access. `is_affected`
@@ -63,6 +73,9 @@ impl Policy<'_> {
         let name = service.name();
         self.visible("service", name)?;
         self.own("service", name)?;
+        if self.is_trusted && service.spec.is_workload() {
+            return Ok(());
+        }
         if is_drill_object(name) {
             // A drill's copy has no access to the host, but it has the secrets and the data of its original.
             let original = service
@@ -102,6 +115,27 @@ impl Policy<'_> {
             ))
         })
     }
+}
+
+/// Returns a workload's spec without the settings that [`Policy::may_reconfigure`] lets change.
+fn fixed_part(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    spec.mode = Mode::default();
+    spec.labels.clear();
+    spec.task_template.container_spec.labels.clear();
+    let extension = spec.swarmr.get_or_insert_default();
+    extension.kubernetes = None;
+    extension.autoscale = None;
+    extension.disruption_budget = None;
+    extension
+        .container
+        .get_or_insert_default()
+        .variables
+        .clear();
+    for container in &mut extension.containers {
+        container.options.variables.clear();
+    }
+    spec
 }
 
 fn reasons(spec: &ServiceSpec, policy: &Policy<'_>) -> Reasons {

@@ -17,6 +17,7 @@ mod request;
 mod server;
 mod service_pods;
 mod store;
+mod token_secrets;
 mod webhooks;
 
 pub use self::server::serve;

@@ -208,3 +208,14 @@ fn document_and_pod_formats_are_compatible_with_releases() {
     check_sample(&mut group, "ephemeral-container", &metadata);
     group.finish();
 }
+
+#[test]
+fn document_author_format_is_compatible_with_releases() {
+    let content = DocumentContent {
+        by_admin: true,
+        ..DocumentContent::default()
+    };
+    let mut group = Group::open("document-authors", Form::Named);
+    check_sample(&mut group, "by-admin", &content);
+    group.finish();
+}

@@ -9,7 +9,9 @@ use swarmr_spec::selector::{LabelSelector, Operator, Requirement};
 use swarmr_spec::service::Labels;
 use swarmr_state::{Document, State};
 
+use super::controller::is_admins_grant;
 use super::rule::PolicyRule;
+use super::subject::AUTHENTICATED;
 use super::{
     CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, RESOURCES, ROLE_BINDINGS, ROLES, Rbac, Subject, initial,
 };
@@ -20,6 +22,10 @@ pub(super) struct Grant {
     /// Empty for the whole cluster.
     pub(super) namespace: String,
     pub(super) rules: Arc<[PolicyRule]>,
+    /// Whether no operator has written the binding or its role.
+    pub(super) by_admin: bool,
+    /// Whether it is for every authenticated user.
+    pub(super) is_public: bool,
 }
 
 impl Grant {
@@ -116,7 +122,7 @@ impl Reference {
 }
 
 /// A document that cannot be parsed grants nothing.
-fn parse(document: &Document) -> RbacObject {
+pub(super) fn parse(document: &Document) -> RbacObject {
     serde_json::from_slice(document.content.body.expose()).unwrap_or_default()
 }
 
@@ -143,19 +149,26 @@ impl Rbac {
         }
         for resource in [CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS] {
             for binding in state.documents(resource, None) {
-                rbac.bind(&binding.key.namespace, &parse(binding));
+                rbac.bind(state, binding);
             }
         }
         rbac
     }
 
-    fn bind(&mut self, namespace: &str, binding: &RbacObject) {
+    fn bind(&mut self, state: &State, document: &Document) {
+        let namespace = document.key.namespace.as_str();
+        let binding = parse(document);
         let Some(rules) = self.role(namespace, &binding.role_ref) else {
             return;
         };
         let grant = Grant {
             namespace: namespace.to_owned(),
             rules: rules.clone(),
+            by_admin: is_admins_grant(state, document, &binding.role_ref),
+            is_public: binding
+                .subjects
+                .iter()
+                .any(|subject| subject.kind == "Group" && subject.name == AUTHENTICATED),
         };
         for subject in &binding.subjects {
             let entry = match subject.user_name(namespace) {

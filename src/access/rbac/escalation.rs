@@ -95,15 +95,17 @@ impl Rbac {
         } else {
             account
         };
-        let account = Subject::Account {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-        };
+        let account = Subject::pod_account(namespace, name);
         if account == *subject || self.is_admin(subject) {
             return Ok(());
         }
         let grants = self.grants(&account.user_name(), &account.groups());
-        let granted: Vec<_> = (grants.iter())
+        // Sealed Secrets opens its Service to all users, which must not reserve every workload.
+        let granted: Vec<_> = grants
+            .iter()
+            .filter(|grant| {
+                !(grant.is_public && grant.rules.iter().all(PolicyRule::only_calls_services))
+            })
             .map(|it| (it.namespace.as_str(), &*it.rules))
             .collect();
         self.require(&self.rights(subject), &granted).map_err(|it| {

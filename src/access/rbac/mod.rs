@@ -4,6 +4,7 @@
 //! bindings give it. Neither can pass on a right that it does not hold.
 
 mod bindings;
+mod controller;
 mod escalation;
 mod initial;
 mod person;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use swarmr_state::State;
 
 use self::bindings::Grant;
+pub use self::controller::records_author;
 pub use self::initial::initial_roles;
 use self::person::Person;
 use self::rule::PolicyRule;

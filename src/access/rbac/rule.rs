@@ -73,6 +73,14 @@ impl PolicyRule {
             && (self.resource_names.is_empty() || self.resource_names.iter().any(is_name))
     }
 
+    /// Returns whether the rule only lets a client find and call Services that it names.
+    pub(super) fn only_calls_services(&self) -> bool {
+        !self.resource_names.is_empty()
+            && self.api_groups == [""]
+            && (self.resources == ["services/proxy"]
+                || (self.resources == ["services"] && self.verbs == ["get"]))
+    }
+
     /// Returns each single right that the rule grants in a namespace, or in the whole cluster if
     /// `namespace` is empty.
     pub(super) fn rights<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = Attributes<'a>> {

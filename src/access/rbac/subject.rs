@@ -31,6 +31,14 @@ impl Subject {
         })
     }
 
+    /// Returns the account that a pod names. An empty name means `default`.
+    pub(super) fn pod_account(namespace: &str, name: &str) -> Self {
+        Self::Account {
+            namespace: namespace.to_owned(),
+            name: if name.is_empty() { "default" } else { name }.to_owned(),
+        }
+    }
+
     pub fn user_name(&self) -> String {
         match self {
             Self::Person { name, .. } => name.clone(),

@@ -42,6 +42,8 @@ pub enum Caller {
         name: Arc<str>,
         role: ClientRole,
         namespaces: NamespaceRoles,
+        /// Whether no operator controls its token, or the binding that allows the request.
+        is_trusted: bool,
         from: IpAddr,
     },
 }
@@ -122,10 +124,22 @@ impl Caller {
         })
     }
 
+    /// Returns whether the caller may act on reserved workloads: an admin, or a trusted controller.
+    pub fn is_trusted(&self) -> bool {
+        self.role() == ClientRole::Admin
+            || matches!(
+                self,
+                Self::Account {
+                    is_trusted: true,
+                    ..
+                }
+            )
+    }
+
     /// Limits a policy for operators to this caller's namespaces and service account.
     pub fn limit<'a>(&'a self, policy: Policy<'a>) -> Policy<'a> {
         let policy = policy.limited_to(self.namespaces());
-        policy.acting_as(self.account())
+        policy.acting_as(self.account()).trusted(self.is_trusted())
     }
 
     pub fn address(&self) -> String {

@@ -118,7 +118,7 @@ impl RequestContext {
         let caller = &self.caller;
         let account = (caller.account()).filter(|_| caller.role() >= ClientRole::Operator);
         caller.check(|| match (account, caller.namespaces()) {
-            (Some(name), roles) => swarmr_access::account_proposal(name, roles, op, state),
+            (Some(_), _) => caller.limit(swarmr_access::Policy::new(state)).proposal(op),
             (None, Some(roles)) => swarmr_access::namespaced_proposal(roles, op, state),
             (None, None) => swarmr_access::proposal(caller.role(), op, state),
         })

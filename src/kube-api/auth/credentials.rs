@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use swarmr_access::rbac::Rbac;
 use swarmr_http_server::connections::Owner;
 use swarmr_kube_model::Status;
 use swarmr_spec::{ClientId, Timestamp};
@@ -13,6 +14,7 @@ use swarmr_state::State;
 use swarmr_state::objects::account_token::{AccountToken, ISSUER};
 
 use super::Identity;
+use crate::api::Api;
 use crate::error::unauthorized;
 
 /// A browser cannot set a WebSocket's headers, so it offers a protocol whose name ends with its token.
@@ -49,7 +51,8 @@ impl Credentials {
         }
     }
 
-    pub(crate) fn identify(&self, state: &State, now: Timestamp) -> Result<Identity, Status> {
+    pub(crate) fn identify(&self, api: &Api, state: &State) -> Result<Identity, Status> {
+        let now = api.context.control.now();
         match self {
             Self::Certificate(id) => match state.client(*id).filter(|it| it.expires_at > now) {
                 Some(client) => Ok(Identity::of_client(client.clone())),
@@ -59,7 +62,15 @@ impl Credentials {
             },
             Self::Token(token) => {
                 check_token(token, state, now).map_err(unauthorized)?;
-                Ok(Identity::of_account(&token.namespace, &token.account))
+                let rbac = api.rbac(state);
+                check_lasting_token(token, state, &rbac).map_err(unauthorized)?;
+                // A token that expires was requested, perhaps by an operator, even if it names a pod.
+                let pod = token.task.filter(|_| token.expires_at.is_none());
+                Ok(Identity {
+                    has_trusted_credentials: token.for_admin
+                        || pod.is_some_and(|id| rbac.is_controller_pod(state, id)),
+                    ..Identity::of_account(&token.namespace, &token.account)
+                })
             }
         }
     }
@@ -114,6 +125,29 @@ pub(crate) fn verify_token(text: &str, state: &State) -> Result<AccountToken, St
     let token = state.token_key();
     let token = token.and_then(|key| AccountToken::verify(text, key));
     token.ok_or_else(|| unauthorized("invalid bearer token"))
+}
+
+fn check_lasting_token(
+    token: &AccountToken,
+    state: &State,
+    rbac: &Rbac,
+) -> Result<(), &'static str> {
+    let Some(uid) = &token.secret_uid else {
+        return Ok(());
+    };
+    let secret = state
+        .document_by_uid(uid)
+        .filter(|secret| !secret.content.deleting);
+    let account = secret.and_then(|secret| secret.content.token_account(&secret.key));
+    if account.as_ref() != Some(&token.account) {
+        return Err("the token's Secret was deleted, or names another account");
+    }
+    let Some(client) = token.client.and_then(|id| state.client(id)) else {
+        return Ok(());
+    };
+    Identity::of_client(client.clone())
+        .require_account(rbac, &token.namespace, &token.account)
+        .map_err(|_| "the account now has rights that the client who read this token lacks")
 }
 
 fn check_token(token: &AccountToken, state: &State, now: Timestamp) -> Result<(), &'static str> {

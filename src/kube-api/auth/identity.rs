@@ -20,6 +20,8 @@ pub(crate) struct Identity {
     /// The client whose certificate was presented, unless it impersonates a user.
     pub(super) client: Option<Arc<Client>>,
     pub(super) impersonator: Option<String>,
+    /// Whether no operator can have obtained the credentials of this service account.
+    pub(super) has_trusted_credentials: bool,
 }
 
 impl Identity {
@@ -29,6 +31,7 @@ impl Identity {
             subject: Some(subject),
             client: None,
             impersonator: None,
+            has_trusted_credentials: false,
         }
     }
 
@@ -124,9 +127,30 @@ impl Identity {
         }
     }
 
+    pub(crate) fn is_admin(&self, rbac: &Rbac) -> bool {
+        self.subject
+            .as_ref()
+            .is_some_and(|subject| rbac.is_admin(subject))
+    }
+
+    /// Returns whether the user makes a request as a trusted controller.
+    pub(crate) fn is_trusted(&self, rbac: &Rbac, request: &Attributes<'_>) -> bool {
+        self.has_trusted_credentials
+            && self
+                .subject
+                .as_ref()
+                .is_some_and(|subject| rbac.admins_allow(subject, request))
+    }
+
     /// Returns the caller to which the cluster's own rules apply, once RBAC has allowed a request
     /// in `namespace`.
-    pub(crate) fn caller(&self, rbac: &Rbac, namespace: Option<&str>, from: IpAddr) -> Caller {
+    pub(crate) fn caller(
+        &self,
+        rbac: &Rbac,
+        request: &Attributes<'_>,
+        namespace: Option<&str>,
+        from: IpAddr,
+    ) -> Caller {
         if let Some(client) = self.client.clone() {
             return Caller::Remote { client, from };
         }
@@ -153,6 +177,7 @@ impl Identity {
             },
             role,
             namespaces,
+            is_trusted: self.is_trusted(rbac, request),
             from,
         }
     }

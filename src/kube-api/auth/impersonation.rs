@@ -48,7 +48,7 @@ impl Impersonation {
     ) -> Result<Identity, Status> {
         let admin = &sender.name;
         let user = &self.user;
-        if !sender.subject.as_ref().is_some_and(|it| rbac.is_admin(it)) {
+        if !sender.is_admin(rbac) {
             return Err(forbidden(format!(
                 "users {user:?} is forbidden: User {admin:?} cannot impersonate resource \"users\" \
                  in API group \"\" at the cluster scope: only admins may"
@@ -61,6 +61,7 @@ impl Impersonation {
             subject: client.or_else(|| Subject::account(user)),
             client: None,
             impersonator: Some(admin.clone()),
+            has_trusted_credentials: true,
         };
         let user_groups = identity.groups();
         match self.groups.iter().find(|it| !user_groups.contains(it)) {

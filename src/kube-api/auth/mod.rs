@@ -40,9 +40,7 @@ impl Requester {
     }
 
     pub(crate) fn identify(&self, api: &Api, state: &State) -> Result<Identity, Status> {
-        let identity = self
-            .credentials
-            .identify(state, api.context.control.now())?;
+        let identity = self.credentials.identify(api, state)?;
         match &self.impersonation {
             Some(impersonation) => impersonation.assume(&identity, &api.rbac(state), state),
             None => Ok(identity),

@@ -30,6 +30,7 @@ use crate::auth::Identity;
 use crate::error;
 use crate::request::{Format, ListOptions, Params, ResourcePath};
 use crate::store::Transaction;
+use crate::token_secrets::TokenReader;
 use crate::webhooks::{Admission, Warnings, conversion};
 
 /// An authorized request for a resource.
@@ -124,6 +125,16 @@ impl Call<'_> {
         let object = self.converted(object).await?;
         let body = self.format.object(self.resource, object, self.now());
         Ok(BufferedResponse::new(code, &body))
+    }
+
+    fn token_reader(&self) -> TokenReader<'_> {
+        TokenReader {
+            api: self.api,
+            state: &self.state,
+            identity: &self.identity,
+            client: self.client,
+            verb: self.verb,
+        }
     }
 
     /// Passes a view through the conversion webhook, if its kind has one.

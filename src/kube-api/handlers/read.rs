@@ -13,11 +13,13 @@ use crate::error;
 use crate::object::{list_version, needs_conversion, set};
 use crate::request::{ContinueToken, ListOptions, Representation};
 use crate::store::state_at;
+use crate::token_secrets;
 use crate::webhooks::conversion;
 
 pub(super) async fn get(call: &Call<'_>) -> Result<BufferedResponse, Status> {
     let mut objects = [call.view(&call.state)?];
     add_usage(call, &mut objects).await;
+    call.token_reader().fill(call.resource, &mut objects);
     let [object] = objects;
     call.respond(200, object).await
 }
@@ -29,6 +31,7 @@ pub(super) async fn list(
     let resource = call.resource;
     let is_plain = call.format.representation == Representation::Object
         && !needs_conversion(resource)
+        && !token_secrets::exist(&call.state, resource, call.path.scope())
         && resource.kind != Kind::HorizontalPodAutoscaler;
     if !is_plain || options.range != PageRange::default() {
         let page = page(call, options).await?;
@@ -103,6 +106,7 @@ pub(super) async fn page(call: &Call<'_>, options: &ListOptions) -> Result<Page,
         objects.retain(|it| options.filter.matches(it));
     }
     add_usage(call, &mut objects).await;
+    call.token_reader().fill(resource, &mut objects);
     Ok(Page {
         objects,
         version,

@@ -170,12 +170,12 @@ fn task_of(state: &State, namespace: &str, name: &str) -> Result<Arc<Task>, Stat
 
 /// Checks that the caller gains no rights from the token in a pod.
 fn check_no_escalation(call: &Call<'_>, task: &Task, name: &str) -> Result<(), Status> {
-    let Some(workload) = call.state.spec_of(task).and_then(|it| it.workload()) else {
+    let caller = &call.context.caller;
+    let Some(spec) = call.state.spec_of(task).filter(|_| !caller.is_trusted()) else {
         return Ok(());
     };
     let rbac = call.api.rbac(&call.state);
-    let namespace = &call.path.namespace;
-    let checked = (call.identity).require_account(&rbac, namespace, account_of(workload));
+    let checked = rbac.check_workload(&call.state, &caller.subject(), spec);
     checked.map_err(|why| Status::forbidden(Kind::Pod.resource(), name, why))
 }
 

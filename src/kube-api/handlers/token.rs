@@ -32,8 +32,10 @@ pub(super) async fn create(
     let mut warnings = options.prune(resource, &mut request, &decoded.duplicates)?;
     let account = call.view(&call.state)?;
     let rbac = call.api.rbac(&call.state);
-    let allowed = call.identity.require_account(&rbac, namespace, name);
-    allowed.map_err(|why| Status::forbidden(call.resource, name, why))?;
+    if !call.context.caller.is_trusted() {
+        let allowed = call.identity.require_account(&rbac, namespace, name);
+        allowed.map_err(|why| Status::forbidden(call.resource, name, why))?;
+    }
 
     let admission = call.write_admission(&call.state, Operation::Create, &options);
     admission.review(&request, &Value::Null).await?;
@@ -75,6 +77,8 @@ pub(super) async fn create(
         account_uid: k8s::metadata(&account).uid().to_owned(),
         audiences,
         expires_at: Some(expires_at),
+        secret_uid: None,
+        for_admin: call.identity.is_admin(&rbac),
     };
     let key = call.state.token_key();
     let key = key.ok_or_else(|| error::internal("the key for tokens is missing".to_owned()))?;

@@ -27,6 +27,7 @@ use crate::auth::Permit;
 use crate::error;
 use crate::object::list_version;
 use crate::request::{Format, ListOptions};
+use crate::token_secrets::TokenReader;
 use crate::webhooks::conversion;
 
 /// The shortest duration of a watch without a timeout. It is doubled at most, at random.
@@ -114,8 +115,7 @@ impl Watch {
         let now = self.now(state);
         compute::run(|| {
             for object in objects {
-                let object = self.format.object(&self.resource, object, now);
-                self.add("ADDED", &object);
+                self.add_object("ADDED", object, now);
             }
         })
         .await;
@@ -266,9 +266,27 @@ impl Watch {
             return;
         }
         for (kind, object) in events {
-            let object = self.format.object(&self.resource, object, now);
-            self.add(kind, &object);
+            self.add_object(kind, object, now);
         }
+    }
+
+    fn add_object(&mut self, kind: &str, mut object: Value, now: Timestamp) {
+        if self.resource.kind == Kind::Secret {
+            let state = self.api.local_state();
+            let sender = &self.permit.sender;
+            if let Ok(identity) = sender.identify(&self.api, &state) {
+                let reader = TokenReader {
+                    api: &self.api,
+                    state: &state,
+                    identity: &identity,
+                    client: sender.credentials.client(),
+                    verb: "watch",
+                };
+                reader.fill(&self.resource, std::slice::from_mut(&mut object));
+            }
+        }
+        let object = self.format.object(&self.resource, object, now);
+        self.add(kind, &object);
     }
 
     fn add_bookmark(&mut self, annotations: Option<Value>) {

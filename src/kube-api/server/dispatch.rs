@@ -130,7 +130,12 @@ impl Exchange {
         let is_stream = streams::is_stream(&path.subresource);
         let accept = if is_stream { "" } else { &self.accept };
         let mut context = api.context.clone();
-        context.caller = identity.caller(&api.rbac(&state), path.scope(), peer.from);
+        context.caller = identity.caller(
+            &api.rbac(&state),
+            &target.attributes(),
+            path.scope(),
+            peer.from,
+        );
         let mut call = Call {
             api,
             context,

@@ -54,6 +54,7 @@ pub async fn serve(mut context: RequestContext, docker: InProcessClient) {
         name: SYSTEM_USER.into(),
         role: ClientRole::Admin,
         namespaces: NamespaceRoles::default(),
+        is_trusted: true,
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
     let tasks = TaskTracker::new();

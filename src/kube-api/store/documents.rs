@@ -1,12 +1,17 @@
 //! The conversion of objects to document writes.
 
 use serde_json::Value;
+use swarmr_access::rbac::records_author;
+use swarmr_control::request::caller::Caller;
 use swarmr_kube_lower::Lowered;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
+use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
-use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, State};
+use swarmr_state::{
+    ClusterVersion, Document, DocumentChange, DocumentContent, DocumentWrite, State,
+};
 
 use crate::object::{finalizers, key_of};
 
@@ -54,8 +59,9 @@ pub(super) fn change(
     }
     let owners = k8s::metadata(object).owner_references();
     let key = key_of(resource, object);
+    let stored = state.document(&key);
     DocumentChange {
-        version: state.document(&key).map(|it| it.meta.version),
+        version: stored.map(|document| document.meta.version),
         key,
         content: Some(DocumentContent {
             uid: k8s::metadata(object).uid().to_owned(),
@@ -64,9 +70,28 @@ pub(super) fn change(
             deleting: k8s::metadata(object).is_deleting(),
             warnings,
             service,
+            by_admin: stored.is_some_and(|document| document.content.by_admin),
             storage: swarmr_kube_lower::storage_of(state, resource.kind, object),
             protection: swarmr_kube_lower::protection_of(state, resource.kind, object),
         }),
+    }
+}
+
+/// Records which documents only admins control. An admin's edit does not take over an operator's
+/// object, because the rest of it is still the operator's choice.
+pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller, state: &State) {
+    for change in &mut write.changes {
+        let Some(content) = &mut change.content else {
+            continue;
+        };
+        content.by_admin = match change.version {
+            Some(_) => content.by_admin && caller.is_trusted(),
+            None => {
+                caller.role() == ClientRole::Admin
+                    && state.level() >= ClusterVersion::FIFTH
+                    && records_author(&change.key, content)
+            }
+        };
     }
 }
 

@@ -27,6 +27,7 @@ use crate::api::Api;
 use crate::error;
 use crate::object::object_version;
 use crate::queues::QueueGuard;
+use crate::token_secrets;
 
 /// How long a write is retried while it loses races.
 const RETRY_DEADLINE: Duration = Duration::from_secs(20);
@@ -163,6 +164,12 @@ impl Transaction<'_> {
         state: &State,
         dry_run_first: bool,
     ) -> Result<(Option<Op>, Plan), Status> {
+        if let Some(write) = &mut planned.write {
+            documents::record_author(write, &self.context.caller, state);
+            planned
+                .warnings
+                .extend(token_secrets::warnings(state, write));
+        }
         let write = planned.write.take();
         let implied = planned.implied.take();
         let Some(op) = write.map(operation) else {

@@ -11,6 +11,7 @@ use swarmr_state::{DocumentKey, DocumentScope, DocumentWrite, State};
 use super::documents::{change, is_finalized, removal, write_of};
 use super::{Outcome, Plan};
 use crate::object::{from_storage, key_of, needs_conversion, set};
+use crate::token_secrets;
 
 /// The metadata that only the server writes.
 const SYSTEM_FIELDS: [&str; 7] = [
@@ -120,6 +121,9 @@ impl Update<'_> {
             None => self.constrain_new(object)?,
         }
         swarmr_kube_model::complete_within(resource, object, before, self.budget)?;
+        if resource.kind == Kind::Secret {
+            token_secrets::remove_token(self.state, object);
+        }
         if !std::mem::replace(&mut draft.is_recorded, true) {
             managed::record_update(resource, before, object, &self.manager);
         }

@@ -179,6 +179,11 @@ impl Op {
                 ClusterVersion::FOURTH
             }
             Self::WriteDocuments(write)
+                if write.changes.iter().flat_map(|change| &change.content).any(|content| content.by_admin) =>
+            {
+                ClusterVersion::FIFTH
+            }
+            Self::WriteDocuments(write)
                 if (write.changes.iter().flat_map(|it| &it.content))
                     .any(|it| it.storage.is_some() || !it.protection.is_empty()) =>
             {

@@ -5,7 +5,8 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use serde_json::{Value, json};
 use swarmr_spec::{ClientId, Nanos, TaskId, Timestamp};
 
-use crate::{DocumentKey, State};
+use super::document::SECRETS;
+use crate::{DocumentContent, DocumentKey, State};
 
 /// The issuer of all tokens, and the audience of those for the API.
 pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
@@ -32,6 +33,10 @@ pub struct AccountToken {
     pub audiences: Vec<String>,
     /// Rounded down to seconds in the token.
     pub expires_at: Option<Timestamp>,
+    /// The UID of the Secret with whose deletion a lasting token expires.
+    pub secret_uid: Option<String>,
+    /// Whether the token was issued to an admin.
+    pub for_admin: bool,
 }
 
 impl AccountToken {
@@ -51,6 +56,12 @@ impl AccountToken {
         }
         if let Some(client) = self.client {
             claims["swarmr.io/client"] = client.to_string().into();
+        }
+        if let Some(uid) = &self.secret_uid {
+            claims["swarmr.io/secret"] = uid.as_str().into();
+        }
+        if self.for_admin {
+            claims["swarmr.io/for-admin"] = true.into();
         }
         if let Some(end) = self.expires_at {
             claims["exp"] = (end.0 / SECOND).into();
@@ -93,6 +104,8 @@ impl AccountToken {
                 .map(str::parse)
                 .transpose()
                 .ok()?,
+            secret_uid: string(&claims["swarmr.io/secret"]),
+            for_admin: claims["swarmr.io/for-admin"] == true,
             audiences: if audiences == [ISSUER] {
                 Vec::new()
             } else {
@@ -102,6 +115,20 @@ impl AccountToken {
                 .as_i64()
                 .map(|it| Timestamp(it.saturating_mul(SECOND))),
         })
+    }
+}
+
+impl DocumentContent {
+    /// Returns the name of the service account, if this is the Secret of a lasting token.
+    pub fn token_account(&self, key: &DocumentKey) -> Option<String> {
+        /// The keys of a body are sorted, so other Secrets need not be parsed.
+        const END: &[u8] = br#""type":"kubernetes.io/service-account-token"}"#;
+        if key.resource != SECRETS || !self.body.expose().ends_with(END) {
+            return None;
+        }
+        let secret: Value = serde_json::from_slice(self.body.expose()).ok()?;
+        let name = &secret["metadata"]["annotations"]["kubernetes.io/service-account.name"];
+        name.as_str().map(str::to_owned)
     }
 }
 

@@ -89,6 +89,10 @@ pub struct DocumentContent {
     /// The settings that a claim gives its volume. Needs format level 4.
     #[serde(skip_serializing_if = "is_default")]
     pub protection: ProtectionSpec,
+    /// Whether an admin created this workload, Role or RoleBinding, and only admins and trusted
+    /// controllers have written it since. Needs format level 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub by_admin: bool,
 }
 
 impl DocumentContent {

@@ -8,18 +8,19 @@ use super::client::Client;
 use super::{CONFIG_MAPS, Cluster, DEPLOYMENTS, NAMESPACES, PODS, config_map, deployment, named};
 use crate::cluster::helpers::{WAIT_LIMIT, run, text};
 
-const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
-const SECRETS: &str = "/api/v1/namespaces/default/secrets";
-const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles";
-const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings";
+pub(super) const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+pub(super) const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+pub(super) const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles";
+pub(super) const BINDINGS: &str =
+    "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings";
 const TOKEN_REVIEWS: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 
-fn role(name: &str, verbs: &[&str], resources: &[&str]) -> Value {
+pub(super) fn role(name: &str, verbs: &[&str], resources: &[&str]) -> Value {
     let rule = json!({"apiGroups": [""], "verbs": verbs, "resources": resources});
     json!({"metadata": {"name": name}, "rules": [rule]})
 }
 
-fn binding(account: &str, (kind, role): (&str, &str)) -> Value {
+pub(super) fn binding(account: &str, (kind, role): (&str, &str)) -> Value {
     json!({
         "metadata": {"name": format!("{account}-{role}")},
         "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": "default"}],

@@ -5,6 +5,7 @@ mod access;
 mod backups;
 mod bad_input;
 mod client;
+mod controllers;
 mod deletion;
 mod durability;
 mod ephemeral_containers;

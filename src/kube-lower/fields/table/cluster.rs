@@ -34,7 +34,6 @@ pub(super) const TYPES: &[Type] = &[
     fields("ObjectReference", "apiVersion fieldPath kind name namespace resourceVersion uid", &[]),
     fields("ConfigMap", "binaryData data immutable metadata", &[]),
     fields("Secret", "data immutable metadata stringData", &[
-        warn("type", Is(&["kubernetes.io/service-account-token"]), "no token is filled in; use kubectl create token"),
         warn("type", Is(&["bootstrap.kubernetes.io/token"]), "nodes join with the tokens of swarmr token create"),
     ]),
     fields("Namespace", "metadata spec", &[

@@ -94,6 +94,21 @@ refused 'Forbidden' as_operator get pods -n default
 refused 'admin' as_operator run host --image=curl:1 --privileged -- sleep 60
 kubectl create clusterrolebinding pods-reader --clusterrole=cluster-admin --serviceaccount=pods:reader >/dev/null
 refused '[Ff]orbidden' as_operator run thief --image=curl:1 --overrides='{"spec":{"serviceAccountName":"reader"}}' -- sleep 60
+
+# Of two pods with one account, only the admin's acts on what is reserved.
+kubectl create serviceaccount issuer >/dev/null
+kubectl create rolebinding issuer --clusterrole=edit --serviceaccount=pods:issuer >/dev/null
+issuer=(--image=curl:1 '--overrides={"spec":{"serviceAccountName":"issuer","terminationGracePeriodSeconds":1}}' -- sleep 600)
+kubectl run trusted "${issuer[@]}" >/dev/null
+as_operator run untrusted "${issuer[@]}" >/dev/null
+request_token() {
+    inside "$1" 'cd /var/run/secrets/kubernetes.io/serviceaccount
+        curl -sS --max-time 5 --cacert ca.crt -H "Authorization: Bearer $(cat token)" -H "Content-Type: application/json" -d {} \
+            https://kubernetes.default.svc/api/v1/namespaces/pods/serviceaccounts/reader/token'
+}
+soon 'expirationTimestamp' request_token trusted
+soon 'do not hold' request_token untrusted
+refused 'trusted controller' as_operator exec trusted -- true
 kubectl delete clusterrolebinding pods-reader >/dev/null
 swarmr client rm pods-operator >/dev/null
 refused 'logged in|Unauthorized|credentials' as_operator get pods
