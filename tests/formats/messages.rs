@@ -15,7 +15,7 @@ use swarmr::message::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
 use swarmr::message::load::{
-    DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
+    CounterSample, DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
 };
 use swarmr::message::session::{ToAgent, ToManager};
 use swarmr::message::volume::{
@@ -449,8 +449,17 @@ fn usage_format_is_compatible_with_releases() {
         }],
         routes: Vec::new(),
         proxy: None,
+        counters: None,
     };
     check_json_sample(&mut group, "load", &load);
+    let with_counters = NodeLoad {
+        counters: Some(vec![CounterSample {
+            task: Some(TaskId::from_bits(1)),
+            cpu_ns: Some(9),
+            ..CounterSample::default()
+        }]),
+        ..NodeLoad::default()
+    };
     check_json_sample(&mut group, "load-with-routes", &super::routing::load(load));
     let history = LoadHistory {
         since,
@@ -471,6 +480,7 @@ fn usage_format_is_compatible_with_releases() {
         };
         check_json_sample(&mut group, &format!("want-{number}"), &query);
     }
+    check_json_sample(&mut group, "load-with-counters", &with_counters);
     group.finish();
 }
 

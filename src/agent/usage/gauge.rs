@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use swarmr_protocol::load::{ContainerUsage, Usage};
+use swarmr_protocol::load::{ContainerUsage, CounterSample, Usage};
 use swarmr_runtime::counters::Counters;
+use swarmr_spec::{TaskId, Timestamp};
 use swarmr_state::objects::container::ContainerId;
 use tokio::time::Instant;
 
@@ -25,6 +26,8 @@ pub(super) struct Gauge {
     /// The counters of a task's containers at the last sample.
     members: Vec<(String, ContainerId, Counters)>,
     last: Option<(Instant, Counters)>,
+    /// The time of `last` by the wall clock.
+    pub(super) sampled_at: Timestamp,
     usage: Usage,
     window: u64,
     history: History,
@@ -87,6 +90,27 @@ impl Gauge {
     /// Returns the current usage, unless the last sample is stale.
     pub(super) fn usage(&self, now: u64) -> Option<&Usage> {
         (now < self.window + STALE_AFTER_WINDOWS).then_some(&self.usage)
+    }
+
+    /// Returns the counters of the last sample. `task` is `None` for the host.
+    pub(super) fn counters(&self, task: Option<TaskId>) -> impl Iterator<Item = CounterSample> {
+        let owner = self.last.iter().map(|(_, counters)| ("", counters));
+        let members = self.members.iter();
+        let members = members.map(|(name, _, counters)| (name.as_str(), counters));
+        owner
+            .chain(members)
+            .map(move |(name, counters)| CounterSample {
+                task,
+                container: name.to_owned(),
+                at: self.sampled_at,
+                cpu_ns: counters.cpu_ns,
+                working_set_bytes: counters.memory_bytes,
+                charged_bytes: counters.charged_bytes,
+                rss_bytes: counters.rss_bytes,
+                cache_bytes: counters.cache_bytes,
+                received_bytes: counters.received_bytes,
+                sent_bytes: counters.sent_bytes,
+            })
     }
 
     /// Returns the window of the last sample.

@@ -24,7 +24,7 @@ use swarmr_protocol::load::{
 };
 use swarmr_runtime::Runtime;
 use swarmr_runtime::counters::kernel::Kernel;
-use swarmr_spec::{TaskId, Timestamp};
+use swarmr_spec::TaskId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::watch;
@@ -69,7 +69,6 @@ pub(crate) struct Meter {
 /// The collected measurements.
 #[derive(Debug, Default)]
 struct Readings {
-    at: Timestamp,
     tasks: BTreeMap<TaskId, Gauge>,
     /// The custom metrics of each task from the last scrape.
     told: BTreeMap<TaskId, ScrapedMetrics>,
@@ -127,6 +126,8 @@ impl Meter {
 
     /// Returns the current usage of the node and its tasks.
     pub(crate) fn load(&self) -> NodeLoad {
+        let assignment = self.assignment.borrow().clone();
+        let kubernetes_port = assignment.and_then(|assignment| assignment.manager_ports.kubernetes);
         let now = self.window();
         let readings = self.readings();
         let tasks = readings.tasks.iter().filter_map(|(task, gauge)| {
@@ -140,8 +141,17 @@ impl Meter {
             usage.add(traffic);
             routes
         });
+        let counters = kubernetes_port.map(|_| {
+            let gauges = readings
+                .tasks
+                .iter()
+                .map(|(task, gauge)| (Some(*task), gauge));
+            let gauges = gauges.chain([(None, &readings.machine)]);
+            let current = gauges.filter(|(_, gauge)| gauge.usage(now).is_some());
+            Vec::from_iter(current.flat_map(|(task, gauge)| gauge.counters(task)))
+        });
         NodeLoad {
-            at: readings.at,
+            at: readings.machine.sampled_at,
             usage,
             cores_total: readings.cores,
             memory_total_bytes: readings.memory_bytes,
@@ -150,6 +160,7 @@ impl Meter {
             tasks: tasks.collect(),
             routes: routes.unwrap_or_default(),
             proxy: None,
+            counters,
         }
     }
 
@@ -279,6 +290,7 @@ impl Meter {
             };
             let gauge = tasks.entry(task).or_default();
             gauge.read_task(window, at, sample, extra);
+            gauge.sampled_at = self.clock.now();
         }
     }
 
@@ -321,7 +333,7 @@ impl Meter {
                 .read(window, now, machine.counters, &connections);
             readings.cores = machine.cores;
             readings.memory_bytes = machine.memory_bytes;
-            readings.at = self.clock.now();
+            readings.machine.sampled_at = self.clock.now();
         }
     }
 

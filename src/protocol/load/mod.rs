@@ -133,6 +133,31 @@ pub struct NodeLoad {
     /// Absent if the node has no routes to serve, or cannot run a proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyStatus>,
+    /// Reported while the Kubernetes API is on, and only to managers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub counters: Option<Vec<CounterSample>>,
+}
+
+/// The kernel's counters for a container or a host, from which Prometheus computes its own rates.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CounterSample {
+    /// `None` for the host.
+    pub task: Option<TaskId>,
+    /// Empty for the container that owns the task's network: its sandbox, which has only the network
+    /// counters, or its only container.
+    pub container: String,
+    /// By the node's clock.
+    pub at: Timestamp,
+    pub cpu_ns: Option<u64>,
+    pub working_set_bytes: Option<u64>,
+    /// Includes all page cache.
+    pub charged_bytes: Option<u64>,
+    pub rss_bytes: Option<u64>,
+    pub cache_bytes: Option<u64>,
+    pub received_bytes: Option<u64>,
+    pub sent_bytes: Option<u64>,
 }
 
 /// The space used on a file system.
@@ -245,6 +270,7 @@ impl NodeLoad {
             tasks: Vec::new(),
             routes: self.routes.clone(),
             proxy: self.proxy.clone(),
+            counters: None,
             ..*self
         }
     }

@@ -179,11 +179,10 @@ fn read_cgroup_v2(folder: &Path, network: Counters) -> Counters {
     let disks = file("io.stat").map(|text| parse::disks(&text));
     Counters {
         cpu_ns: cpu.map(|us| us.saturating_mul(1_000)),
-        memory_bytes: memory(file("memory.current"), file("memory.stat"), "inactive_file"),
         processes: file("pids.current").and_then(|text| parse::number(&text)),
         read_bytes: disks.map(|(read, _)| read),
         written_bytes: disks.map(|(_, written)| written),
-        ..network
+        ..with_memory(network, file("memory.current"), file("memory.stat"))
     }
 }
 
@@ -194,23 +193,31 @@ fn read_cgroup_v1(file: impl Fn(&str, &str) -> Option<String>, network: Counters
     let disks = disks.map(|text| parse::disks(&text));
     Counters {
         cpu_ns: number("cpuacct", "cpuacct.usage"),
-        memory_bytes: memory(
-            file("memory", "memory.usage_in_bytes"),
-            file("memory", "memory.stat"),
-            "total_inactive_file",
-        ),
         processes: number("pids", "pids.current"),
         read_bytes: disks.map(|(read, _)| read),
         written_bytes: disks.map(|(_, written)| written),
-        ..network
+        ..with_memory(
+            network,
+            file("memory", "memory.usage_in_bytes"),
+            file("memory", "memory.stat"),
+        )
     }
 }
 
-/// Returns memory usage minus the inactive page cache, which the kernel reclaims first.
-fn memory(all: Option<String>, parts: Option<String>, reclaimable: &str) -> Option<u64> {
-    let all = parse::number(&all?)?;
-    let reclaimable = parts.and_then(|text| parse::named(&text, reclaimable));
-    Some(all.saturating_sub(reclaimable.unwrap_or(0)))
+/// Adds a cgroup's memory usage to `counters`, given the contents of its two files.
+fn with_memory(counters: Counters, usage: Option<String>, stat: Option<String>) -> Counters {
+    let charged_bytes = usage.and_then(|text| parse::number(&text));
+    let stat = stat.unwrap_or_default();
+    let part = |v1: &str, v2: &str| parse::named(&stat, v1).or_else(|| parse::named(&stat, v2));
+    // The kernel reclaims the inactive page cache first.
+    let reclaimable = part("total_inactive_file", "inactive_file").unwrap_or(0);
+    Counters {
+        memory_bytes: charged_bytes.map(|bytes| bytes.saturating_sub(reclaimable)),
+        charged_bytes,
+        rss_bytes: part("total_rss", "anon"),
+        cache_bytes: part("total_cache", "file"),
+        ..counters
+    }
 }
 
 fn read(path: &Path) -> Option<String> {
@@ -278,6 +285,9 @@ mod tests {
         Counters {
             cpu_ns: Some(5_000_000),
             memory_bytes: Some(700),
+            charged_bytes: Some(1000),
+            rss_bytes: Some(600),
+            cache_bytes: Some(400),
             processes: Some(4),
             received_bytes: Some(100),
             sent_bytes: Some(50),
@@ -335,7 +345,7 @@ mod tests {
             ),
             (
                 "sys/fs/cgroup/memory/docker/ID/memory.stat",
-                "inactive_file 1\ntotal_inactive_file 300\n",
+                "inactive_file 1\ntotal_inactive_file 300\ntotal_rss 600\ntotal_cache 400\n",
             ),
             (
                 "sys/fs/cgroup/blkio/docker/ID/blkio.throttle.io_service_bytes_recursive",

@@ -17,6 +17,12 @@ pub struct Counters {
     pub cpu_ns: Option<u64>,
     /// Current memory usage, excluding reclaimable page cache.
     pub memory_bytes: Option<u64>,
+    /// Current memory usage, including all page cache.
+    pub charged_bytes: Option<u64>,
+    /// Current anonymous memory.
+    pub rss_bytes: Option<u64>,
+    /// Current page cache.
+    pub cache_bytes: Option<u64>,
     /// Current number of processes.
     pub processes: Option<u64>,
     pub received_bytes: Option<u64>,

@@ -121,6 +121,9 @@ impl FakeContainer {
         Counters {
             cpu_ns: u64::try_from(cpu.as_nanos()).ok(),
             memory_bytes: Some(MEMORY_BYTES),
+            charged_bytes: Some(MEMORY_BYTES),
+            rss_bytes: Some(MEMORY_BYTES),
+            cache_bytes: Some(0),
             processes: Some(1),
             received_bytes: Some(0),
             sent_bytes: Some(0),
