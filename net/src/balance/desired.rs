@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 pub use swarmr_net_core::Protocol;
 
 use super::subnets::Subnets;
-use super::{Addresses, DesiredActivation, DesiredRelay, PortBinding, ProxyProtocol};
+use super::{
+    Addresses, DesiredActivation, DesiredRedirect, DesiredRelay, PortBinding, ProxyProtocol,
+};
 use crate::overlay::DesiredOverlay;
 
 /// Everything that this host load-balances. Anything not listed is removed.
@@ -51,6 +53,8 @@ pub struct DesiredBalancing {
     /// containers, on this host and at `node_addresses`.
     #[serde(default)]
     pub tunnel_ports: Vec<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<DesiredRedirect>,
 }
 
 /// A service's virtual IP on an overlay.

@@ -130,6 +130,12 @@ fn add_host_input<A: Address>(inputs: &FamilyInputs<'_, A>, ruleset: &mut Rulese
     if inputs.has_node_backends() {
         rules.push(format!("{} {accept}", through_vip(family)));
     }
+    if let Some(redirect) = inputs.redirect {
+        let to_port = redirect.port_match();
+        for server in &redirect.servers {
+            rules.push(format!("{to_port} ip daddr {server} {accept}"));
+        }
+    }
     if inputs.host_access {
         rules.push(match family {
             Family::V4 => "fib daddr type local accept".to_owned(),

@@ -38,6 +38,7 @@ mod nft;
 mod obstruction;
 mod policy;
 mod proxy;
+mod redirect;
 mod relay;
 mod render;
 mod return_path;
@@ -66,6 +67,7 @@ pub use policy::{
     PolicyError, PortRange,
 };
 pub use proxy::ProxyProtocol;
+pub use redirect::DesiredRedirect;
 pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
 pub use tables::Tables;

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::family::{Address, Family};
-use super::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, PortBinding, Protocol};
+use super::{
+    DesiredBalancing, DesiredPort, DesiredRedirect, DesiredVip, DesiredVipPort, PortBinding,
+    Protocol,
+};
 use crate::overlay::{DesiredNetwork, DesiredOverlay, Mac, mac_of};
 
 /// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
@@ -63,6 +66,7 @@ pub(super) struct FamilyInputs<'a, A: Address> {
     /// Addresses of the cluster's nodes, as far as they are known in this family.
     pub(super) node_addresses: &'a [A],
     pub(super) host_access: bool,
+    pub(super) redirect: Option<&'a DesiredRedirect>,
 }
 
 impl<A: Address> FamilyInputs<'_, A> {
@@ -107,6 +111,7 @@ impl<'a> FamilyInputs<'a, Ipv4Addr> {
             tunnel_peers: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &balance.node_addresses,
+            redirect: balance.redirect.as_ref(),
             host_access: balance.host_access,
         }
     }
@@ -153,6 +158,7 @@ impl<'a> FamilyInputs<'a, Ipv6Addr> {
             tunnel_peers: &[],
             tunnel_ports: tunnel_ports(overlay, balance),
             node_addresses: &[],
+            redirect: None,
             host_access: balance.host_access,
         }
     }

@@ -44,6 +44,9 @@ pub(super) fn render<A: Address>(
     add_relayed(&inputs.relayed, &mut ruleset);
     add_scaled_to_zero(&inputs.asleep, &inputs.segments, &mut ruleset);
     add_balancing(&inputs.segments, &mut ruleset);
+    if let Some(redirect) = inputs.redirect {
+        redirect.add_to(&mut ruleset);
+    }
     add_hairpin_nat(&mut ruleset);
     add_masqueraded(&inputs.published, &mut ruleset);
     add_return_path(&inputs.segments, &mut ruleset);

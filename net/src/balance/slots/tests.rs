@@ -53,6 +53,7 @@ fn family_inputs(
         tunnel_peers: &[],
         tunnel_ports: BTreeSet::new(),
         node_addresses: &[],
+        redirect: None,
         host_access: false,
     }
 }

@@ -1,8 +1,10 @@
-//! The path from pods to the managers' Kubernetes API, through the `kubernetes` Service.
+//! The path from pods to the managers' Kubernetes API, through the `kubernetes` Service and the
+//! workers' addresses.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use swarmr_net::balance::{AddressBlock, DesiredRule, PortRange, Protocol};
+use swarmr_net::balance::{AddressBlock, DesiredRedirect, DesiredRule, PortRange, Protocol};
+use swarmr_spec::engine_network::bridge_name;
 use swarmr_state::assignment::{AssignedSelector, Assignment};
 
 use crate::network::gossip_health::{Exclusions, PeerFailure};
@@ -25,6 +27,34 @@ pub(super) fn backends(assignment: &Assignment, exclusions: &Exclusions) -> Vec<
     listeners(assignment)
         .filter(|it| Some(rank(it.0)) == best)
         .collect()
+}
+
+/// Lets a manager answer at the API's port of each worker, where Prometheus expects a kubelet.
+pub(super) fn redirect(
+    assignment: &Assignment,
+    exclusions: &Exclusions,
+) -> Option<DesiredRedirect> {
+    let service = assignment
+        .selectors
+        .iter()
+        .find(|selector| selector.api_server)?;
+    let (_, port) = listeners(assignment).next()?;
+    let nodes = assignment
+        .members
+        .0
+        .iter()
+        .filter_map(|member| match member.addr?.ip() {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        });
+    let workers = nodes.filter(|node| listeners(assignment).all(|(manager, _)| manager != *node));
+    let servers = backends(assignment, exclusions).into_iter();
+    Some(DesiredRedirect {
+        bridge: bridge_name(service.network),
+        port,
+        addresses: workers.collect(),
+        servers: servers.map(|(address, _)| address).collect(),
+    })
 }
 
 fn listeners(assignment: &Assignment) -> impl Iterator<Item = (Ipv4Addr, u16)> {

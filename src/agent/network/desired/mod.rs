@@ -164,6 +164,7 @@ fn balancing(
         host_access: assignment.host_access,
         node_addresses: assignment.node_addresses.clone(),
         tunnel_ports: vec![assignment.data_path_port, underlay.tunnel_port],
+        redirect: api_server::redirect(assignment, exclusions),
         ..DesiredBalancing::default()
     }
 }

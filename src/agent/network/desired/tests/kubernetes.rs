@@ -5,6 +5,7 @@ use swarmr_spec::selector::ManualEndpoint;
 use swarmr_state::assignment::{
     AssignedPolicy, AssignedRule, AssignedSelector, ManagerAddr, PortRange,
 };
+use swarmr_state::objects::members::ClusterMember;
 
 use super::*;
 
@@ -196,6 +197,26 @@ fn the_api_is_served_by_the_most_responsive_managers() {
         (REMOTE_NODE, PeerFailure::Suspected),
     ];
     assert_eq!(backends(&both), [(2, 6443)]);
+}
+
+#[test]
+fn a_responsive_manager_answers_for_the_workers() {
+    let mut assignment = with_api();
+    let members = (1..=3_u8).map(|last| ClusterMember {
+        node: NodeId::from_bits(last.into()),
+        addr: Some(([192, 0, 2, last], 2377).into()),
+    });
+    assignment.members = ClusterMembers(members.collect());
+    let exclusions = Exclusions {
+        silent: [(REMOTE_NODE, PeerFailure::Suspected)]
+            .into_iter()
+            .collect(),
+        ..Exclusions::default()
+    };
+    let balance = desired_state(&assignment, &exclusions, &Underlay::default()).balance;
+    let redirect = balance.redirect.unwrap();
+    assert_eq!(redirect.addresses, [Ipv4Addr::new(192, 0, 2, 3)]);
+    assert_eq!(redirect.servers, [Ipv4Addr::new(192, 0, 2, 1)]);
 }
 
 #[test]
