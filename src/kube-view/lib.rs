@@ -7,6 +7,7 @@
 //! `kinds` dispatches to the views in `workload`, `network` and `cluster`. `pod` and `events` derive
 //! objects from tasks, `delta` finds what changed, and `table` has the columns of `kubectl get`.
 
+pub mod cadvisor;
 mod cluster;
 mod delta;
 mod events;

@@ -6,6 +6,7 @@
 //! latencies.
 
 mod histogram;
+pub mod kubelet;
 pub mod manager;
 mod page;
 pub mod table;

@@ -26,6 +26,14 @@ impl Page {
         self.sample(metric, "", labels, None, &value);
     }
 
+    /// Like [`Self::add`], with the time of the measurement in milliseconds since 1970, if it is known.
+    pub fn add_at(&mut self, metric: Metric, labels: &[&str], value: f64, at_ms: Option<i64>) {
+        match at_ms {
+            Some(at_ms) => self.add(metric, labels, format_args!("{value} {at_ms}")),
+            None => self.add(metric, labels, value),
+        }
+    }
+
     /// Adds the bucket, sum and count samples of a histogram.
     pub fn add_times(&mut self, metric: Metric, labels: &[&str], times: &Distribution) {
         for (bound, count) in &times.within {

@@ -44,6 +44,7 @@ macro_rules! metrics {
         pub const METRICS: &[Metric] = &[$($($id,)+)+];
     };
 }
+pub(crate) use metrics;
 
 metrics! {
     Cluster {

@@ -2,6 +2,7 @@
 
 mod delete;
 mod ephemeral_containers;
+pub(crate) mod kubelet;
 mod metrics;
 pub(crate) mod public;
 mod read;

@@ -67,7 +67,7 @@ fn plain(code: u16, text: String) -> Response {
     response
 }
 
-fn typed(content_type: &'static str, body: String) -> Response {
+pub(super) fn typed(content_type: &'static str, body: String) -> Response {
     let mut response = Response::new(whole(body));
     let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(CONTENT_TYPE, content_type);

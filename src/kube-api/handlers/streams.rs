@@ -16,7 +16,7 @@ use swarmr_state::{State, Task};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::Call;
+use super::{Call, kubelet};
 use crate::Response;
 use crate::api::Api;
 use crate::auth::Permit;
@@ -68,6 +68,10 @@ pub(crate) async fn connect(
     revoked: CancellationToken,
     mut request: Request<Incoming>,
 ) -> Result<Response, Status> {
+    if call.resource.kind == Kind::Node {
+        let (_, name, port) = split_address(&call.path.name)?;
+        return kubelet::proxy(call, name, port).await;
+    }
     let subresource = call.path.subresource.as_str();
     let is_allowed = match subresource {
         "proxy" => true,

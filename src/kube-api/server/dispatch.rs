@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName, USER_AGENT};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderName, USER_AGENT};
 use hyper::{Method, Request};
 use swarmr_http_server::connections::Slot;
 use swarmr_http_server::request::{discard_body, read_whole};
@@ -23,7 +23,7 @@ use crate::Response;
 use crate::api::Api;
 use crate::auth::{Permit, Requester};
 use crate::error;
-use crate::handlers::{self, Call, public, streams, watch};
+use crate::handlers::{self, Call, kubelet, public, streams, watch};
 use crate::pods::{is_websocket, lines_over_websocket};
 use crate::request::{Format, Params, Target};
 use crate::webhooks::Warnings;
@@ -51,6 +51,7 @@ pub(super) async fn answer(api: Arc<Api>, peer: Peer, request: Request<Incoming>
         path: request.uri().path().to_owned(),
         params: Params::parse(request.uri().query()),
         accept: header(ACCEPT),
+        host: header(HOST),
         content_type: header(CONTENT_TYPE),
         user_agent: header(USER_AGENT),
         request: Some(request),
@@ -82,6 +83,7 @@ struct Exchange {
     path: String,
     params: Params,
     accept: String,
+    host: String,
     content_type: String,
     user_agent: String,
     /// `None` once a handler has taken the body.
@@ -123,6 +125,9 @@ impl Exchange {
         let Some(path) = &target.resource else {
             return match (target.verb, self.path.as_str()) {
                 ("get", "/openapi/v2") => Ok(public::openapi_v2(&self.accept)),
+                ("get", kubelet::METRICS | kubelet::CADVISOR) => {
+                    kubelet::direct(api, &state, &identity, &self.host, &self.path).await
+                }
                 ("get", _) => self.describe(&registry).await,
                 _ => Err(error::method_not_allowed()),
             };

@@ -207,7 +207,7 @@ fn subresource_verbs(parent: &Resource, name: &str) -> &'static [&'static str] {
     match name {
         "attach" | "exec" | "portforward" => &["create", "get"],
         "eviction" | "token" => &["create"],
-        "proxy" => &["create", "delete", "get", "patch", "update"],
+        "proxy" if parent.namespaced => &["create", "delete", "get", "patch", "update"],
         "approval" | "ephemeralcontainers" | "scale" | "status"
             if parent.verbs.contains(&"update") =>
         {

@@ -90,7 +90,7 @@ type Text = &'static str;
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     (Kind::Namespace, "namespaces", "v1", CLUSTER, "create delete get list patch update watch", "ns", "", "status"),
-    (Kind::Node, "nodes", "v1", CLUSTER, "delete get list patch update watch", "no", "", "status"),
+    (Kind::Node, "nodes", "v1", CLUSTER, "delete get list patch update watch", "no", "", "proxy status"),
     (Kind::Pod, "pods", "v1", NAMESPACED, ALL, "po", "all", "attach ephemeralcontainers eviction exec log portforward proxy status"),
     (Kind::Service, "services", "v1", NAMESPACED, ALL, "svc", "all", "proxy status"),
     (Kind::Endpoints, "endpoints", "v1", NAMESPACED, ALL, "ep", "", ""),

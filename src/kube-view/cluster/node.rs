@@ -61,13 +61,21 @@ pub(crate) fn get(state: &State, name: &str, document: Option<&Document>) -> Opt
         .spec()
         .taints()
         .set_unless_empty(Value::from_iter(taints));
-    editor.status().set(status(node, name));
+    editor.status().set(status(node, name, kubelet_port(state)));
     let written = document.map_or(0, |it| it.meta.version);
     json::set_version(&mut object, written.max(node.meta.version));
     Some(object)
 }
 
-fn status(node: &Node, name: &str) -> Value {
+/// The API itself serves the nodes' metrics.
+fn kubelet_port(state: &State) -> u16 {
+    let api = state
+        .cluster()
+        .and_then(|cluster| cluster.spec.kubernetes_api());
+    api.map_or(0, |api| api.port)
+}
+
+fn status(node: &Node, name: &str, kubelet_port: u16) -> Value {
     let description = &node.description;
     let mut capacity = json!({
         "cpu": json::cpu(description.nano_cpus),
@@ -136,7 +144,7 @@ fn status(node: &Node, name: &str) -> Value {
             {"type": "InternalIP", "address": node.advertised_addresses()[0]},
             {"type": "Hostname", "address": name},
         ],
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": kubelet_port}},
         "nodeInfo": {
             "machineID": node.id,
             "systemUUID": "",
@@ -206,7 +214,7 @@ pub(crate) fn affected(delta: &Delta<'_>, kind: Kind) -> Vec<Key> {
     let [had, has] = delta
         .states()
         .map(|it| it.namespace(namespace_of(kind)).is_some());
-    if had != has {
+    if had != has || kubelet_port(delta.before) != kubelet_port(delta.after) {
         nodes.extend(delta.after.nodes().map(|it| it.id));
     }
     let keys = delta.states().into_iter().flat_map(|state| {

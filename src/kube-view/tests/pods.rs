@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
-use swarmr_protocol::load::{Loads, NodeLoad, TaskLoad, Usage};
+use swarmr_protocol::load::{CounterSample, Loads, NodeLoad, TaskLoad, Usage};
+use swarmr_spec::Nanos;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{ContainerPhase, PreviousContainer, TaskState};
 
 use super::cluster::Cluster;
 use super::{NAMESPACE, condition, name, object, workload};
 use crate::json::text;
-use crate::metrics;
+use crate::{cadvisor, metrics};
 
 /// Returns the columns Ready, Status and Restarts of the only pod.
 fn row(cluster: &Cluster) -> String {
@@ -243,4 +244,31 @@ fn usage_appears_in_metrics_and_in_autoscalers() {
     metrics::add_current(state, &loads, &mut autoscaler);
     let table = crate::table(resource, vec![autoscaler], "None", now);
     assert_eq!(table["rows"][0]["cells"][2], "cpu: 50%/80%");
+}
+
+#[test]
+fn container_counters_have_their_time_unless_the_clock_is_wrong() {
+    let mut cluster = Cluster::new(1);
+    cluster.put(workload(Kind::Deployment, "web", "app:1", 1));
+    cluster.settle();
+    let task = cluster.state.tasks().next().unwrap().id;
+    let usage = Usage::default();
+    let mut load = NodeLoad {
+        tasks: vec![TaskLoad { task, usage }],
+        ..NodeLoad::default()
+    };
+    assert!(cadvisor::page(&cluster.state, &load, cluster.now).is_none());
+    load.counters = Some(vec![CounterSample {
+        task: Some(task),
+        at: cluster.now,
+        cpu_ns: Some(1_500_000_000),
+        ..CounterSample::default()
+    }]);
+    let at_ms = format!(" {}", cluster.now.0 / 1_000_000);
+    for (age_s, time) in [(5, at_ms.as_str()), (3600, ""), (-3600, "")] {
+        let now = cluster.now + Nanos::from_secs(age_s);
+        let page = cadvisor::page(&cluster.state, &load, now).unwrap().finish();
+        let end = format!("cpu=\"total\"}} 1.5{time}\n");
+        assert!(page.contains(&end), "{page}");
+    }
 }

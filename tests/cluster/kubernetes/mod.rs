@@ -12,6 +12,7 @@ mod ephemeral_containers;
 mod eviction;
 mod jobs;
 mod kubeconfig;
+mod kubelet;
 mod libraries;
 mod maintenance;
 mod paging;

@@ -31,5 +31,7 @@ def record(session: Session) -> None:
         session.send(f"{case}: last page", "GET", f"{collection}?{query}&continue={token}", view=page)
     session.send("one full page", "GET", f"{collection}?limit=3", view=page)
     session.send("unknown subresource", "GET", f"{collection}/a/none")
+    session.send("proxy of an absent node", "GET", "/api/v1/nodes/absent/proxy/metrics")
+    session.send("metrics", "GET", "/metrics", view=lambda page: "kubernetes_build_info{" in page)
     session.send("controllers", "GET", collection.replace("secrets", "replicationcontrollers"), view=page)
     session.send("aggregated discovery", "GET", "/apis", headers=AGGREGATED, view=deployments)

@@ -76,6 +76,17 @@ says '"PodList"' api kubernetes.default.svc pods
 says 'Forbidden' api kubernetes.default.svc secrets
 says '^yes$' kubectl auth can-i list pods --as system:serviceaccount:pods:reader
 
+# Prometheus scrapes the kubelet's port at each node's address. These two nodes are workers.
+scrape() {
+    in_app 'curl -sSk --max-time 5 --oauth2-bearer "$(cat /var/run/secrets/kubernetes.io/serviceaccount/token)" '"https://$1:6443/metrics/cadvisor"
+}
+says 'cannot get resource ..nodes/metrics' scrape "$H2"
+kubectl create clusterrole scraper --verb=get --resource=nodes/metrics >/dev/null
+kubectl create clusterrolebinding scraper --clusterrole=scraper --serviceaccount=pods:reader >/dev/null
+soon 'container_memory_working_set_bytes.container="app"[^ ]*namespace="pods",pod="app". [1-9]' scrape "$H2"
+says 'machine_cpu_cores' scrape "$H3"
+[[ $(scrape "$H3") != *'namespace="pods",pod="app"'* ]] || fail "h3 reports a pod of h2"
+
 # A token ends with its pod.
 token=$(in_app 'cat /var/run/secrets/kubernetes.io/serviceaccount/token')
 with_token() { curl -sSk -H "Authorization: Bearer $token" "https://$H1:6443/api/v1/namespaces/pods/pods"; }
