@@ -50,9 +50,17 @@ impl Text {
 }
 
 impl Environment {
-    /// Evaluates a container's variables in order.
-    pub(crate) fn of(values: &Values<'_>, variables: &[Variable]) -> Result<Self, FileError> {
+    /// Evaluates a container's variables in order. They override those of Services, as does the
+    /// address of the API, so that no Service can attract the pod's token.
+    pub(crate) fn of(
+        values: &Values<'_>,
+        service_links: Vec<(String, String)>,
+        variables: &[Variable],
+    ) -> Result<Self, FileError> {
         let mut environment = Self::default();
+        for (name, value) in service_links {
+            environment.set(name, value, false)?;
+        }
         let pod = values.config.pod.as_ref();
         if let Some((host, port)) = pod.and_then(|it| it.assigned.api.as_ref()) {
             for (name, value) in api_variables(host, *port) {

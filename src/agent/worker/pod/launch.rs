@@ -14,6 +14,7 @@ use crate::task::pod::record::{ExitKind, Instance};
 use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
 use crate::task::values::Values;
 use crate::task::workload::environment::Environment;
+use crate::task::workload::service_links;
 use crate::task::workload::user::effective_user;
 use crate::worker::container::{ContainerError, fields};
 use crate::worker::create::Creation;
@@ -176,7 +177,11 @@ impl PodWorker {
         values.set_variables(&member.options.env_from, &mut desired)?;
         let mut environment = None;
         if config.spec.semantics().expands_variables {
-            let variables = Environment::of(&values, &member.options.variables)?;
+            let assignment = self.base.shared.assignment.borrow().clone();
+            let links = assignment
+                .map(|assignment| service_links::variables(&assignment, &config))
+                .unwrap_or_default();
+            let variables = Environment::of(&values, links, &member.options.variables)?;
             environment.insert(variables).apply(&mut desired)?;
             self.set_user(position, &mut desired).await?;
             self.create_host_paths(&mut desired.spec.mounts).await?;

@@ -29,7 +29,7 @@ pub(super) const TYPES: &[Type] = &[
         priority priorityClassName restartPolicy securityContext serviceAccount serviceAccountName subdomain \
         terminationGracePeriodSeconds tolerations topologySpreadConstraints", &[
         note("automountServiceAccountToken", "changing it or `imagePullSecrets` on a ServiceAccount replaces the pods that use the account"),
-        note("enableServiceLinks", "only the variables of the `kubernetes` Service are set; find other Services by DNS"),
+        note("enableServiceLinks", "a container gets the variables of the Services that exist when it is created"),
         note("hostNetwork", "a Service reaches such a pod only at ports that its containers declare, and not through UDP node ports"),
         note("nodeName", "taints and cordoning still apply"),
         note("nodeSelector", "values are compared ignoring case, and an empty value matches every node that has the label"),

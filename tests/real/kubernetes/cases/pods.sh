@@ -1,6 +1,8 @@
 # What a pod finds inside: variables, files, its identity and the API.
 start_client
 kubectl create serviceaccount reader >/dev/null
+kubectl create service clusterip my-db --tcp=90 --tcp=80 >/dev/null
+db=$(field service/my-db .spec.clusterIP)
 
 apply <<'END'
 apiVersion: v1
@@ -54,6 +56,7 @@ ready pod/app
 in_app() { kubectl exec app -c app -- sh -c "$1"; }
 
 says "^app h2 $(field pod/app .status.podIP) 64 sesame red\$" in_app 'echo $POD $NODE $IP $MEMORY $PASSWORD $APP_colour'
+says "^$db 90 tcp://$db:90\$" in_app 'echo $MY_DB_SERVICE_HOST $MY_DB_SERVICE_PORT $MY_DB_PORT'
 says '^hello app \$\(KEPT\) \{\{\.Task\.ID\}\}$' in_app 'cat /work/argument'
 says '^prepared.red.*sesame.*tier="back"' in_app 'cat /work/state /etc/colour /all/password /all/labels'
 says '^uid=1001 gid=1002 groups=.*2000' in_app id

@@ -117,6 +117,65 @@ async fn variables_are_evaluated_in_order_once_their_sources_exist() {
 }
 
 #[tokio::test]
+async fn a_container_gets_the_variables_of_its_namespaces_services() {
+    let all = [
+        "MY_DB_PORT=own:90",
+        "MY_DB_PORT_53_UDP=udp://10.91.1.100:53",
+        "MY_DB_PORT_53_UDP_ADDR=10.91.1.100",
+        "MY_DB_PORT_53_UDP_PORT=53",
+        "MY_DB_PORT_53_UDP_PROTO=udp",
+        "MY_DB_PORT_90_TCP=tcp://10.91.1.100:90",
+        "MY_DB_PORT_90_TCP_ADDR=10.91.1.100",
+        "MY_DB_PORT_90_TCP_PORT=90",
+        "MY_DB_PORT_90_TCP_PROTO=tcp",
+        "MY_DB_SERVICE_HOST=10.91.1.100",
+        "MY_DB_SERVICE_PORT=90",
+        "MY_DB_SERVICE_PORT_DNS_UDP=53",
+    ];
+    let own = ["MY_DB_PORT=own:$(MY_DB_SERVICE_PORT)"];
+    for (setting, expected) in [(None, &all[..]), (Some(false), &own[..])] {
+        let variables = [variable(
+            "MY_DB_PORT",
+            "Literal",
+            json!("own:$(MY_DB_SERVICE_PORT)"),
+        )];
+        let extension = json!({"Container": {"Variables": variables}});
+        let (mut node, task) = workload(json!({"Image": "web:1"}), extension);
+        let agent = node.start();
+        let mut assignment = assignment_with(&mut node, |spec| {
+            let template = json!({"spec": {"enableServiceLinks": setting}});
+            let extension = spec.swarmr.as_mut().unwrap();
+            extension.kubernetes.as_mut().unwrap().template = template.to_string().into();
+        });
+        for (name, namespace, address, kubernetes) in [
+            ("headless", "", None, true),
+            ("kubernetes", "", Some("10.91.1.104"), true),
+            ("my-db", "", Some("10.91.1.100"), true),
+            ("my-db.lb", "", Some("10.91.1.101"), true),
+            ("native", "", Some("10.91.1.102"), false),
+            ("team_other", "team", Some("10.91.1.103"), true),
+        ] {
+            let service = json!({
+                "name": name, "namespace": namespace, "address": address, "kubernetes": kubernetes,
+                "network": assignment.networks[0].id, "aliases": [], "sticky": false, "members": [],
+                "ports": [
+                    {"name": "", "protocol": "tcp", "port": 90, "masquerade": false},
+                    {"name": "dns-udp", "protocol": "udp", "port": 53, "masquerade": false},
+                ],
+            });
+            let service = serde_json::from_str(&service.to_string()).unwrap();
+            assignment.selectors.push(Arc::new(service));
+        }
+        agent.assign(assignment);
+        let mut found = main_spec(&node, &agent, task, 0).await.env;
+        assert!(found.contains(&"KUBERNETES_SERVICE_HOST=10.91.1.1".to_owned()));
+        found.retain(|entry| !entry.starts_with("KUBERNETES_"));
+        assert_eq!(found, expected);
+        remove(&mut node, agent, task).await;
+    }
+}
+
+#[tokio::test]
 async fn the_sandbox_has_the_pods_name_and_the_clusters_search_list() {
     for (is_on_host, hostname) in [(false, "web-0"), (true, "")] {
         let main = json!({"Image": "web:1", "DNSConfig": {"Search": ["example.test"]}});
