@@ -188,14 +188,18 @@ impl Pod<'_> {
     }
 
     fn describe(&self, workload: Workload) -> Workload {
-        let has_own_dns = matches!(self.spec.dns_policy(), "Default" | "None");
+        let cluster_dns = match self.spec.dns_policy() {
+            "Default" | "None" => false,
+            "ClusterFirstWithHostNet" => true,
+            _ => !self.is_on_host_network(),
+        };
         Workload {
             service_account: self.account.name.clone(),
             hostname: self.spec.hostname().to_owned(),
             subdomain: self.spec.subdomain().to_owned(),
             pull_secrets: self.account.pull_secrets.clone(),
             annotations: self.metadata.annotations().to_labels(),
-            cluster_dns: !has_own_dns && !self.is_on_host_network(),
+            cluster_dns,
             claims: volumes::claims(self),
             ..workload
         }

@@ -138,6 +138,9 @@ fn host_ports_are_published_on_the_pods_node() {
         ("host", 9100)
     );
     assert!(!spec.workload().unwrap().cluster_dns);
+    let settings = json!({"hostNetwork": true, "dnsPolicy": "ClusterFirstWithHostNet"});
+    let spec = lowered(pod(settings, json!({})));
+    assert!(spec.workload().unwrap().cluster_dns);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use swarmr_runtime::container::{DesiredContainer, Networking};
+use swarmr_spec::NetworkId;
 use swarmr_spec::container::DnsConfig;
 use swarmr_spec::extension::PodField;
 use swarmr_spec::kubernetes::{CLUSTER_DOMAIN, NETWORK, Workload};
@@ -29,6 +30,7 @@ pub(crate) struct PodIdentity {
     host_address: Ipv4Addr,
     /// This node's name server on the cluster network.
     resolver: Option<Ipv4Addr>,
+    pub(crate) cluster_network: Option<NetworkId>,
 }
 
 impl PodIdentity {
@@ -41,6 +43,7 @@ impl PodIdentity {
             address: (task.attachments.first()).map_or(host_address, |it| it.address),
             host_address,
             resolver: network.map(|it| it.gateway),
+            cluster_network: network.map(|network| network.id),
         })
     }
 

@@ -25,7 +25,7 @@ pub(super) const TYPES: &[Type] = &[
         note("spec", "it cannot change after the pod is created, not even its images"),
         refuse("metadata.labels", Entry(RESERVED_LABELS, is_reserved_label), RESERVED_LABEL),
     ]),
-    fields("PodSpec", "activeDeadlineSeconds affinity dnsConfig hostAliases hostIPC hostPID hostname imagePullSecrets os preemptionPolicy \
+    fields("PodSpec", "activeDeadlineSeconds affinity dnsConfig dnsPolicy hostAliases hostIPC hostPID hostname imagePullSecrets os preemptionPolicy \
         priority priorityClassName restartPolicy securityContext serviceAccount serviceAccountName subdomain \
         terminationGracePeriodSeconds tolerations topologySpreadConstraints", &[
         note("automountServiceAccountToken", "changing it or `imagePullSecrets` on a ServiceAccount replaces the pods that use the account"),
@@ -33,8 +33,6 @@ pub(super) const TYPES: &[Type] = &[
         note("hostNetwork", "a Service reaches such a pod only at ports that its containers declare, and not through UDP node ports"),
         note("nodeName", "taints and cordoning still apply"),
         note("nodeSelector", "values are compared ignoring case, and an empty value matches every node that has the label"),
-        warn("dnsPolicy", Test("`ClusterFirstWithHostNet` with `hostNetwork`", wants_cluster_dns_on_host),
-            "pods on the host network use their node's name servers"),
         warn("hostnameOverride setHostnameAsFQDN", Set, "the host name is always the short one"),
         warn("shareProcessNamespace", Set, "each container has its own process namespace, and cannot signal the others"),
         refuse("containers initContainers", Test("GPUs or other extended resources outside the first of `containers`", has_misplaced_devices),
@@ -96,10 +94,6 @@ pub(super) const TYPES: &[Type] = &[
     fields("WeightedPodAffinityTerm", "podAffinityTerm weight", &[]),
     fields("PodAffinityTerm", "labelSelector matchLabelKeys mismatchLabelKeys namespaceSelector namespaces topologyKey", &[]),
 ];
-
-fn wants_cluster_dns_on_host(site: &FieldContext<'_>) -> bool {
-    site.value == "ClusterFirstWithHostNet" && k8s::PodSpec::new(site.parent).host_network()
-}
 
 fn has_misplaced_devices(site: &FieldContext<'_>) -> bool {
     let first = k8s::PodSpec::new(site.parent)

@@ -29,6 +29,7 @@ spec:
     metadata: {labels: {app: agent}}
     spec:
       hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
       containers:
         - name: agent
           image: web:1
@@ -66,6 +67,7 @@ soon '^$' inside db-1 'ls /data'
 rolled_out daemonset/agent
 kubectl create service clusterip agent --tcp=80:9100 >/dev/null
 soon '^h1.h2.h3$' inside db-0 'for i in 1 2 3 4 5 6 7 8 9; do wget -qO- http://agent/; done | sort -u'
+soon 'version=2' kubectl exec daemonset/agent -- wget -qO- http://db-0.db/
 kubectl delete statefulset db --cascade=foreground >/dev/null
 says "$H2" kubectl get pods -l app=agent -o wide --field-selector spec.nodeName=h2
 
