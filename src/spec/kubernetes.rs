@@ -16,6 +16,8 @@ use crate::{ClusterSpec, Nanos, ServiceSpec};
 /// The overlay network of all pods.
 pub const NETWORK: &str = "kube";
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
+/// The task volume with the service account's token. No volume of a pod can have a dot in its name.
+pub const TOKEN_VOLUME: &str = "kube.api-access";
 /// The default port of the Kubernetes API.
 pub const API_PORT: u16 = 6443;
 /// Maximum length of the name of a native object that Kubernetes owns, including its namespace.
@@ -191,6 +193,34 @@ impl ServiceSpec {
     /// belong in [`Self::semantics`].
     pub fn is_workload(&self) -> bool {
         self.workload().is_some()
+    }
+
+    /// Returns a copy without the settings that a workload can get from its service account: the
+    /// mounted token and the pull secrets.
+    pub fn without_account_settings(&self) -> Self {
+        let mut spec = self.clone();
+        if let Some(extension) = &mut spec.swarmr
+            && let Some(workload) = &mut extension.kubernetes
+        {
+            workload.pull_secrets.clear();
+            extension
+                .task_volumes
+                .retain(|volume| volume.name != TOKEN_VOLUME);
+            let others = extension.containers.iter_mut();
+            let others = others.map(|container| &mut container.options);
+            for options in others.chain(extension.container.as_deref_mut()) {
+                options
+                    .volume_mounts
+                    .retain(|mount| mount.name != TOKEN_VOLUME);
+            }
+        }
+        spec
+    }
+
+    /// Returns whether both specs are those of workloads with one pod template.
+    pub fn has_pod_template_of(&self, other: &Self) -> bool {
+        let both = self.workload().zip(other.workload());
+        both.is_some_and(|(own, other)| own.template == other.template)
     }
 
     /// Returns the policy of a Kubernetes job, which is empty for other services.

@@ -60,10 +60,9 @@ fn governing_namespace<'a>(spec: &ServiceSpec, state: &'a State) -> Option<&'a N
 }
 
 /// Returns whether an update of a workload keeps its template and adds no replicas, as when its
-/// autoscaler or disruption budget changes.
+/// autoscaler, disruption budget or service account changes.
 fn keeps_pods(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    let mut both = stored.workload().into_iter().zip(spec.workload());
-    both.any(|(old, new)| old.makes_same_tasks(new)) && spec.replicas() <= stored.replicas()
+    stored.has_pod_template_of(spec) && spec.replicas() <= stored.replicas()
 }
 
 fn only_scales_down(stored: &ServiceSpec, spec: &ServiceSpec) -> bool {

@@ -3,10 +3,9 @@
 use swarmr_kube_model::k8s;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::{ContainerOptions, FieldFile, PodField, TaskVolume, TaskVolumeMount};
+use swarmr_spec::kubernetes::TOKEN_VOLUME;
 
 pub(crate) const DEFAULT_ACCOUNT: &str = "default";
-/// No volume of a pod can have this name, because it contains a dot.
-pub(super) const TOKEN_VOLUME: &str = "kube.api-access";
 const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 #[derive(Debug)]
@@ -51,6 +50,24 @@ impl Account {
             && spec
                 .workload()
                 .is_some_and(|it| it.pull_secrets == self.pull_secrets)
+    }
+
+    /// Returns `spec`, which was lowered from `pod`, with these settings and no other change.
+    pub(crate) fn apply_to(&self, spec: &ServiceSpec, pod: k8s::PodSpec<'_>) -> ServiceSpec {
+        let mut spec = spec.without_account_settings();
+        let extension = spec.swarmr.get_or_insert_default();
+        extension.task_volumes.extend(self.volume());
+        if let Some(workload) = &mut extension.kubernetes {
+            workload.pull_secrets.clone_from(&self.pull_secrets);
+        }
+        for container in pod.all_containers() {
+            let mut others = extension.containers.iter_mut();
+            match others.find(|other| other.name == container.name()) {
+                Some(other) => self.mount(container, &mut other.options),
+                None => self.mount(container, extension.container.get_or_insert_default()),
+            }
+        }
+        spec
     }
 
     pub(super) fn volume(&self) -> Option<TaskVolume> {

@@ -18,7 +18,7 @@ use swarmr_spec::container::DnsConfig;
 use swarmr_spec::extension::{
     ContainerRole, EphemeralContainer, Extension, RestartExtension, TaskContainer,
 };
-use swarmr_spec::kubernetes::Workload;
+use swarmr_spec::kubernetes::{TOKEN_VOLUME, Workload};
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::service::{NetworkAttachmentConfig, Placement};
 use swarmr_spec::{Nanos, NetworkId, RestartPolicy, ServiceSpec, TaskSpec};
@@ -109,7 +109,7 @@ impl Pod<'_> {
         for mount in &mut container.options.volume_mounts {
             // Only the volume of the token has another name in the pod's view.
             if native.task_volumes().iter().all(|it| it.name != mount.name) {
-                account::TOKEN_VOLUME.clone_into(&mut mount.name);
+                TOKEN_VOLUME.clone_into(&mut mount.name);
             }
         }
         EphemeralContainer {

@@ -178,6 +178,7 @@ fn an_accounts_settings_apply_whichever_is_created_first() {
         assert!(!has_token(&spec));
         assert_eq!(spec.workload().unwrap().pull_secrets, ["registry"]);
         assert_eq!(spec.workload().unwrap().revision, 1);
+        assert_eq!(spec.task_template.force_update, u64::from(name == "early"));
     }
     cluster.create(
         Kind::Deployment,
@@ -187,6 +188,34 @@ fn an_accounts_settings_apply_whichever_is_created_first() {
     cluster.delete(Kind::ServiceAccount, "robot");
     cluster.patch(Kind::Deployment, "late", json!({"spec": {"replicas": 2}}));
     assert!(!has_token(&cluster.spec("late")));
+}
+
+#[test]
+fn a_changed_account_changes_only_its_own_settings() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::ServiceAccount, object("robot", json!({})));
+    let init = json!({"name": "first", "image": "app:1"});
+    let settings = json!({"serviceAccountName": "robot", "initContainers": [init]});
+    cluster.create(
+        Kind::Deployment,
+        workload("web", json!({}), pod(settings, json!({}))),
+    );
+    cluster.patch(Kind::Deployment, "web", json!({"spec": {"paused": true}}));
+    let first = cluster.spec("web");
+    // The template would get this limit if it were lowered again.
+    let limits = json!([{"type": "Container", "default": {"memory": "64Mi"}}]);
+    cluster.create(
+        Kind::LimitRange,
+        object("defaults", json!({"spec": {"limits": limits}})),
+    );
+    for mounts_token in [false, true] {
+        let change = json!({"automountServiceAccountToken": mounts_token});
+        let effects = cluster.patch(Kind::ServiceAccount, "robot", change).effects;
+        // Without a planner, the first rollout is still active at the second change, and is paused.
+        assert_eq!(effects.len(), if mounts_token { 2 } else { 1 });
+        assert_eq!(has_token(&cluster.spec("web")), mounts_token);
+    }
+    assert_eq!(cluster.spec("web"), first);
 }
 
 #[test]

@@ -29,12 +29,19 @@ pub(crate) fn admit(lowering: &mut Lowering<'_>, pod: &mut Value) -> Result<(), 
         .map_err(|it| it.into_status(lowering.resource, &lowering.name, "spec"))?;
     let written = k8s::PodSpec::new(spec.json());
     let account = Account::name_in(written).to_owned();
+    let lacks_secrets = written.image_pull_secrets().is_empty();
     let class = references::priority_class(lowering, written).unwrap_or_default();
     let class = k8s::PriorityClass::new(&class);
     let names_class = !written.priority_class_name().is_empty();
     let priority = written.priority().or(class.value()).unwrap_or(0);
     let policy = written.preemption_policy().or(class.preemption_policy());
     let policy = policy.unwrap_or("PreemptLowerPriority").to_owned();
+    if lacks_secrets && let Some(found) = lowering.find(Kind::ServiceAccount, &namespace, &account)
+    {
+        for secret in k8s::ServiceAccount::new(&found).image_pull_secrets() {
+            spec.image_pull_secrets().push(secret.json().clone());
+        }
+    }
     spec.service_account_name().set(account.as_str());
     spec.service_account().set(account);
     spec.priority().set(priority);

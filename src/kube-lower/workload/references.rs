@@ -41,7 +41,20 @@ pub(super) fn account(
     }
 }
 
-/// Gives an account's settings to the workloads that use it.
+/// Returns whether the write creates an account that forbids the token which the pods of `spec` mount.
+/// In Kubernetes they would have waited for the account, and never had the token.
+pub(super) fn withdraws_token(
+    lowering: &Lowering<'_>,
+    account: &Account,
+    spec: &ServiceSpec,
+) -> bool {
+    let creates_account = lowering.resource.kind == Kind::ServiceAccount
+        && lowering.stored().is_none()
+        && account.name != DEFAULT_ACCOUNT;
+    creates_account && !account.mounts_token && has_token(spec)
+}
+
+/// Gives an account's settings to the future pods of the workloads that use it.
 pub(crate) fn on_account_write(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
     let name = lowering.name.clone();
@@ -63,17 +76,18 @@ pub(crate) fn on_account_write(lowering: &mut Lowering<'_>) -> Result<(), Status
         }
         if workload.kind != WorkloadKind::Job {
             update(lowering, &workload)?;
-            lowering.notice(format!(
-                "the pods of {title} are replaced to apply the account's settings"
-            ));
+            if withdraws_token(lowering, &account, spec) {
+                lowering.notice(format!(
+                    "the pods of {title} are replaced, because they already mount the token"
+                ));
+            }
         } else if workload
             .service
             .job
             .iter()
             .any(|it| it.live_runs().next().is_some())
         {
-            // In Kubernetes, no pod of that Job would have started before its account existed.
-            if lowering.stored().is_none() && !account.mounts_token && has_token(spec) {
+            if withdraws_token(lowering, &account, spec) {
                 return Err(lowering.refused(
                     "automountServiceAccountToken",
                     format!("the pods of {title} already mount the token; delete the Job, and create it after the account"),

@@ -77,7 +77,12 @@ pub(super) fn actions(subject: &Subject<'_>, spec: &ServiceSpec) -> Vec<ServiceA
     // A new template starts a new rollout, which is not paused.
     let starts_rollout = !service.spec.extends_same_tasks(spec);
     let rollout = service.rollout.as_ref();
-    let is_rolling = starts_rollout || rollout.is_some_and(|it| it.state.is_active());
+    // The rollout of an account's settings has no pods to replace, and so nothing to pause.
+    let keeps_pods = service.spec.has_pod_template_of(spec)
+        && service.spec.task_template == spec.task_template
+        && rollout.is_none_or(|rollout| !rollout.is_unfinished());
+    let is_rolling =
+        (starts_rollout && !keeps_pods) || rollout.is_some_and(|it| it.state.is_active());
     let is_paused = !starts_rollout && rollout.is_some_and(|it| it.hold == Some(Hold::User));
     Vec::from_iter(match (is_held, service.stopped) {
         (true, false) if subject.kind == WorkloadKind::Job => Some(ServiceAction::Stop),

@@ -56,13 +56,18 @@ pub(super) fn lower(
     let kept = subject
         .service
         .and_then(|it| previous_lowered_spec(lowering.state, it, &template));
-    // The pods of a Job or a Pod cannot be replaced to follow a change of their account.
+    // A Job or a Pod has one spec from start to finish.
     let is_final = matches!(subject.kind, WorkloadKind::Job | WorkloadKind::Pod);
-    let kept =
-        kept.filter(|spec| is_final || account.as_ref().is_none_or(|it| it.is_applied_to(spec)));
-    let mut spec = match kept {
-        Some(spec) => spec.clone(),
-        None => {
+    let mut spec = match (kept, account) {
+        (Some(kept), Some(account)) if !is_final && !account.is_applied_to(kept) => {
+            let mut spec = account.apply_to(kept, k8s::PodTemplateSpec::new(&parsed).spec());
+            if references::withdraws_token(lowering, &account, kept) {
+                spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
+            }
+            spec
+        }
+        (Some(kept), _) => kept.clone(),
+        (None, account) => {
             let account = account.unwrap_or_else(|| {
                 Account::new(
                     k8s::PodTemplateSpec::new(&parsed).spec(),

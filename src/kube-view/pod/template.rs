@@ -57,6 +57,13 @@ impl Template {
             k8s::PodSpec::edit(&mut spec)
                 .service_account_name()
                 .set(workload.service_account.as_str());
+            if k8s::PodSpec::new(&spec).image_pull_secrets().is_empty() {
+                for name in &workload.pull_secrets {
+                    k8s::PodSpec::edit(&mut spec)
+                        .image_pull_secrets()
+                        .push(json!({"name": name}));
+                }
+            }
         }
         let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}});
         k8s::Pod::edit(&mut pod).spec().set(spec);

@@ -5,7 +5,7 @@ use swarmr_spec::ServiceSpec;
 /// How an older spec of a service differs from the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpecChange {
-    /// Both produce identical tasks.
+    /// The tasks can stay.
     Same,
     /// Only the placement differs. A task may stay if its node is eligible under the current spec.
     Moved,
@@ -17,7 +17,7 @@ impl SpecChange {
     pub(crate) fn between(old: &ServiceSpec, new: &ServiceSpec) -> Self {
         if old.networks != new.networks
             || old.endpoint_spec != new.endpoint_spec
-            || !old.extends_same_tasks(new)
+            || !(old.extends_same_tasks(new) || differs_only_by_account(old, new))
         {
             return Self::Different;
         }
@@ -33,4 +33,12 @@ impl SpecChange {
             Self::Different
         }
     }
+}
+
+/// A change of a service account applies only to the pods that are created afterwards.
+fn differs_only_by_account(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.has_pod_template_of(new)
+        && old
+            .without_account_settings()
+            .extends_same_tasks(&new.without_account_settings())
 }

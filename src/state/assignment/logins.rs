@@ -84,7 +84,9 @@ impl State {
         spec: &ServiceSpec,
         registry: &str,
     ) -> Option<AssignedLogin> {
-        let own = self.pull_secret_auth(spec, registry);
+        // A node has one login for all tasks of a service, so an old pod's must not displace the newest.
+        let newest = self.pull_secret_auth(&service.spec, registry);
+        let own = newest.or_else(|| self.pull_secret_auth(spec, registry));
         let (auth, helper) = match own.or_else(|| service.logins.get(registry).cloned()) {
             Some(auth) => (Some(auth), None),
             None => match &self.registries.get(registry)?.credential {

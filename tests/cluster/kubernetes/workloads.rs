@@ -49,6 +49,30 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
 }
 
 #[test]
+fn a_change_of_a_service_account_applies_only_to_new_pods() {
+    let cluster = Cluster::start(1);
+    let admin = &cluster.admin;
+    let old = cluster.deploy("web", 1);
+    let secrets = json!([{"name": "login"}]);
+    let change = json!({"automountServiceAccountToken": false, "imagePullSecrets": secrets});
+    let account = "/api/v1/namespaces/default/serviceaccounts/default";
+    admin.patch(account, &change).expect_status(200);
+    let path = format!("{DEPLOYMENTS}/web");
+    admin
+        .patch(&path, &json!({"spec": {"replicas": 2}}))
+        .expect_status(200);
+    converged(cluster.node(), "web", 2).unwrap();
+    let pods = names(&admin.get(PODS).expect_status(200));
+    assert!(pods.len() == 2 && pods.contains(&old[0]), "{pods:?}");
+    for name in pods {
+        let pod = admin.get(&format!("{PODS}/{name}")).expect_status(200);
+        let is_new = name != old[0];
+        assert_eq!(pod["spec"]["imagePullSecrets"] == secrets, is_new, "{pod}");
+        assert_eq!(pod["spec"]["volumes"].is_null(), is_new, "{pod}");
+    }
+}
+
+#[test]
 fn a_parameter_that_a_log_request_ignores_gets_a_warning() {
     let cluster = Cluster::start(1);
     // The fake engine has no logs, and that of a pod without a node is empty.

@@ -28,7 +28,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("PodSpec", "activeDeadlineSeconds affinity dnsConfig dnsPolicy hostAliases hostIPC hostPID hostname imagePullSecrets os preemptionPolicy \
         priority priorityClassName restartPolicy securityContext serviceAccount serviceAccountName subdomain \
         terminationGracePeriodSeconds tolerations topologySpreadConstraints", &[
-        note("automountServiceAccountToken", "changing it or `imagePullSecrets` on a ServiceAccount replaces the pods that use the account"),
+        note("automountServiceAccountToken", "changing it or `imagePullSecrets` on a ServiceAccount restarts no pod"),
         note("enableServiceLinks", "a container gets the variables of the Services that exist when it is created"),
         note("hostNetwork", "a Service reaches such a pod only at ports that its containers declare, and not through UDP node ports"),
         note("nodeName", "taints and cordoning still apply"),

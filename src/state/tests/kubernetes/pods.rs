@@ -360,6 +360,25 @@ fn a_pull_secret_gives_the_most_specific_login_for_the_image() {
 }
 
 #[test]
+fn the_newest_pull_secret_wins_over_that_of_an_older_pod() {
+    let with_secret = |name: &str| {
+        let mut spec = workload(WorkloadKind::Deployment, "h1");
+        settings(&mut spec).pull_secrets = vec![name.to_owned()];
+        spec
+    };
+    let mut log = running(with_secret("old"));
+    for name in ["old", "new"] {
+        let file = json!({"auths": {"registry.test": {"username": name, "password": "x"}}});
+        let data = json!({".dockerconfigjson": BASE64_STANDARD.encode(file.to_string())});
+        log.store(&format!("secrets/team/{name}"), json!({"data": data}));
+    }
+    log.put_workload(with_secret("new"));
+    let auth = log.assignment_of(1).logins.pop().unwrap().auth.unwrap();
+    let auth: Value = serde_json::from_slice(auth.expose()).unwrap();
+    assert_eq!(auth["username"], "new");
+}
+
+#[test]
 fn a_token_is_valid_only_unchanged_and_with_its_key() {
     let token = AccountToken {
         namespace: "team".to_owned(),

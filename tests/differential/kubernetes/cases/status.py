@@ -423,11 +423,25 @@ def pods(it: Scenario) -> None:
     it.compare("settled", "Pod")
 
 
+def account_change(it: Scenario) -> None:
+    body = make("StatefulSet", "db", spec=workload(running("web:1"), serviceName="db", replicas=1))
+    it.create(body)
+    rolled_out(it, body, 1)
+    settings = {"automountServiceAccountToken": False, "imagePullSecrets": [{"name": "login"}]}
+    it.write("PATCH", make("ServiceAccount", "default"), settings, {"Content-Type": "application/merge-patch+json"})
+    it.compare("changed", *STATEFUL_SETS)
+    it.change(body, replicas=2)
+    it.create(make("Pod", "bare", spec=pod()))
+    rolled_out(it, body, 2)
+    it.wait(make("Pod", "bare"), phase="Running")
+    it.compare("new pods", *STATEFUL_SETS)
+
+
 # The slowest come first.
 SCENARIOS: list[Callable[[Scenario], None]] = [
     *[cron_jobs, deployment_rollout, stateful_set_rollout, deployment_stuck, jobs, daemon_set_rollout],
     *[deployment_pause, deployment_recreate, job_suspension, claims, budgets, quotas, namespaces, definitions],
     *[stateful_set_on_delete, stateful_set_stuck_update, stateful_set_stuck, deployment_outgrows_nodes],
     *[deployment_never_ready, deployment_over_quota, deployment_unschedulable, deployment_not_yet_available],
-    *[deployment_created_paused, static_volumes, job_policies, services, manual_endpoints, pods],
+    *[deployment_created_paused, static_volumes, job_policies, services, manual_endpoints, pods, account_change],
 ]
