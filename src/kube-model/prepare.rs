@@ -8,13 +8,13 @@ use crate::json::{
     Object, field, items, object_at, objects_mut, same_except, set, set_default, text,
 };
 use crate::k8s;
+use crate::names::TEMPLATE_GENERATION;
 use crate::time;
 use crate::{Kind, Resource};
 
 /// The class of a claim that names none.
 pub const DEFAULT_STORAGE_CLASS: &str = "standard";
 const CLAIM_FINALIZER: &str = "kubernetes.io/pvc-protection";
-const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 /// Sets `generation` and what each kind derives. The object is complete and has its name and uid.
 pub fn prepare(resource: &Resource, object: &mut Value, current: Option<&Value>) {

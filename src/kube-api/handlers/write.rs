@@ -345,6 +345,11 @@ impl Call<'_> {
         let mut decoded = decode::body_within("application/json", &self.body, &attempt.budget)?;
         decoded.value =
             patch::apply_within(resource, kind, current, &decoded.value, &attempt.budget)?;
+        if kind == PatchType::Strategic {
+            // Kubernetes ignores the type in such a patch. Ansible sends a workload's kind for its Scale.
+            k8s::Object::edit(&mut decoded.value).kind().take();
+            k8s::Object::edit(&mut decoded.value).api_version().take();
+        }
         self.locate(resource, &mut decoded.value)?;
         let pruned = options.prune(resource, &mut decoded.value, &decoded.duplicates);
         attempt.warnings.extend(pruned.map_err(|status| {

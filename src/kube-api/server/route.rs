@@ -84,6 +84,13 @@ fn route_in(
     let mut list = None;
     if let Some(path) = &mut target.resource {
         let resource = find(&registry, path)?;
+        if target.verb == "delete" && is_only_writable_in_kubernetes(resource.kind) {
+            // Helm deletes the objects that it failed to create, and accepts only 404 for them.
+            identity.require(&api.rbac(&state), &path.attributes(target.verb))?;
+            if swarmr_kube_view::get(&state, resource, &path.namespace, &path.name).is_none() {
+                return Err(Status::not_found(resource, &path.name));
+            }
+        }
         check_verb(resource, target.verb, path)?;
         if matches!(target.verb, "list" | "watch" | "deletecollection") {
             let options = ListOptions::parse(resource, (target.verb, &path.name), params)?;
@@ -115,6 +122,13 @@ pub(super) fn find<'a>(
             && (path.subresource == "proxy" || path.rest.trim_matches('/').is_empty())
     });
     resource.ok_or_else(error::unknown_path)
+}
+
+const fn is_only_writable_in_kubernetes(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::APIService | Kind::ControllerRevision | Kind::ReplicaSet
+    )
 }
 
 fn check_verb(resource: &Resource, verb: &str, path: &ResourcePath) -> Result<(), Status> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
 use swarmr_kube_model::k8s;
+use swarmr_kube_model::names::TEMPLATE_GENERATION;
 use swarmr_spec::kubernetes::Workload;
 use swarmr_spec::{ServiceSpec, Timestamp};
 use swarmr_state::{Service, State, Task};
@@ -85,6 +86,13 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         let mut template = pod_template(revision.spec, key.0);
         let mut annotations = workload.revision_annotations.clone();
         annotations.remove(LAST_APPLIED);
+        if owner_kind == Kind::DaemonSet {
+            // Ansible finds the previous revision by it.
+            annotations.insert(
+                TEMPLATE_GENERATION.to_owned(),
+                workload.revision.to_string(),
+            );
+        }
         let mut editor = k8s::Workload::edit(&mut object);
         let mut metadata = editor.metadata();
         metadata

@@ -66,6 +66,13 @@ fn bad_requests_are_refused_and_change_nothing() {
     admin
         .delete("/api/v1/configmaps")
         .expect_error(405, "method");
+    let api_services = "/apis/apiregistration.k8s.io/v1/apiservices";
+    admin
+        .delete(&format!("{api_services}/v1.absent.test"))
+        .expect_error(404, "not found");
+    admin
+        .delete(&format!("{api_services}/v1.apps"))
+        .expect_error(405, "aggregated APIs");
     let missing = admin.post("/api/v1/namespaces/none/configmaps", &config_map("b", ""));
     missing.expect_error(404, "namespaces \"none\" not found");
     assert_eq!(

@@ -30,6 +30,10 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
         (&json!("Scale"), &json!(3))
     );
     converged(cluster.node(), "web", 3).unwrap();
+    let strategic = "application/strategic-merge-patch+json";
+    let with_kind = json!({"kind": "Deployment", "spec": {"replicas": 2}});
+    let scaled = admin.send("PATCH", &scale, strategic, &with_kind);
+    assert_eq!(scaled.expect_status(200)["spec"]["replicas"], 2);
     admin
         .patch(&scale, &json!({"spec": {"replicas": -1}}))
         .expect_error(422, "spec.replicas");

@@ -146,7 +146,6 @@ INTENDED = [
             r'.*\.annotations\S*pv\.kubernetes\.io/bound-by-controller: "yes" -> \(missing\)',
             r'.*\.annotations: \{"pv\.kubernetes\.io/bound-by-controller":"yes"\} -> \(missing\)',
             r".*\.metadata\.labels\.pod-template-generation: .* -> \(missing\)",
-            r'.*\.metadata\.annotations: \{"deprecated\.daemonset\.template\.generation":"\d"\} -> \(missing\)',
             r'body\.agent-SUFFIX\.spec\.affinity: .*"metadata\.name".* -> \(missing\)',
             r'body\.agent-SUFFIX\.spec\.tolerations: .*/disk-pressure".* -> .*"tolerationSeconds":300.*',
         ],

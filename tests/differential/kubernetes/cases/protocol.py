@@ -118,6 +118,12 @@ def workloads(session: Session) -> None:
         session.send(f"generation after {case}", "PATCH", path, patch, MERGE, lambda it: it["metadata"]["generation"])
     session.send("scale", "GET", f"{path}/scale")
     session.patch("scaled", f"{path}/scale", "merge", {"spec": {"replicas": 2}})
+    for field, value in [("kind", "Deployment"), ("apiVersion", "apps/v1")]:
+        session.patch(f"scaled with its {field}", f"{path}/scale", "strategic", {field: value, "spec": {"replicas": 3}})
+    apps = f"/apis/apps/v1/namespaces/{session.namespace}"
+    api_services = "/apis/apiregistration.k8s.io/v1/apiservices"
+    for collection in [f"{apps}/replicasets", f"{apps}/controllerrevisions", api_services]:
+        session.send(f"absent from {collection}", "DELETE", f"{collection}/absent")
     session.patch("scaled below zero", f"{path}/scale", "merge", {"spec": {"replicas": -1}})
     session.send("after scaling", "GET", path)
     body = make("Service", "web", spec=service())
