@@ -9,6 +9,7 @@ use swarmr_spec::routing::{BackendProtocol, BackendTls, ForwardAuth, HttpRoute, 
 use swarmr_spec::selector::service_of_dns_name;
 
 use super::certificates::is_issuer_annotation;
+use super::rewrite::Rewrite;
 
 /// The prefixes under which the built-in proxy understands the settings of ingress-nginx.
 const PREFIXES: [&str; 2] = ["nginx.ingress.kubernetes.io/", "ingress.kubernetes.io/"];
@@ -67,6 +68,7 @@ pub(super) struct Settings {
     pub(super) redirects_www: bool,
     /// The namespace of the authentication service.
     pub(super) auth_namespace: Option<String>,
+    pub(super) rewrite: Rewrite,
     auth_headers: Vec<String>,
     burst_multiplier: Option<u32>,
 }
@@ -163,6 +165,14 @@ fn apply_one(key: &str, value: &str, settings: &mut Settings) -> Option<bool> {
         "permanent-redirect-code" | "temporal-redirect-code" => value.parse().ok().map(|status| {
             route.redirect_to.get_or_insert_default().status = Some(status);
         }),
+        "rewrite-target" => {
+            settings.rewrite.target = (!value.is_empty()).then(|| value.to_owned());
+            Some(())
+        }
+        "use-regex" => {
+            settings.rewrite.uses_regex = value.eq_ignore_ascii_case("true");
+            Some(())
+        }
         "from-to-www-redirect" => value.parse().ok().map(|it| settings.redirects_www = it),
         "limit-rps" => value.parse().ok().map(|it| limit_rate(route, it, 1)),
         "limit-rpm" => value.parse().ok().map(|it| limit_rate(route, it, 60)),

@@ -76,6 +76,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         if !errors.is_empty() {
             return Err(lowering.invalid(errors));
         }
+        lowering.lowered.warnings.extend(routes.warnings_of(&name));
         let served = lowering.object.filter(|it| is_served(lowering, it));
         for notice in served
             .into_iter()

@@ -6,5 +6,6 @@ pub(crate) mod endpoints;
 pub(crate) mod ingress;
 pub(crate) mod policy;
 pub(crate) mod refresh;
+mod rewrite;
 mod routes;
 pub(crate) mod service;

@@ -14,6 +14,7 @@ use swarmr_spec::validate::validate_selector_service;
 use swarmr_state::ClusterVersion;
 
 use super::annotations::Settings;
+use super::rewrite::Deviation;
 use super::{certificates, ingress};
 use crate::json::{name_of, namespace_of, port};
 use crate::lowering::Lowering;
@@ -44,6 +45,7 @@ struct Entry {
     hidden_by: Option<String>,
     /// Whether it names an authentication service in another namespace.
     has_foreign_auth: bool,
+    deviation: Option<Deviation>,
 }
 
 impl Entry {
@@ -84,7 +86,9 @@ impl Routes {
         ingresses.sort_by_key(is_written);
         let mut owners = BTreeMap::new();
         let mut entries = Vec::new();
-        for mut entry in ingresses.iter().map(k8s::Ingress::new).flat_map(paths) {
+        let level = lowering.state.level();
+        let typed = ingresses.iter().map(k8s::Ingress::new);
+        for mut entry in typed.flat_map(|ingress| rewritten_paths(ingress, level)) {
             let address = entry.route.address();
             entry.hidden_by = owners.get(&address).cloned();
             owners
@@ -142,6 +146,15 @@ impl Routes {
         own.map(|it| it.service.as_str()).collect()
     }
 
+    pub(super) fn warnings_of(&self, ingress: &str) -> Vec<String> {
+        let own = self.served().filter(|entry| entry.ingress == ingress);
+        let warnings = own.filter_map(|entry| match entry.deviation {
+            Some(Deviation::Warning(why)) => Some(format!("{}: {why}", entry.field)),
+            _ => None,
+        });
+        warnings.collect()
+    }
+
     /// Validates the routes of one Ingress, whether or not their Services exist.
     pub(super) fn errors_of(&self, ingress: &str) -> Vec<FieldError> {
         let mut errors = Vec::new();
@@ -156,6 +169,9 @@ impl Routes {
             if entry.has_foreign_auth {
                 let why = "auth-url must name a Service in the Ingress's own namespace".to_owned();
                 errors.push(FieldError::forbidden("metadata.annotations", why));
+            }
+            if let Some(Deviation::Refusal(why)) = entry.deviation {
+                errors.push(FieldError::forbidden(entry.field.as_str(), why));
             }
             let port = 1;
             let alone = SelectorServiceSpec {
@@ -270,6 +286,7 @@ fn entry(
             .map_or_else(|| PortRef::Name(wanted.name().to_owned()), PortRef::Number),
         route,
         hidden_by: None,
+        deviation: None,
         has_foreign_auth: auth_namespace.is_some_and(|it| it != ingress.metadata().namespace()),
     }
 }
@@ -299,6 +316,21 @@ fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     entries
 }
 
+fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entry> {
+    let rewrite = Settings::of(ingress).rewrite;
+    let mut entries = paths(ingress);
+    for entry in entries.iter_mut().filter(|_| rewrite.is_set()) {
+        // A manager of an older release would compute other routes from the same Ingress.
+        entry.deviation = if level < ClusterVersion::FIFTH {
+            let why = "rewrite-target and use-regex are ignored below format level 5";
+            Some(Deviation::Warning(why))
+        } else {
+            rewrite.apply(&mut entry.route)
+        };
+    }
+    entries
+}
+
 /// Returns a redirect to each host from its counterpart with or without `www.`.
 fn www_redirects(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
     if !Settings::of(ingress).redirects_www {
@@ -319,6 +351,7 @@ fn www_redirects(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
         Entry {
             route,
             has_foreign_auth: false,
+            deviation: None,
             ..entry
         }
     };

@@ -311,6 +311,50 @@ fn a_default_backend_takes_the_remaining_requests() {
 }
 
 #[test]
+fn rewrite_targets_keep_or_remove_a_prefix() {
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    let rewritten = |path: &str, target: &str| {
+        let annotations = json!({
+            "nginx.ingress.kubernetes.io/rewrite-target": target,
+            "nginx.ingress.kubernetes.io/use-regex": "true",
+        });
+        ingress(
+            "site",
+            path,
+            "web",
+            json!({"metadata": {"annotations": annotations}}),
+        )
+    };
+    for (path, target, expected) in [
+        ("/api(/|$)(.*)", "/$2", ("/api", true, 0)),
+        ("/api/v1/?(.*)$", "/$1", ("/api/v1", true, 0)),
+        ("/api(/.*)", "$1", ("/api", true, 0)),
+        ("/api/(.*)", "/api/$1", ("/api", false, 0)),
+        ("/api/.*", "", ("/api", false, 0)),
+        ("/(.*)", "/$1", ("/", false, 0)),
+        ("/", "/", ("/", false, 0)),
+        ("/api", "/", ("/api", true, 1)),
+        ("/api", "/v2", ("/api", false, 1)),
+    ] {
+        let warnings = cluster
+            .create(Kind::Ingress, rewritten(path, target))
+            .warnings;
+        let route = &cluster.routes("web")[0];
+        let actual = (route.path(), route.strip_prefix, warnings.len());
+        assert_eq!(actual, expected, "{path} to {target}");
+    }
+    for (path, target) in [
+        ("/api(/|$)(.*)", "/$1"),
+        ("/api/(.*)", "/v2/$1"),
+        ("/v[12]/(.*)", "/$1"),
+    ] {
+        let refusal = cluster.refusal(Kind::Ingress, rewritten(path, target));
+        assert_has(&refusal, &["422", "paths[0]"]);
+    }
+}
+
+#[test]
 fn annotations_are_applied_reported_or_refused() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::Service, service("web", json!({})));
@@ -332,7 +376,7 @@ fn annotations_are_applied_reported_or_refused() {
     assert_eq!(cluster.routes("web")[0].max_body_bytes, None);
     assert_has(
         &cluster
-            .create(Kind::Ingress, nginx("rewrite-target", "/"))
+            .create(Kind::Ingress, nginx("rewrite-target", "/other"))
             .warnings[0],
         &["rewrite-target"],
     );

@@ -56,7 +56,7 @@ pub(super) const TYPES: &[Type] = &[
         note("metadata.annotations", "these work with the prefix `nginx.ingress.kubernetes.io/` or `ingress.kubernetes.io/`: \
             `allowlist-source-range`, `whitelist-source-range`, `ssl-redirect`, `force-ssl-redirect`, `proxy-body-size`, \
             `proxy-read-timeout`, `affinity: cookie`, `backend-protocol` with `HTTP`, `GRPC`, `HTTPS` or `GRPCS`, and \
-            [those for redirects, rate limits and authentication](routes.md#annotations-of-ingresses)"),
+            [those for rewrites, redirects, rate limits and authentication](routes.md#annotations-of-ingresses)"),
         note("metadata.annotations", "with `cert-manager.io/cluster-issuer`, `cert-manager.io/issuer` or `kubernetes.io/tls-acme`, swarmr \
             [obtains the certificates](routes.md#certificates-of-ingresses) until cert-manager is installed or the Secret exists"),
         warn("metadata.annotations", Entry("other settings of ingress controllers", |key, it| has_treatment(key, it, Treatment::Ignored)),
@@ -80,7 +80,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("IngressRule", "host http", &[]),
     fields("HTTPIngressRuleValue", "paths", &[]),
     fields("HTTPIngressPath", "backend", &[
-        note("path pathType", "the type `ImplementationSpecific` means `Prefix`. Regular expressions are refused, and so is a path that another Ingress has"),
+        note("path pathType", "the type `ImplementationSpecific` means `Prefix`. Regular expressions other than [prefixes](routes.md#annotations-of-ingresses) are refused, and so is a path that another Ingress has"),
     ]),
     fields("IngressBackend", "service", &[refuse("resource", Set, "only Services can be backends; use service")]),
     fields("IngressServiceBackend", "name port", &[]),

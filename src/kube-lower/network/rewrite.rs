@@ -1,0 +1,84 @@
+//! The regular expressions and rewrite targets of ingress-nginx that amount to a path prefix.
+
+use swarmr_spec::routing::HttpRoute;
+
+/// The patterns for all that follows a prefix, each with the ends of the targets that keep it.
+const REMAINDERS: [(&str, &[&str]); 11] = [
+    ("(/|$)(.*)", &["/$2", "$1$2"]),
+    ("($|/)(.*)", &["/$2", "$1$2"]),
+    ("(?:/|$)(.*)", &["/$1"]),
+    ("/()(.*)", &["/$2"]),
+    ("/?(.*)", &["/$1"]),
+    ("/(.*)", &["/$1"]),
+    ("/(.+)", &["/$1"]),
+    ("(/.*)?", &["/$1", "$1"]),
+    ("(/.*)", &["/$1", "$1"]),
+    ("(.*)", &["/$1", "$1"]),
+    ("/.*", &[]),
+];
+
+/// The annotations `rewrite-target` and `use-regex`. The first implies the second.
+#[derive(Default)]
+pub(super) struct Rewrite {
+    pub(super) target: Option<String>,
+    pub(super) uses_regex: bool,
+}
+
+/// How a route departs from what ingress-nginx does with its path.
+pub(super) enum Deviation {
+    Warning(&'static str),
+    Refusal(&'static str),
+}
+
+impl Rewrite {
+    pub(super) const fn is_set(&self) -> bool {
+        self.uses_regex || self.target.is_some()
+    }
+
+    /// Reduces a route's path to its prefix, and strips that if the target leaves it out. Other
+    /// expressions stay, for validation to refuse.
+    pub(super) fn apply(&self, route: &mut HttpRoute) -> Option<Deviation> {
+        let target = self
+            .target
+            .as_deref()
+            .filter(|target| *target != route.path);
+        let Some((prefix, ends)) = split(&route.path) else {
+            return apply_to_literal(target?, route);
+        };
+        route.path = prefix.to_owned();
+        route.exact = false;
+        let target = target?;
+        match ends.iter().find_map(|end| target.strip_suffix(*end)) {
+            Some(start) if start == route.path => {}
+            Some("") => route.strip_prefix = true,
+            _ => {
+                return Some(Deviation::Refusal(
+                    "rewrite-target can only keep or remove a prefix; \
+                 write a path such as /api(/|$)(.*) with the target /$2",
+                ));
+            }
+        }
+        None
+    }
+}
+
+/// Returns the prefix of a pattern, and the ends of the targets that keep the rest of a path.
+fn split(pattern: &str) -> Option<(&str, &'static [&'static str])> {
+    let pattern = pattern.trim_end_matches('$');
+    REMAINDERS
+        .into_iter()
+        .find_map(|(remainder, ends)| Some((pattern.strip_suffix(remainder)?, ends)))
+}
+
+fn apply_to_literal(target: &str, route: &mut HttpRoute) -> Option<Deviation> {
+    if target != "/" {
+        return Some(Deviation::Warning(
+            "rewrite-target is ignored, because the built-in proxy can only remove a prefix",
+        ));
+    }
+    route.strip_prefix = true;
+    (!route.exact).then_some(Deviation::Warning(
+        "rewrite-target removes only the prefix, whereas ingress-nginx replaces the whole path; \
+         write a path such as /api(/|$)(.*) with the target /$2, or use the type Exact",
+    ))
+}
