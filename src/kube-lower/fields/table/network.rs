@@ -22,7 +22,7 @@ pub(super) const TYPES: &[Type] = &[
     fields("ServiceSpec", "allocateLoadBalancerNodePorts clusterIP clusterIPs externalName ports publishNotReadyAddresses \
         selector sessionAffinity sessionAffinityConfig", &[
         note("type", "a `LoadBalancer` publishes its ports on every node, and is pending while one of them is in use"),
-        warn("externalTrafficPolicy", Is(&["Local"]), "connections are balanced across the pods of all nodes, which do not see the client's address"),
+        warn("externalTrafficPolicy", Is(&["Local"]), "connections are balanced across the pods of all nodes, which see the client's address with either policy"),
         warn("internalTrafficPolicy", Is(&["Local"]), ANY_NODE),
         warn("trafficDistribution", Set, ANY_NODE),
         warn("healthCheckNodePort", Set, "every node accepts connections, so none answers health checks"),
