@@ -42,6 +42,7 @@ pub use network::service::pending;
 pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};
 pub use workload::ephemeral::add_ephemeral_containers;
 pub use workload::job::expired_jobs;
+pub use workload::orphans::orphan;
 
 /// The native side of one write.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -32,7 +32,7 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::response::add_nulls;
 use swarmr_kube_model::selector::Filter;
 use swarmr_kube_model::{Kind, Resource};
-use swarmr_state::{State, Task};
+use swarmr_state::{Service, State, Task};
 
 pub use self::cluster::storage::{RECLAIM_POLICY, is_retained, provisioned_name};
 use self::delta::Delta;
@@ -129,6 +129,11 @@ pub fn changes(
         }
     }
     changes
+}
+
+/// Returns whether any task of a service appears as a pod.
+pub fn has_pods(state: &State, service: &Service) -> bool {
+    pod::find::visible_tasks(state, service).next().is_some()
 }
 
 /// Returns the task of a pod. A pod that was only just created may have none yet.

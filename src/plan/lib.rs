@@ -113,6 +113,12 @@ fn prepare<'a>(
         stopped::settle(&mut reconciler);
         return Break(reconciler.close());
     }
+    if reconciler.service.spec.is_orphaned() {
+        workload::settle_orphans(&mut reconciler);
+        volumes::evict(&mut reconciler);
+        reap::prune(&mut reconciler);
+        return Break(reconciler.close());
+    }
     if migration::hold(&mut reconciler) {
         return Break(reconciler.close());
     }

@@ -141,6 +141,9 @@ pub struct Workload {
     /// Replaces an outdated task only when it is deleted.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub update_on_delete: bool,
+    /// The object was deleted without its pods. No task is created until another object adopts them.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub orphaned: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobLimits>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -167,7 +170,8 @@ pub struct JobLimits {
 impl Workload {
     /// Returns whether `self` and `other` produce identical tasks.
     pub fn makes_same_tasks(&self, other: &Self) -> bool {
-        (self.kind, &self.name, &self.uid) == (other.kind, &other.name, &other.uid)
+        // The UID changes only when orphaned pods are adopted.
+        (self.kind, &self.name) == (other.kind, &other.name)
             && self.template_hash == other.template_hash
             && self.template == other.template
             && self.service_account == other.service_account
@@ -221,6 +225,10 @@ impl ServiceSpec {
     pub fn has_pod_template_of(&self, other: &Self) -> bool {
         let both = self.workload().zip(other.workload());
         both.is_some_and(|(own, other)| own.template == other.template)
+    }
+
+    pub fn is_orphaned(&self) -> bool {
+        self.workload().is_some_and(|workload| workload.orphaned)
     }
 
     /// Returns the policy of a Kubernetes job, which is empty for other services.

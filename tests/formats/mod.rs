@@ -13,6 +13,7 @@ mod messages;
 mod networking;
 mod one_off;
 mod operations;
+mod orphans;
 mod pod_settings;
 mod protection;
 mod releases;

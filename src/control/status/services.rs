@@ -20,6 +20,16 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
     if service.is_skipped() {
         return;
     }
+    if let Some(workload) = service.spec.workload().filter(|workload| workload.orphaned) {
+        report.warnings.push(format!(
+            "the pods of the deleted {} {} are orphaned, so nothing replaces them: \
+             to remove them, run swarmr service rm {}",
+            workload.kind,
+            workload.name,
+            service.name()
+        ));
+        return;
+    }
     if let Some(job) = &service.job {
         describe_job(state, service, job, report);
         return describe_stuck_tasks(state, service, report);

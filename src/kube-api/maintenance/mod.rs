@@ -120,6 +120,7 @@ async fn run_leader_pass(
         // A dependent's owner can be looked up only while the owner's definition exists.
         let are_dependents_collected = pass.writes.is_empty();
         owners::finalize(&mut pass);
+        owners::remove_orphaned_services(&mut pass);
         contents::empty_deleted_namespaces(&mut pass);
         contents::empty_deleted_definitions(&mut pass, are_dependents_collected);
         claims::reconcile(&mut pass);

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
-use swarmr_kube_model::k8s;
-use swarmr_state::{Document, DocumentWrite, State};
+use swarmr_kube_model::{Kind, k8s};
+use swarmr_state::{
+    Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op, State,
+};
 
 use super::pass::Pass;
 use crate::object::{has_finalizer, remove_finalizer};
 use crate::request::Propagation;
-use crate::store::{self, FOREGROUND, ORPHAN, replacement};
+use crate::store::{self, FOREGROUND, ORPHAN, replacement, write_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Owner {
@@ -113,7 +115,7 @@ pub(super) fn finalize(pass: &mut Pass<'_>) {
         let object = document.json();
         let uid = document.content.uid.as_str();
         let dependents = dependents.get(uid).map_or(&[][..], Vec::as_slice);
-        if has_finalizer(&object, ORPHAN) && dependents.is_empty() {
+        if has_finalizer(&object, ORPHAN) && orphan_pods(pass, document) && dependents.is_empty() {
             pass.edit(document, |it| remove_finalizer(it, ORPHAN));
         } else if has_finalizer(&object, FOREGROUND)
             && stop_pods(pass, document)
@@ -146,4 +148,47 @@ fn stop_pods(pass: &mut Pass<'_>, workload: &Document) -> bool {
         pass.add(removal.map(|(write, _)| Some(DocumentWrite { changes, ..write })));
     }
     state.service_or_departed(service).is_none()
+}
+
+/// Detaches a workload's service from its document. Returns whether that is done.
+fn orphan_pods(pass: &mut Pass<'_>, workload: &Document) -> bool {
+    let state = pass.state;
+    let service = workload.content.service.and_then(|id| state.service(id));
+    let Some(service) = service.filter(|_| workload.key.resource != Kind::Pod.key()) else {
+        return true;
+    };
+    let content = DocumentContent {
+        service: None,
+        ..workload.content.clone()
+    };
+    pass.writes.push(DocumentWrite {
+        effects: vec![swarmr_kube_lower::orphan(service)],
+        ..write_of(state, vec![replacement(workload, Some(content))])
+    });
+    false
+}
+
+/// Removes the orphaned services that have no pods left, or whose namespace is being deleted.
+pub(super) fn remove_orphaned_services(pass: &mut Pass<'_>) {
+    let state = pass.state;
+    for service in state.services() {
+        let Some(workload) = service.spec.workload().filter(|workload| workload.orphaned) else {
+            continue;
+        };
+        let namespace = state.namespace_of(service.name());
+        let document = state.document(&DocumentKey::new(Kind::Namespace.key(), "", namespace));
+        if document.is_some_and(|namespace| namespace.content.deleting)
+            || !swarmr_kube_view::has_pods(state, service)
+        {
+            pass.writes.push(DocumentWrite {
+                effects: vec![Op::RemoveService { id: service.id }],
+                // A new workload may adopt it meanwhile.
+                guards: vec![DocumentScope {
+                    resource: workload.kind.resource().to_owned(),
+                    namespace: namespace.to_owned(),
+                }],
+                ..write_of(state, Vec::new())
+            });
+        }
+    }
 }

@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{claim_volume, uid};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::job::Removal;
-use swarmr_state::{DocumentKey, Op, State};
+use swarmr_state::{ClusterVersion, DocumentKey, Op, State};
 
 use super::documents::{change, edit, removal, write_of};
 use super::{Outcome, Plan};
@@ -39,7 +39,7 @@ pub(crate) fn delete(
         let checked = check_no_swarm_objects(state, &key.name, now);
         checked.map_err(|why| Status::forbidden(resource, &key.name, why))?;
     }
-    let finalizers = finalizers_for(resource, &current, options.propagation)?;
+    let finalizers = finalizers_for(state, resource, &current, options.propagation)?;
     warnings.extend(grace_period_warning(resource, &current, options));
     if !is_namespace && (document.is_none() || finalizers.is_empty()) {
         if resource.kind == Kind::Pod && options.grace_period_s == Some(0) {
@@ -184,6 +184,7 @@ fn delete_tasks_first(state: &State, effects: &mut Vec<Op>) {
 
 /// Returns the finalizers that the object has once it is marked.
 fn finalizers_for(
+    state: &State,
     resource: &Resource,
     current: &Value,
     propagation: Option<Propagation>,
@@ -201,8 +202,17 @@ fn finalizers_for(
         resource.kind,
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::Job | Kind::CronJob
     );
-    if has_pods && all.iter().any(|it| it == ORPHAN) {
-        let why = "pods cannot outlive their workload in swarmr; delete it in the background or foreground";
+    let obstacle = if state.document(&key_of(resource, current)).is_none() {
+        Some("pods cannot outlive a Job of a CronJob; delete it in the background or foreground")
+    } else if state.level() < ClusterVersion::FIFTH {
+        Some("pods cannot outlive their workload below format level 5; upgrade all managers")
+    } else {
+        None
+    };
+    if let Some(why) = obstacle
+        && has_pods
+        && all.iter().any(|it| it == ORPHAN)
+    {
         let error = FieldError::forbidden("propagationPolicy", why);
         return Err(invalid_option("DeleteOptions", &error));
     }

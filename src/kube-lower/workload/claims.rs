@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status};
-use swarmr_spec::kubernetes::{WorkloadKind, claim_volume};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::kubernetes::{Workload, WorkloadKind, claim_volume};
+use swarmr_spec::template::ORDINAL;
 use swarmr_state::{Document, DocumentKey, Service, State};
 
-use super::service_of;
+use super::{Subject, service_of};
 use crate::cluster::{protection, storage};
 use crate::lowering::Lowering;
 
@@ -32,6 +34,30 @@ pub(super) fn of_pods(set: k8s::StatefulSet<'_>) -> Vec<(String, String)> {
         )
     };
     set.spec().volume_claim_templates().map(names).collect()
+}
+
+/// Returns whether a spec with a workload's template also has its claims and its governing Service.
+/// One that a StatefulSet has adopted may not.
+pub(super) fn has_identity_of(subject: &Subject<'_>, spec: &ServiceSpec) -> bool {
+    let is_set = subject.kind == WorkloadKind::StatefulSet;
+    let is_adopted = |workload: &&Workload| is_set && workload.uid != subject.metadata().uid();
+    let Some(workload) = spec.workload().filter(is_adopted) else {
+        return true;
+    };
+    let set = k8s::StatefulSet::new(subject.object);
+    let pod = subject.template().spec();
+    let mounts = pod
+        .all_containers()
+        .flat_map(|container| container.volume_mounts());
+    let mounted = BTreeSet::from_iter(mounts.map(|mount| mount.name()));
+    let mut desired = of_pods(set);
+    desired.retain(|(volume, _)| mounted.contains(volume.as_str()));
+    let actual = workload
+        .claims
+        .iter()
+        .filter(|claim| claim.ends_with(ORDINAL));
+    BTreeSet::from_iter(actual) == BTreeSet::from_iter(desired.iter().map(|(_, claim)| claim))
+        && workload.subdomain == set.spec().service_name()
 }
 
 fn ordinal(set: k8s::StatefulSet<'_>, claim: &str) -> Option<u64> {

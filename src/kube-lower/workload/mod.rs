@@ -6,6 +6,7 @@ pub(crate) mod budget;
 pub(crate) mod claims;
 pub(crate) mod ephemeral;
 pub(crate) mod job;
+pub(crate) mod orphans;
 pub(crate) mod references;
 mod rollout;
 mod snapshot;
@@ -182,6 +183,7 @@ pub(crate) fn write(
         lowering.lowered.service = document.and_then(|it| it.content.service);
         return Ok(());
     }
+    let service = service.or_else(|| orphans::adoptable(lowering, kind));
     let subject = Subject {
         kind,
         object,

@@ -44,7 +44,7 @@ pub(crate) fn write(
         .iter()
         .find(|(key, _)| selected.iter().any(|it| it == key))
     {
-        let why = "the pod's workload selects it by this label, and pods cannot be orphaned; add another label";
+        let why = "the pod's workload selects it by this label, and single pods cannot be orphaned; add another label";
         return Err(lowering.refused(format!("metadata.labels[{key}]"), why));
     }
     if labels.is_empty() && annotations.is_empty() {
@@ -67,7 +67,8 @@ pub(crate) fn write(
 /// Returns the keys of the labels that tie a pod to its workload and revision.
 fn selected_labels(lowering: &Lowering<'_>, task: &Task) -> Vec<String> {
     let state = lowering.state;
-    let Some(workload) = state.spec_of(task).and_then(|it| it.workload()) else {
+    let service = state.service_or_departed(task.service);
+    let Some(workload) = service.and_then(|service| service.spec.workload()) else {
         return vec![SHORT_NAME_LABEL.to_owned()];
     };
     let owner = state.document_by_uid(&workload.uid).map(|it| it.json());

@@ -55,7 +55,8 @@ pub(super) fn lower(
         references::account(lowering, subject, k8s::PodTemplateSpec::new(&parsed).spec())?;
     let kept = subject
         .service
-        .and_then(|it| previous_lowered_spec(lowering.state, it, &template));
+        .and_then(|it| previous_lowered_spec(lowering.state, it, &template))
+        .filter(|spec| claims::has_identity_of(subject, spec));
     // A Job or a Pod has one spec from start to finish.
     let is_final = matches!(subject.kind, WorkloadKind::Job | WorkloadKind::Pod);
     let mut spec = match (kept, account) {
@@ -86,6 +87,8 @@ pub(super) fn lower(
     )?;
     let is_same = old.is_some_and(|it| it.template == template);
     if let Some(workload) = workload_mut(&mut spec) {
+        subject.metadata().uid().clone_into(&mut workload.uid);
+        workload.orphaned = false;
         workload.revision = match old {
             Some(old) if is_same => old.revision,
             _ => subject.service.map_or(0, newest_revision) + 1,

@@ -102,7 +102,7 @@ fn has_fixed_names(spec: &ServiceSpec) -> bool {
     spec.is_workload_of(WorkloadKind::Pod) || spec.is_workload_of(WorkloadKind::StatefulSet)
 }
 
-fn visible_tasks<'a>(
+pub(crate) fn visible_tasks<'a>(
     state: &'a State,
     service: &Service,
 ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
@@ -240,13 +240,16 @@ fn changed_versions(old: &Service, new: &Service, namespace: &str) -> BTreeSet<u
         None => old.spec.labels != new.spec.labels,
         Some(it) => it.kind == WorkloadKind::Pod && !Arc::ptr_eq(&old.spec, &new.spec),
     };
+    let changes_owner = old.spec.is_orphaned() != new.spec.is_orphaned();
     let visible = |spec: &'_ ServiceSpec| {
         let labels = spec.task_template.container_spec.labels.clone();
         (Template::of_tasks(spec, namespace), labels)
     };
     let changed = new.specs.iter().filter(|(version, spec)| {
         let previous = old.spec_at(**version).filter(|it| !Arc::ptr_eq(it, spec));
-        follows_service || previous.is_some_and(|previous| visible(previous) != visible(spec))
+        changes_owner
+            || follows_service
+            || previous.is_some_and(|previous| visible(previous) != visible(spec))
     });
     changed.map(|(version, _)| *version).collect()
 }

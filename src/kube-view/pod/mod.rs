@@ -255,7 +255,7 @@ impl<'a> Renderer<'a> {
             });
             Rc::new(Shared {
                 template,
-                owners: workload::owners_of_pod(task, native, namespace),
+                owners: workload::owners_of_pod(self.state, task, native, namespace),
                 open_spec,
             })
         };
@@ -299,7 +299,9 @@ impl<'a> Renderer<'a> {
         }
         let is_terminating = !task.is_wanted() && !task.has_ended();
         let grace = is_terminating.then_some(template.grace_seconds);
-        let prefix = pod.name.rfind('-').filter(|_| !shared.owners.is_null());
+        let workload = self.state.workload_of(task);
+        let is_bare = workload.is_some_and(|workload| workload.kind == WorkloadKind::Pod);
+        let prefix = pod.name.rfind('-').filter(|_| !is_bare);
         Metadata {
             name: &pod.name,
             generate_name: prefix.map(|dash| &pod.name[..=dash]),

@@ -158,17 +158,28 @@ pub(crate) fn affected(delta: &Delta<'_>, kind: Kind) -> Vec<Key> {
     affected
 }
 
-/// Returns the owner references of a task's pod, or null for a bare pod.
-pub(crate) fn owners_of_pod(task: &Task, spec: &ServiceSpec, namespace: &str) -> Value {
+/// Returns the owner references of a task's pod, or null for a bare or orphaned pod.
+pub(crate) fn owners_of_pod(
+    state: &State,
+    task: &Task,
+    spec: &ServiceSpec,
+    namespace: &str,
+) -> Value {
     let (kind, name) = identity(spec, namespace);
     let Some(workload) = spec.workload() else {
         return controlled_by(kind, name, &kubernetes::uid(task.service.bits()));
     };
+    // The task's own spec may be from before an adoption.
+    let service = state.service_or_departed(task.service);
+    let owner = service
+        .and_then(|service| service.spec.workload())
+        .unwrap_or(workload);
     match (kind, task.slot.run()) {
+        _ if owner.orphaned => Value::Null,
         (Kind::Pod, _) => Value::Null,
         (Kind::Deployment, _) => {
             let name = revision::name(workload);
-            let uid = revision::uid(workload);
+            let uid = revision::uid(owner, workload);
             controlled_by(Kind::ReplicaSet, &name, &uid)
         }
         (Kind::CronJob, Some(run)) => {
@@ -176,6 +187,6 @@ pub(crate) fn owners_of_pod(task: &Task, spec: &ServiceSpec, namespace: &str) ->
             let uid = run_job_uid(workload, run);
             controlled_by(Kind::Job, &name, &uid)
         }
-        _ => controlled_by(kind, name, &workload.uid),
+        _ => controlled_by(kind, name, &owner.uid),
     }
 }

@@ -29,8 +29,8 @@ pub(crate) fn name(workload: &Workload) -> String {
     format!("{}-{}", workload.name, workload.template_hash)
 }
 
-pub(super) fn uid(workload: &Workload) -> String {
-    derived_uid(&[&workload.uid, &workload.template_hash])
+pub(super) fn uid(owner: &Workload, workload: &Workload) -> String {
+    derived_uid(&[&owner.uid, &workload.template_hash])
 }
 
 pub(super) fn of_task<'a>(service: &'a Service, task: &Task) -> Option<&'a Workload> {
@@ -82,7 +82,14 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
             return None;
         }
 
-        let mut object = computed(kind, key.0, key.1, &uid(workload), revision.created_at);
+        let owner = service.spec.workload()?;
+        let mut object = computed(
+            kind,
+            key.0,
+            key.1,
+            &uid(owner, workload),
+            revision.created_at,
+        );
         let mut template = pod_template(revision.spec, key.0);
         let mut annotations = workload.revision_annotations.clone();
         annotations.remove(LAST_APPLIED);
@@ -97,7 +104,7 @@ pub(crate) fn get(state: &State, kind: Kind, key: (&str, &str)) -> Option<Value>
         let mut metadata = editor.metadata();
         metadata
             .owner_references()
-            .set(controlled_by(owner_kind, owner_name, &workload.uid));
+            .set(controlled_by(owner_kind, owner_name, &owner.uid));
         metadata.annotations().set_unless_empty(json!(annotations));
         metadata
             .labels()

@@ -1,16 +1,16 @@
 //! The rules that apply only to the services of Kubernetes workloads: claims, the minimum ready time,
-//! updates on deletion, and bare pods. `job::limits` has those of Jobs.
+//! updates on deletion, and bare and orphaned pods. `job::limits` has those of Jobs.
 
 use std::sync::Arc;
 
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
 use swarmr_spec::semantics::Semantics;
-use swarmr_spec::{Availability, Timestamp};
+use swarmr_spec::{Availability, ServiceSpec, Timestamp};
 use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, Waiting};
 
 use super::reconciler::ServiceReconciler;
-use super::restart;
+use super::{restart, volumes};
 
 impl<'a> ServiceReconciler<'a> {
     pub(crate) fn workload(&self) -> Option<&'a Workload> {
@@ -91,22 +91,54 @@ pub(crate) fn settle_bare_pod(reconciler: &mut ServiceReconciler<'_>) {
     if !task.is_wanted() || !task.occupies_node() {
         return;
     }
-    let node = task.node.and_then(|node| reconciler.state.node(node));
-    // On a node that is merely down, it may still run, and nothing would replace it.
-    let must_leave = reconciler.is_leaving(&task)
-        || (restart::has_lost_node(reconciler, &task)
-            && node.is_none_or(|it| it.is_drained() || it.status.has_left()));
-    let awaits_reboot = reconciler.service.spec.survives_reboot()
-        && node
-            .is_some_and(|it| it.spec.availability != Availability::Drain && !it.status.has_left());
-    let is_evicted = must_leave && !awaits_reboot;
     let deadline = reconciler.workload().and_then(|it| it.job?.deadline);
     match deadline.map(|it| task.meta.created_at + it) {
-        _ if is_evicted => reconciler.set_desired(task.id, DesiredState::Shutdown),
+        _ if is_evicted(reconciler, &task) => {
+            reconciler.set_desired(task.id, DesiredState::Shutdown)
+        }
         Some(end) if end <= reconciler.now => {
             reconciler.set_desired(task.id, DesiredState::Shutdown)
         }
         Some(end) => reconciler.wake(end),
         None => {}
     }
+}
+
+/// Drops the orphaned tasks that have not begun to start, and stops those whose node is drained,
+/// unless a volume ties them to it.
+pub(crate) fn settle_orphans(reconciler: &mut ServiceReconciler<'_>) {
+    let live = reconciler
+        .tasks()
+        .filter(|task| task.is_wanted() && !task.has_ended());
+    for task in live.cloned().collect::<Vec<_>>() {
+        if task.is_unplaced()
+            || task.desired == DesiredState::Ready
+            || (is_evicted(reconciler, &task)
+                && volumes::pinning_volume(reconciler, &task).is_none())
+        {
+            reconciler.set_desired(task.id, DesiredState::Remove);
+        }
+    }
+}
+
+/// Returns whether a pod without a controller must leave its node.
+fn is_evicted(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
+    let node = task.node.and_then(|node| reconciler.state.node(node));
+    // On a node that is merely down, it may still run, and nothing would replace it.
+    let must_leave = reconciler.is_leaving(task)
+        || (restart::has_lost_node(reconciler, task)
+            && node.is_none_or(|it| it.is_drained() || it.status.has_left()));
+    let awaits_reboot = reconciler.service.spec.survives_reboot()
+        && node
+            .is_some_and(|it| it.spec.availability != Availability::Drain && !it.status.has_left());
+    must_leave && !awaits_reboot
+}
+
+/// Returns whether a StatefulSet has adopted pods with its own template, but with other claims or
+/// another Service. As in Kubernetes, only their successors get the new ones.
+pub(crate) fn keeps_adopted(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let both = old.workload().zip(new.workload());
+    both.is_some_and(|(old, new)| old.uid != new.uid)
+        && old.has_pod_template_of(new)
+        && old.task_template.force_update == new.task_template.force_update
 }

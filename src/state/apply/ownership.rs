@@ -21,8 +21,18 @@ impl State {
         };
         let rolls =
             |spec: &ServiceSpec| is_scalable(spec) || spec.is_workload_of(WorkloadKind::DaemonSet);
+        let is_orphaned = |id| spec_of(id).is_some_and(ServiceSpec::is_orphaned);
         let (spec, verb) = match op {
             Op::Conditional { op, .. } => return self.check_ownership(op),
+            Op::RemoveService { id } if is_orphaned(*id) => return Ok(()),
+            Op::UpdateService { id, .. }
+            | Op::RunJob { id, .. }
+            | Op::SteerService { id, .. }
+            | Op::Rebalance { service: id }
+                if is_orphaned(*id) =>
+            {
+                (spec_of(*id), "apply")
+            }
             Op::CreateService { spec, .. } => (Some(&**spec), "apply"),
             Op::UpdateService { id, change, .. } => match (&**change, spec_of(*id)) {
                 (ServiceChange::RollBack, stored) => (stored, "rollout undo"),

@@ -140,6 +140,7 @@ pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
         _ if spec.backup_test().is_some() || spec.is_one_off() => ClusterVersion::FIFTH,
+        _ if spec.is_orphaned() => ClusterVersion::FIFTH,
         _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
         Some(autoscale) if autoscale.pauses() => ClusterVersion::FOURTH,
         _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
@@ -178,6 +179,7 @@ impl Op {
             {
                 ClusterVersion::FOURTH
             }
+            Self::WriteDocuments(write) if write.effects.iter().any(|effect| effect.needs() == ClusterVersion::FIFTH) => ClusterVersion::FIFTH,
             Self::WriteDocuments(write)
                 if write.changes.iter().flat_map(|change| &change.content).any(|content| content.by_admin) =>
             {

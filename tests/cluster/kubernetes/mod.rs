@@ -15,6 +15,7 @@ mod kubeconfig;
 mod kubelet;
 mod libraries;
 mod maintenance;
+mod orphans;
 mod paging;
 mod protocol;
 mod replication_controllers;

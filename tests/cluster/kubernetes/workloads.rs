@@ -43,9 +43,6 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
         .expect_error(422, "computes the status");
 
     admin
-        .delete(&format!("{path}?propagationPolicy=Orphan"))
-        .expect_error(422, "cannot outlive");
-    admin
         .delete(&format!("{path}?propagationPolicy=Foreground"))
         .expect_status(200);
     cluster.wait_until_gone(&path);

@@ -84,7 +84,7 @@ INTENDED = [
         ],
     ),
     Intended(
-        "A Job's pods are never orphaned, so it is deleted at once.",
+        "A Job's pods are orphaned only on request, so it is deleted at once.",
         ["kinds: Job deleted"],
         [r'body: "Job" -> .*"status":"Success".*'],
     ),

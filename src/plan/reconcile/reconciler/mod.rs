@@ -69,6 +69,8 @@ impl<'a> ServiceReconciler<'a> {
             .map(|(version, spec)| {
                 let difference = if *version < service.renewed {
                     SpecChange::Different
+                } else if super::workload::keeps_adopted(spec, &service.spec) {
+                    SpecChange::Same
                 } else if spec.is_workload_of(WorkloadKind::Pod) {
                     // A bare pod keeps its task, to which a new toleration applies at once.
                     SpecChange::Same

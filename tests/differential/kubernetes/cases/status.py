@@ -161,6 +161,22 @@ def stateful_set_rollout(it: Scenario) -> None:
     it.compare("scaled to zero", *STATEFUL_SETS)
 
 
+def stateful_set_adoption(it: Scenario) -> None:
+    body = make("StatefulSet", "db", spec=workload(running("db:1"), serviceName="db", replicas=2))
+    it.create(body)
+    rolled_out(it, body, 2)
+    it.compare("new", *STATEFUL_SETS)
+    it.write("DELETE", body, {"propagationPolicy": "Orphan"}, {})
+    it.session.eventually(it.session.path(body), lambda response: response.status == 404)
+    it.compare("orphaned", "Pod")
+    it.delete(make("Pod", "db-0"))
+    it.compare("not replaced", "Pod")
+    body["spec"]["serviceName"] = "other"
+    it.create(body)
+    rolled_out(it, body, 2)
+    it.compare("adopted", *STATEFUL_SETS)
+
+
 def stateful_set_on_delete(it: Scenario) -> None:
     body = make("StatefulSet", "db", spec=workload(running("db:1"), replicas=2, updateStrategy={"type": "OnDelete"}))
     it.create(body)
@@ -444,4 +460,5 @@ SCENARIOS: list[Callable[[Scenario], None]] = [
     *[stateful_set_on_delete, stateful_set_stuck_update, stateful_set_stuck, deployment_outgrows_nodes],
     *[deployment_never_ready, deployment_over_quota, deployment_unschedulable, deployment_not_yet_available],
     *[deployment_created_paused, static_volumes, job_policies, services, manual_endpoints, pods, account_change],
+    stateful_set_adoption,
 ]
