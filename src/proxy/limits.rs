@@ -1,4 +1,4 @@
-//! The proxy's fixed limits. docs/limits.md states them for users.
+//! The proxy's fixed limits. docs/routes.md states them for users.
 
 use std::time::Duration;
 
