@@ -11,12 +11,14 @@ use swarmr_state::{DocumentChange, DocumentKey, TaskMetadata};
 
 use crate::allow_list::Verdict;
 use crate::rbac::{self, Attributes, Rbac, Subject};
+use crate::serving::INGRESSES;
 use crate::{Denied, Policy};
 
 /// The fields of roles and bindings that determine rights.
 const GRANT_FIELDS: [&str; 4] = ["rules", "aggregationRule", "roleRef", "subjects"];
 const TRUST_HINT: &str = "a controller is exempt if an admin has created its workload or token, \
-                          its role and its binding, at format level 5";
+                          its role and its binding, at format level 5; restart pods that the \
+                          workload has adopted, with `kubectl rollout restart`";
 
 impl Policy<'_> {
     fn rbac(&self) -> &Rbac {
@@ -50,6 +52,14 @@ impl Policy<'_> {
         })
     }
 
+    /// Tells an account that a reservation has stopped how it can be trusted.
+    fn with_trust_hint(&self, mut denied: Denied) -> Denied {
+        if self.account.is_some() && !self.is_trusted && !denied.why.contains(TRUST_HINT) {
+            denied.why = format!("{} ({TRUST_HINT})", denied.why);
+        }
+        denied
+    }
+
     /// Authorizes creating, changing or revoking a lasting token.
     fn token_secret(&self, change: &DocumentChange) -> Verdict {
         let key = &change.key;
@@ -69,15 +79,19 @@ impl Policy<'_> {
         self.document_scope(key)?;
         // Even a change without effects, such as a new owner, can lead to the service's removal.
         if let Some(service) = self.state.document_service(key) {
-            self.existing_service(service)?;
+            self.existing_service(service)
+                .map_err(|denied| self.with_trust_hint(denied))?;
         }
         if !self.is_trusted {
             let users = self.state.document_users(key);
-            self.file_users(&users, |spec| self.state.uses_document(spec, key))?;
+            self.file_users(&users, |spec| self.state.uses_document(spec, key))
+                .and_then(|()| self.served_workloads(change))
+                .and_then(|()| self.helm_release(key))
+                .map_err(|denied| self.with_trust_hint(denied))?;
             self.token_secret(change).map_err(Denied::admin_required)?;
         }
         let is_rbac = rbac::RESOURCES.contains(&key.resource.as_str());
-        let is_ingress = key.resource == "ingresses.networking.k8s.io";
+        let is_ingress = key.resource == INGRESSES;
         if !is_rbac && !is_ingress {
             return Ok(());
         }

@@ -11,8 +11,8 @@
 //! Requests to the Kubernetes API pass [`rbac`] first. Their operations are then checked like any other.
 //!
 //! The checks are by subject: `service`, `container` and `host_config` for what runs, `mount`,
-//! `volume` and `file` for data, and `image`, `build`, `logging`, `route`, `node_update` and
-//! `document` for the rest.
+//! `volume` and `file` for data, and `image`, `build`, `logging`, `route`, `node_update`,
+//! `document` and `serving` for the rest.
 
 mod allow_list;
 mod build;
@@ -31,6 +31,7 @@ mod proposal;
 pub mod rbac;
 mod route;
 mod service;
+mod serving;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -43,6 +44,7 @@ pub use namespace::{conceal, conceal_rejection, delegate, dry_run};
 pub use policy::Policy;
 pub use proposal::{account_proposal, namespaced_proposal, proposal};
 pub use service::service;
+pub use serving::routes_traffic;
 
 use swarmr_spec::remote::ClientRole;
 

@@ -9,6 +9,7 @@ use swarmr_state::{Document, DocumentContent, DocumentKey, State};
 use super::bindings::{Grant, Reference, parse};
 use super::rule::PolicyRule;
 use super::{Attributes, ROLE_BINDINGS, ROLES, Rbac, Rights, Subject};
+use crate::routes_traffic;
 
 const WRITES: &str = "create delete deletecollection patch update";
 /// The groups and resources by which a request can act on a workload.
@@ -25,7 +26,9 @@ const CONTROLLING: [(&str, &str); 5] = [
 
 /// Returns whether [`DocumentContent::by_admin`] is kept for a document.
 pub fn records_author(key: &DocumentKey, content: &DocumentContent) -> bool {
-    content.service.is_some() || matches!(key.resource.as_str(), ROLES | ROLE_BINDINGS)
+    content.service.is_some()
+        || routes_traffic(key)
+        || matches!(key.resource.as_str(), ROLES | ROLE_BINDINGS)
 }
 
 /// Cluster-scoped roles and bindings need no record, because operators cannot write them.

@@ -32,7 +32,7 @@ impl Subject {
     }
 
     /// Returns the account that a pod names. An empty name means `default`.
-    pub(super) fn pod_account(namespace: &str, name: &str) -> Self {
+    pub(crate) fn pod_account(namespace: &str, name: &str) -> Self {
         Self::Account {
             namespace: namespace.to_owned(),
             name: if name.is_empty() { "default" } else { name }.to_owned(),

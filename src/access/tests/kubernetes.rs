@@ -424,6 +424,96 @@ fn a_workload_with_a_stronger_account_is_reserved_with_all_that_it_uses() {
     assert_denied(policy.existing_service(service), "service account");
 }
 
+fn by_admin(mut op: Op) -> Op {
+    if let Op::WriteDocuments(write) = &mut op {
+        let change = &mut write.changes[0];
+        let content = change.content.as_mut().unwrap();
+        content.by_admin = crate::rbac::records_author(&change.key, content);
+    }
+    op
+}
+
+/// Returns a cluster with an admin's release `shop`, whose workload the Service `front` selects.
+fn with_release(is_privileged: bool) -> Cluster {
+    let mut cluster = Cluster::with_kubernetes();
+    let mut deployment = object("Deployment", "team", "web", json!({}));
+    deployment["metadata"]["annotations"] = json!({"meta.helm.sh/release-name": "shop"});
+    let mut spec = workload("team", json!({"Labels": {"app": "web"}}), is_privileged);
+    let extension = spec.swarmr.as_mut().unwrap();
+    extension.kubernetes.as_mut().unwrap().uid = key_of(&deployment).to_string();
+    cluster.apply(by_admin(
+        cluster.write(&deployment, vec![create(WEB, spec)]),
+    ));
+    let front = json!({"Name": "team_front", "Network": KUBE, "Kubernetes": true,
+        "Selector": {"MatchLabels": {"app": "web"}}});
+    let effect = Op::WriteSelectorService {
+        version: None,
+        spec: serde_json::from_value(front).unwrap(),
+    };
+    cluster.apply(cluster.write(&object("Service", "team", "front", json!({})), vec![effect]));
+    cluster
+}
+
+#[test]
+fn an_admins_service_and_ingress_are_reserved_with_their_workload() {
+    let paths = json!([{"backend": {"service": {"name": "front"}}}]);
+    let rules = json!({"spec": {"rules": [{"host": "a.test", "http": {"paths": paths}}]}});
+    for stored in [
+        object("Service", "team", "front", json!({})),
+        object("Ingress", "team", "site", rules),
+    ] {
+        for is_privileged in [false, true] {
+            let mut cluster = with_release(is_privileged);
+            let mut changed = stored.clone();
+            changed["metadata"]["labels"] = json!({"a": "b"});
+            cluster.store(&stored);
+            assert_eq!(cluster.authorize_team_write(&changed), Ok(()));
+
+            cluster.apply(by_admin(cluster.write(&stored, Vec::new())));
+            assert_eq!(
+                cluster.authorize_team_write(&changed).is_err(),
+                is_privileged
+            );
+            let write_as = |account: &str, object: &Value| {
+                let op = cluster.write(object, Vec::new());
+                account_proposal(account, Some(&team()), &op, &cluster.0)
+            };
+            assert_eq!(write_as(ROBOT, &changed), Ok(()));
+            let other = "system:serviceaccount:team:other";
+            assert_eq!(write_as(other, &changed).is_err(), is_privileged);
+            let mut reported = stored.clone();
+            reported["status"] = json!({"loadBalancer": {}});
+            assert_eq!(write_as(other, &reported), Ok(()));
+        }
+    }
+}
+
+#[test]
+fn an_admins_helm_release_is_reserved_with_its_workload() {
+    let write = |is_privileged, release: &str| {
+        let name = format!("sh.helm.release.v1.{release}.v2");
+        with_release(is_privileged).authorize_team_write(&object(
+            "Secret",
+            "team",
+            &name,
+            json!({}),
+        ))
+    };
+    assert_denied(write(true, "shop"), "an admin installed release shop");
+    assert_eq!(write(true, "shop.v1"), Ok(()));
+    assert_eq!(write(false, "shop"), Ok(()));
+}
+
+#[test]
+fn an_untrusted_account_is_told_to_restart_adopted_pods() {
+    let cluster = with_release(true);
+    let op = cluster.write(&object("Secret", "team", "registry", json!({})), Vec::new());
+    assert_denied(
+        account_proposal(ROBOT, Some(&team()), &op, &cluster.0),
+        "kubectl rollout restart",
+    );
+}
+
 #[test]
 fn write_fails_if_rights_changed_after_authorization() {
     let deploy = |written: Value| {

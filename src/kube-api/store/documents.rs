@@ -85,6 +85,8 @@ pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller, state: &
             continue;
         };
         content.by_admin = match change.version {
+            // Here the record confers no trust, and a controller's status update must not end it.
+            Some(_) if swarmr_access::routes_traffic(&change.key) => content.by_admin,
             Some(_) => content.by_admin && caller.is_trusted(),
             None => {
                 caller.role() == ClientRole::Admin
