@@ -70,7 +70,28 @@ fn split(pattern: &str) -> Option<(&str, &'static [&'static str])> {
         .find_map(|(remainder, ends)| Some((pattern.strip_suffix(remainder)?, ends)))
 }
 
+/// Returns whether `pattern` matches everything below the plain path of `route`, but not that path.
+pub(super) fn matches_only_below(pattern: &HttpRoute, route: &HttpRoute) -> bool {
+    let remainder = pattern.path.trim_end_matches('$').strip_prefix(&route.path);
+    pattern.host == route.host
+        && !route.path.is_empty()
+        && matches!(
+            remainder,
+            Some("/(.*)" | "/()(.*)" | "/(.+)" | "(/.*)" | "/.*" | "(.+)")
+        )
+}
+
 fn apply_to_literal(target: &str, route: &mut HttpRoute) -> Option<Deviation> {
+    // A plain path captures nothing, so references to groups are empty.
+    let expanded = target.replace("$1", "").replace("$2", "");
+    let target = if route.exact {
+        expanded.as_str()
+    } else {
+        target
+    };
+    if target == route.path {
+        return None;
+    }
     if target != "/" {
         return Some(Deviation::Warning(
             "rewrite-target is ignored, because the built-in proxy can only remove a prefix",

@@ -1,5 +1,6 @@
 //! The HTTP routes that the Ingresses of one namespace define together.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -14,7 +15,7 @@ use swarmr_spec::validate::validate_selector_service;
 use swarmr_state::ClusterVersion;
 
 use super::annotations::Settings;
-use super::rewrite::Deviation;
+use super::rewrite::{Deviation, matches_only_below};
 use super::{certificates, ingress};
 use crate::json::{name_of, namespace_of, port};
 use crate::lowering::Lowering;
@@ -147,8 +148,13 @@ impl Routes {
     }
 
     pub(super) fn warnings_of(&self, ingress: &str) -> Vec<String> {
-        let own = self.served().filter(|entry| entry.ingress == ingress);
+        let own = self.0.iter().filter(|entry| entry.ingress == ingress);
         let warnings = own.filter_map(|entry| match entry.deviation {
+            _ if entry.hidden_by.is_some() => Some(format!(
+                "{}: ignored, because another path already serves {}; remove one of the two",
+                entry.field,
+                entry.route.address()
+            )),
             Some(Deviation::Warning(why)) => Some(format!("{}: {why}", entry.field)),
             _ => None,
         });
@@ -319,6 +325,19 @@ fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
 fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entry> {
     let rewrite = Settings::of(ingress).rewrite;
     let mut entries = paths(ingress);
+    if rewrite.is_set() && level >= ClusterVersion::FIFTH {
+        // ingress-nginx tries the longest path first, and a shorter one gets what is left.
+        entries.sort_by_key(|entry| Reverse(entry.route.path.len()));
+        let written = paths(ingress);
+        for Entry { route, .. } in &mut entries {
+            if written
+                .iter()
+                .any(|other| matches_only_below(&other.route, route))
+            {
+                route.exact = true;
+            }
+        }
+    }
     for entry in entries.iter_mut().filter(|_| rewrite.is_set()) {
         // A manager of an older release would compute other routes from the same Ingress.
         entry.deviation = if level < ClusterVersion::FIFTH {

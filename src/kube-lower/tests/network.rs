@@ -355,6 +355,35 @@ fn rewrite_targets_keep_or_remove_a_prefix() {
 }
 
 #[test]
+fn the_longest_path_gets_a_shared_prefix_and_the_other_is_served_or_reported() {
+    for (plain, pattern, target, is_served) in [
+        ("/api", "/api/(.*)", "/$1", true),
+        ("/api/", "/api/(.*)", "/$1", false),
+        ("/api", "/api(/|$)(.*)", "/$2", false),
+    ] {
+        let pair = [(plain, "index"), (pattern, "web")];
+        for order in [[0, 1], [1, 0]] {
+            let mut cluster = Cluster::new();
+            let paths = order.map(|position| {
+                let (path, name) = pair[position];
+                cluster.create(Kind::Service, service(name, json!({})));
+                json!({"path": path, "pathType": "Prefix", "backend": backend(name)})
+            });
+            let mut site = annotated("nginx.ingress.kubernetes.io/rewrite-target", target);
+            site["spec"]["rules"][0]["http"]["paths"] = json!(paths);
+            let warnings = cluster.create(Kind::Ingress, site).warnings;
+            assert_eq!(warnings.is_empty(), is_served, "{pair:?}: {warnings:?}");
+            assert_eq!(cluster.addresses("web"), ["shop.test/api"]);
+            assert!(cluster.routes("web")[0].strip_prefix);
+            if is_served {
+                assert_eq!(cluster.addresses("index"), ["shop.test/api$"]);
+                assert!(cluster.routes("index")[0].strip_prefix);
+            }
+        }
+    }
+}
+
+#[test]
 fn annotations_are_applied_reported_or_refused() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::Service, service("web", json!({})));
