@@ -51,8 +51,8 @@ pub(crate) struct Progress {
 impl Progress {
     /// Returns the readiness of the networks that one task needs.
     pub(crate) fn ready_for(&self, config: &TaskConfig) -> NetworksReady {
-        let dns_network = config.cluster_dns_network();
-        let needed = || config.network_ids().chain(dns_network);
+        let cluster_network = config.cluster_network();
+        let needed = || config.network_ids().chain(cluster_network);
         let lacking = |set: &BTreeSet<NetworkId>| needed().find(|id| !set.contains(id));
         let mut overlays = config.networks.iter();
         if let Some(network) = overlays.find(|network| network.engine_name.is_empty()) {
@@ -68,7 +68,7 @@ impl Progress {
         // A policy may be newer than the task that it selects.
         let mut addresses = config.networks.iter().map(|network| network.address);
         let is_protected = addresses.all(|address| !self.unprotected.contains(&address));
-        let needs_no_overlay = config.networks.is_empty() && dns_network.is_none();
+        let needs_no_overlay = config.networks.is_empty() && cluster_network.is_none();
         if needs_no_overlay || is_protected && self.applied >= config.since {
             NetworksReady::Ready
         } else {

@@ -170,10 +170,10 @@ impl TaskConfig {
         ports.map(|port| (port.protocol, port.target_port))
     }
 
-    /// Returns the overlay with a pod's name server. A pod on the host network is not attached to it.
-    pub(crate) fn cluster_dns_network(&self) -> Option<NetworkId> {
-        let network = self.pod.as_ref()?.cluster_network?;
-        self.spec.workload()?.cluster_dns.then_some(network)
+    /// Returns the overlay through which a pod reaches the API, Services and its name server. A pod
+    /// on the host network is not attached to it.
+    pub(crate) fn cluster_network(&self) -> Option<NetworkId> {
+        self.pod.as_ref()?.cluster_network
     }
 
     /// Returns the overlays and node-local networks that must exist before the task's container is

@@ -35,7 +35,13 @@ pub(crate) struct PodIdentity {
 
 impl PodIdentity {
     pub(crate) fn of(assignment: &Assignment, task: &AssignedTask) -> Option<Self> {
-        let assigned = task.pod.clone()?;
+        let mut assigned = task.pod.clone()?;
+        // The manager that is assigned to a pod on the host network may not last as long as the pod.
+        if task.attachments.is_empty()
+            && let Some(service) = api_service(assignment)
+        {
+            Arc::make_mut(&mut assigned).api = Some(service);
+        }
         let host_address = assignment.data_path_addr;
         let network = assignment.networks.iter().find(|it| it.name == NETWORK);
         Some(Self {
@@ -113,6 +119,15 @@ impl PodIdentity {
         }
         add_cluster_search(desired.spec.dns_config.get_or_insert_default(), zone);
     }
+}
+
+/// Returns the cluster IP and port of the `kubernetes` Service, if this node balances it.
+fn api_service(assignment: &Assignment) -> Option<(String, u16)> {
+    let service = assignment
+        .selectors
+        .iter()
+        .find(|selector| selector.api_server)?;
+    Some((service.address?.to_string(), service.ports.first()?.port))
 }
 
 /// Puts the cluster's search domains before the pod's own. The pod may override `ndots`.

@@ -68,6 +68,11 @@ rolled_out daemonset/agent
 kubectl create service clusterip agent --tcp=80:9100 >/dev/null
 soon '^h1.h2.h3$' inside db-0 'for i in 1 2 3 4 5 6 7 8 9; do wget -qO- http://agent/; done | sort -u'
 soon 'version=2' kubectl exec daemonset/agent -- wget -qO- http://db-0.db/
+api=$(kubectl get service kubernetes -n default -o 'jsonpath={.spec.clusterIP}')
+for pod in $(kubectl get pods -l app=agent -o name); do
+    says "^$api:443\$" kubectl exec "$pod" -- sh -c 'api=$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT
+        busybox nc -w 5 $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT </dev/null >/dev/null && echo "$api"'
+done
 kubectl delete statefulset db --cascade=foreground >/dev/null
 says "$H2" kubectl get pods -l app=agent -o wide --field-selector spec.nodeName=h2
 

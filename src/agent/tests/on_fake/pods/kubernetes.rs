@@ -176,6 +176,30 @@ async fn a_container_gets_the_variables_of_its_namespaces_services() {
 }
 
 #[tokio::test]
+async fn a_pod_on_the_host_network_gets_the_cluster_ip_of_the_api() {
+    let (mut node, task) = workload(json!({"Image": "web:1"}), json!({}));
+    node.fixture.tasks[0].attachments.clear();
+    let agent = node.start();
+    let mut assignment = assignment_with(&mut node, |spec| {
+        spec.task_template.networks = vec![NetworkAttachmentConfig {
+            target: "host".to_owned(),
+            ..NetworkAttachmentConfig::default()
+        }];
+    });
+    let service = json!({
+        "name": "kubernetes", "namespace": "", "address": "10.91.1.104", "api_server": true,
+        "network": assignment.networks[0].id, "aliases": [], "sticky": false, "members": [],
+        "ports": [{"name": "https", "protocol": "tcp", "port": 443, "masquerade": false}],
+    });
+    let service = serde_json::from_str(&service.to_string()).unwrap();
+    assignment.selectors.push(Arc::new(service));
+    agent.assign(assignment);
+    let found = main_spec(&node, &agent, task, 0).await.env;
+    assert!(found.contains(&"KUBERNETES_SERVICE_HOST=10.91.1.104".to_owned()));
+    remove(&mut node, agent, task).await;
+}
+
+#[tokio::test]
 async fn the_sandbox_has_the_pods_name_and_the_clusters_search_list() {
     for (is_on_host, hostname) in [(false, "web-0"), (true, "")] {
         let main = json!({"Image": "web:1", "DNSConfig": {"Search": ["example.test"]}});
