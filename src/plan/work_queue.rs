@@ -290,6 +290,10 @@ impl WorkQueue {
                 due.extend(state.dependents_of(service.name()));
             }
         }
+        if state.documents_written("serviceaccounts") > seen {
+            // Their unplaced tasks may be waiting for the account.
+            due.extend(state.services_waiting_for_nodes());
+        }
         let expired = self.timer_order.iter().take_while(|(at, _)| *at <= now);
         due.extend(expired.map(|(_, service)| *service));
         due

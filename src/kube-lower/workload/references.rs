@@ -32,7 +32,7 @@ pub(super) fn account(
         (WorkloadKind::Pod, Some(_)) => Ok(None),
         _ => {
             lowering.notice(format!(
-                "ServiceAccount {name} does not exist, so the pods of {} {} cannot use the API until it is created",
+                "ServiceAccount {name} does not exist, so new pods of {} {} do not start until it is created",
                 subject.kind,
                 subject.name()
             ));
@@ -42,7 +42,7 @@ pub(super) fn account(
 }
 
 /// Returns whether the write creates an account that forbids the token which the pods of `spec` mount.
-/// In Kubernetes they would have waited for the account, and never had the token.
+/// A pod that waits for the account has that spec already, so it must be replaced.
 pub(super) fn withdraws_token(
     lowering: &Lowering<'_>,
     account: &Account,

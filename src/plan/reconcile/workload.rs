@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::kubernetes::{Workload, WorkloadKind};
 use swarmr_spec::semantics::Semantics;
 use swarmr_spec::{Availability, ServiceSpec, Timestamp};
 use swarmr_state::Task;
+use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, Waiting};
 
 use super::reconciler::ServiceReconciler;
@@ -32,8 +34,31 @@ impl<'a> ServiceReconciler<'a> {
     }
 }
 
-/// Keeps tasks from being placed while a claim is missing, or while the pod of the same name of a
-/// removed StatefulSet may still write to their volumes.
+/// Returns the wait of a task whose service account does not exist. That of a bare pod was checked
+/// when the pod was created.
+fn missing_account(reconciler: &ServiceReconciler<'_>, task: &Task) -> Option<Waiting> {
+    let state = reconciler.state;
+    let account = reconciler
+        .spec_of(task)
+        .workload()?
+        .service_account
+        .as_str();
+    let namespace = state.namespace_of(&reconciler.service.spec.name);
+    let is_missing = !matches!(account, "" | "default")
+        && !reconciler.is_workload_of(WorkloadKind::Pod)
+        && state.account_uid(namespace, account).is_none();
+    is_missing.then(|| {
+        // Older managers can read this reason too, and show it as "service account NAME".
+        Waiting::Dependency(Box::new(Unmet {
+            service: format!("account {account}"),
+            condition: Condition::Started,
+            standing: DependencyState::Missing,
+        }))
+    })
+}
+
+/// Keeps tasks from being placed while a claim or their service account is missing, or while the pod
+/// of the same name of a removed StatefulSet may still write to their volumes.
 pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
     if !reconciler.service.spec.is_workload() {
         return;
@@ -48,6 +73,7 @@ pub(crate) fn hold_unplaced(reconciler: &mut ServiceReconciler<'_>) {
             state
                 .missing_claim(task)
                 .map(Waiting::Claim)
+                .or_else(|| missing_account(reconciler, task))
                 .or_else(same_name_predecessor)?,
         ))
     });

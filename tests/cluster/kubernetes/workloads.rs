@@ -50,6 +50,27 @@ fn a_deployment_is_scaled_and_updated_although_its_status_changes() {
 }
 
 #[test]
+fn a_rollout_waits_for_a_missing_service_account() {
+    let cluster = Cluster::start(1);
+    let admin = &cluster.admin;
+    let old = format!("{PODS}/{}", cluster.deploy("web", 1)[0]);
+    let path = format!("{DEPLOYMENTS}/web");
+    let change = json!({"spec": {"template": {"spec": {"serviceAccountName": "late"}}}});
+    admin.patch(&path, &change).expect_status(200);
+    let new = format!("{PODS}?fieldSelector=spec.serviceAccountName%3Dlate");
+    let reason = json!("waiting for service account late, which does not exist yet");
+    cluster.wait_for(&new, "/items/0/status/conditions/0/message", &reason);
+    let kept = admin.get(&old).expect_status(200);
+    assert_eq!(kept["status"]["phase"], "Running");
+    assert!(kept["metadata"]["deletionTimestamp"].is_null(), "{kept}");
+
+    let account = json!({"metadata": {"name": "late"}});
+    cluster.create(super::access::ACCOUNTS, &account);
+    cluster.wait_for(&new, "/items/0/status/phase", &json!("Running"));
+    cluster.wait_until_gone(&old);
+}
+
+#[test]
 fn a_change_of_a_service_account_applies_only_to_new_pods() {
     let cluster = Cluster::start(1);
     let admin = &cluster.admin;

@@ -387,6 +387,10 @@ fn check_parallelism(
 /// Returns whether a task is waiting for a node and may do so indefinitely. The service is then
 /// degraded, but the task's slot does not count as in flight.
 fn is_unschedulable(task: &Task) -> bool {
+    if matches!(task.waiting.as_deref(), Some(Waiting::Dependency(_))) {
+        // Only a missing service account keeps a task from being placed.
+        return task.is_unplaced();
+    }
     matches!(
         task.waiting.as_deref(),
         Some(
