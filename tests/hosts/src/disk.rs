@@ -2,6 +2,7 @@
 //!
 //! It is mounted only in the host's namespace, so the kernel frees the device when the host ends.
 
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use anyhow::Result;
@@ -47,6 +48,18 @@ impl Host {
         self.sh(&format!("rm -df {}", unwanted.display()))?
             .ok()
             .map(drop)
+    }
+
+    /// Like [`Host::create_volume_disk`], but shares no device with other hosts, and does not
+    /// survive a power loss.
+    pub fn create_volume_disk_in_memory(
+        &self,
+        file_system: FileSystem,
+        mebibytes: u64,
+    ) -> Result<()> {
+        // The link is followed on the host, which has its own tmpfs there.
+        symlink("/run/volumes.img", self.volume_disk_image())?;
+        self.create_volume_disk(file_system, mebibytes)
     }
 
     /// Mounts the disk of [`Host::create_volume_disk`] again, after the host was powered on.
