@@ -17,6 +17,34 @@ pub(super) struct Class {
     pub(super) slots: u32,
 }
 
+impl Class {
+    /// Largest slot count whose non-sticky class always has a set and a rule, even if unused.
+    pub(super) const MAX_SMALL: u32 = 16;
+    /// The class of all larger non-sticky services with at most this many slots. Its rules pick
+    /// numbers until one is that of an existing slot, so scaling such a service changes no rule.
+    pub(super) const LARGE: Self = Self {
+        sticky: false,
+        slots: 4096,
+    };
+
+    pub(super) const fn of(sticky: bool, slots: u32) -> Self {
+        if !sticky && slots > Self::MAX_SMALL && slots <= Self::LARGE.slots {
+            Self::LARGE
+        } else {
+            Self { sticky, slots }
+        }
+    }
+
+    /// Returns the number of slots that must exist for the class's rules to always find a backend.
+    pub(super) fn required_slots(self) -> u32 {
+        if self == Self::LARGE {
+            Self::MAX_SMALL
+        } else {
+            self.slots
+        }
+    }
+}
+
 /// The key by which ports are matched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
@@ -166,6 +194,9 @@ impl fmt::Display for Scope {
 
 impl fmt::Display for Class {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == Self::LARGE {
+            return f.write_str("large");
+        }
         let sticky = if self.sticky { "sticky_" } else { "" };
         write!(f, "{sticky}{}", self.slots)
     }

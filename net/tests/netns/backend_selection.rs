@@ -75,6 +75,31 @@ fn backend_with_three_slots_gets_triple_the_traffic() {
 }
 
 #[test]
+fn large_service_is_balanced_over_all_its_slots() {
+    let (mut lab, overlay, containers) = site();
+    let _servers = serve(&containers);
+    let outside = lab.outside();
+    for quarter in [5, 150, 9] {
+        let backends = [11, 11, 11, 12].repeat(quarter);
+        let addresses: Vec<_> = backends.iter().map(|last| overlay.ip(*last)).collect();
+        let mut desired = desired(from_ref(&overlay), 0, 2);
+        desired.balance.vips = vec![vip(&overlay, 100, &backends)];
+        desired.balance.published = vec![published(Protocol::Tcp, 80, &addresses)];
+        let host = &mut lab.hosts[0];
+        host.apply(desired);
+        assert_eq!(host.compare(), [""; 0]);
+        for (from, to, port) in [
+            (&host.netns, overlay.ip(100), 8080),
+            (&outside, host.address, 80),
+        ] {
+            let answers = answers((0..CALLS).map(|_| read_response(from, to, port)));
+            assert!((640..860).contains(&answers[&'a']), "{answers:?}");
+            assert_eq!(answers[&'a'] + answers[&'b'], CALLS);
+        }
+    }
+}
+
+#[test]
 fn sticky_client_reaches_one_backend_through_any_host() {
     let (mut lab, overlay, containers) = site();
     let _servers = serve(&containers);

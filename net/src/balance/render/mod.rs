@@ -14,9 +14,9 @@ use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
 use crate::dns::LISTEN_PORT;
 
-/// Largest slot count whose non-sticky `Class` always has a set and a rule, even if unused. Scaling
-/// a service within this range therefore changes no rule.
-const MAX_PREALLOCATED_CLASS: u32 = 16;
+/// How many numbers the rules of [`Class::LARGE`] try below each power of two. A backend's share of
+/// the connections is then within 1 % of the even share.
+const ATTEMPTS: usize = 4;
 /// Seed of the hash that picks a client's slot for sticky services. It is the same on every host,
 /// so a client gets the same slot through any of them.
 const STICKY_SEED: u32 = 0x5357_524d;
@@ -93,12 +93,9 @@ fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     let mut rules = Vec::new();
     for class in with_preallocated(classes) {
         let set = Set::Services(class);
-        declare(set, ruleset);
-        let number = slot_expression(class, ip);
-        rules.push(format!(
-            "{ip} daddr @{set} dnat to {ip} daddr . {number} map @{}",
-            Set::Backends
-        ));
+        let dnat = |number: &str| format!("dnat to {ip} daddr . {number} map @{}", Set::Backends);
+        let action = add_class(set, class, dnat, ruleset);
+        rules.push(format!("{ip} daddr @{set} {action}"));
     }
     declare(Set::Backends, ruleset);
     let chains = &mut ruleset.chains;
@@ -123,25 +120,58 @@ fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     let mut rules = Vec::new();
     for class in with_preallocated(classes) {
         let set = Set::Ports(scope, class);
-        declare(set, ruleset);
-        let number = slot_expression(class, ip);
-        rules.push(format!(
-            "{key} @{set} meta l4proto {{ tcp, udp, sctp }} \
-             dnat {ip} to {key} . {number} map @{}",
-            Set::PortBackends(scope)
-        ));
+        let map = Set::PortBackends(scope);
+        let dnat = |number: &str| format!("dnat {ip} to {key} . {number} map @{map}");
+        let action = add_class(set, class, dnat, ruleset);
+        rules.push(format!("{key} @{set} {action}"));
     }
     declare(Set::PortBackends(scope), ruleset);
     let chains = &mut ruleset.chains;
     chains.insert(format!("ports{scope}"), Chain::plain(rules));
 }
 
+/// Declares a class's set, and returns the statement that translates its members' connections.
+/// `dnat` renders the translation for an expression that picks a slot.
+fn add_class(
+    set: Set,
+    class: Class,
+    dnat: impl Fn(&str) -> String,
+    ruleset: &mut Ruleset,
+) -> String {
+    declare(set, ruleset);
+    let ip = ruleset.family.nft_keyword();
+    let pick = |slots| dnat(&slot_expression(Class { slots, ..class }, ip));
+    if class != Class::LARGE {
+        return pick(class.slots);
+    }
+    let chain = Chain::plain(large_moduli().map(pick));
+    ruleset.chains.insert(set.to_string(), chain);
+    format!("goto {set}")
+}
+
+/// Returns the modulus of each rule of [`Class::LARGE`]. This is rejection sampling: a rule that
+/// picks a missing slot does not match, and every modulus above the slot count picks evenly.
+fn large_moduli() -> impl Iterator<Item = u32> {
+    let largest = Class::LARGE.slots;
+    let halves = std::iter::successors(Some(largest), |modulus| Some(modulus / 2));
+    // The largest modulus comes twice, because no larger one has tried before it.
+    std::iter::once(largest)
+        .chain(halves.take_while(|modulus| *modulus > Class::MAX_SMALL))
+        .flat_map(|modulus| [modulus; ATTEMPTS])
+        .chain([Class::LARGE.required_slots()])
+}
+
+/// Adds the classes that always have rules. `nft` cannot add a rule for an existing map of
+/// ports, so a new class of ports has the whole table rewritten.
 fn with_preallocated(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
-    let prepared = (1..=MAX_PREALLOCATED_CLASS).map(|slots| Class {
+    let prepared = (1..=Class::MAX_SMALL).map(|slots| Class {
         sticky: false,
         slots,
     });
-    prepared.chain(classes.iter().copied()).collect()
+    prepared
+        .chain([Class::LARGE])
+        .chain(classes.iter().copied())
+        .collect()
 }
 
 /// Returns the expression that picks a slot. It is not round robin, because a client that

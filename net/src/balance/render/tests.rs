@@ -73,7 +73,7 @@ fn rendered6() -> Ruleset {
 
 fn classes() -> (BTreeSet<Class>, BTreeSet<Class>) {
     let class = |sticky, slots| Class { sticky, slots };
-    let services = BTreeSet::from([class(false, 40), class(true, 2)]);
+    let services = BTreeSet::from([class(false, 5000), class(true, 2)]);
     (services, BTreeSet::new())
 }
 
@@ -124,8 +124,28 @@ fn smaller_classes_match_first_and_sticky_ones_last() {
         rest.split(' ').next().unwrap().to_owned()
     };
     let mut order: Vec<String> = (1..=16).map(|it| it.to_string()).collect();
-    order.extend(["40".to_owned(), "sticky_2".to_owned()]);
+    order.extend(["large", "5000", "sticky_2"].map(str::to_owned));
     assert_eq!(rules.iter().map(class_of).collect::<Vec<_>>(), order);
+}
+
+#[test]
+fn large_services_are_balanced_evenly() {
+    for count in Class::MAX_SMALL + 1..=Class::LARGE.slots {
+        // The first slot is picked most often, and the last one least often.
+        for slot in [0, count - 1] {
+            let mut unmatched = 1.0;
+            let mut share = 0.0;
+            for modulus in large_moduli() {
+                if slot < modulus {
+                    share += unmatched / f64::from(modulus);
+                }
+                unmatched *= f64::from(modulus.saturating_sub(count)) / f64::from(modulus);
+            }
+            assert_eq!(unmatched, 0.0);
+            let relative = share * f64::from(count);
+            assert!((0.99..1.01).contains(&relative), "{count}: {relative}");
+        }
+    }
 }
 
 #[test]

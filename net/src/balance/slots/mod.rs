@@ -37,8 +37,9 @@ struct KeySlots<A> {
     /// The previous class, if it was larger. The key stays in that class's set until the next
     /// change, for packets that are being evaluated during the update.
     trailing: Option<Class>,
-    /// The backend in each slot. Only the first `class.places` slots are picked.
+    /// The backend in each slot. Only the first `count` slots are picked.
     slots: Vec<Backend<A>>,
+    count: usize,
 }
 
 /// The backend slots of all VIPs and published ports.
@@ -262,9 +263,10 @@ impl<A: Address> BackendSlots<A> {
         };
         let count = slots.len();
         let class = u32::try_from(count).ok().filter(|count| *count > 0);
-        let class = class.map(|slots| Class { sticky, slots });
+        let class = class.map(|slots| Class::of(sticky, slots));
         if count > 0 {
-            for place in count..before_slots.len() {
+            let required = before_class.map_or(0, Class::required_slots);
+            for place in count..required as usize {
                 slots.push(slots[place % count]);
             }
         }
@@ -273,6 +275,7 @@ impl<A: Address> BackendSlots<A> {
             class,
             trailing: before_class.filter(|it| class.is_some_and(|class| class < *it)),
             slots,
+            count,
         }
     }
 
@@ -329,9 +332,7 @@ impl<A: Address> BackendSlots<A> {
 impl<A: Address> KeySlots<A> {
     /// Returns the slots that can be picked for new connections.
     fn selectable(&self) -> &[Backend<A>] {
-        let count = self.class.map_or(0, |class| class.slots);
-        let count = usize::try_from(count).unwrap_or(usize::MAX);
-        self.slots.get(..count).unwrap_or(&self.slots)
+        &self.slots[..self.count]
     }
 
     fn distinct(&self) -> BTreeSet<A> {

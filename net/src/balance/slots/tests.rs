@@ -131,7 +131,10 @@ impl Kernel {
                 _ => None,
             }
         };
-        (0..slots).map(backend).collect()
+        // A missing slot fails a connection only if the rules have no further attempt.
+        let required = matched.map_or(0, |class| class.required_slots());
+        let optional = (required..slots).map(backend).take_while(Option::is_some);
+        (0..required).map(backend).chain(optional).collect()
     }
 }
 
@@ -174,6 +177,27 @@ fn service_change_edits_no_other_service() {
         ]
     );
     assert!(change.left);
+}
+
+#[test]
+fn scaling_a_large_service_keeps_its_class_and_leaves_no_surplus_slot() {
+    let mut slots = BackendSlots::default();
+    let mut kernel = Kernel::default();
+    for count in [17, 60, 20, 3, 90, 16] {
+        let old = kernel.clone();
+        let backends: Vec<u8> = (2..2 + count).collect();
+        let desired = balance(vec![vip(100, &backends, false)], Vec::new());
+        let change = slots.sync(&family_inputs(subnets(), Vec::new(), &desired));
+        kernel.apply(&change.edits);
+        let (classes, _) = slots.classes();
+        let mut picked = Kernel::slot_backends(&kernel, &kernel, ip(100), classes);
+        picked.sort_unstable();
+        let expected: Vec<_> = backends.iter().map(|last| Some(ip(*last))).collect();
+        assert_eq!(picked, expected);
+        let in_flight = Kernel::slot_backends(&old, &kernel, ip(100), classes);
+        assert!(in_flight.iter().all(|backend| expected.contains(backend)));
+    }
+    assert_eq!(slots.classes().0.len(), 3);
 }
 
 #[test]
