@@ -1,29 +1,30 @@
-//! Encodes edits of nftables set elements as one netlink batch, and parses the kernel's responses.
+//! Encodes changes to an nftables table as one netlink batch, and parses the kernel's responses.
 //! Pure.
 //!
 //! The kernel applies a batch atomically.
 
-use super::element::{Edit, Element};
-use super::{Address, TABLE};
+use super::Address;
+use super::element::Edit;
 
 const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-const NEW_ELEMENT: u16 = SUBSYSTEM << 8 | 12;
-const DELETE_ELEMENT: u16 = SUBSYSTEM << 8 | 14;
 const GET_GENERATION: u16 = SUBSYSTEM << 8 | 16;
 const NEW_GENERATION: u16 = SUBSYSTEM << 8 | 15;
 const NLMSG_ERROR: u16 = 2;
 
 const FLAG_REQUEST: u16 = 0x1;
 const FLAG_ACK: u16 = 0x4;
-const FLAG_CREATE: u16 = 0x400;
+pub(crate) const FLAG_EXCLUSIVE: u16 = 0x200;
+pub(crate) const FLAG_CREATE: u16 = 0x400;
+pub(crate) const FLAG_APPEND: u16 = 0x800;
 
 const FAMILY_ANY: u8 = 0;
 
+/// The attribute that names the table, in every kind of request.
+const TABLE_NAME: u16 = 1;
 /// Netlink attribute types for a list of elements (`LIST_*`), for one element (`ELEMENT*`), and for
 /// a value.
-const LIST_TABLE: u16 = 1;
 const LIST_SET: u16 = 2;
 const LIST_ELEMENTS: u16 = 3;
 const ELEMENT: u16 = 1;
@@ -40,12 +41,31 @@ const GENERATION_ID: u16 = 1;
 const HEADER_BYTES: usize = 16;
 const NETFILTER_BYTES: usize = 4;
 
-/// An encoded batch and the sequence number of its last edit, which the kernel acknowledges once
-/// all edits are applied.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Batch {
-    pub(super) bytes: Vec<u8>,
-    pub(super) last: u32,
+/// Maximum number of element edits in one batch, which must fit in a single send. Larger changes
+/// go through the `nft` command.
+pub(super) const MAX_EDITS: usize = 1000;
+
+/// The kinds of request, with the kernel's numbers.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Operation {
+    NewTable = 0,
+    DeleteTable = 2,
+    NewChain = 3,
+    NewRule = 6,
+    DeleteRule = 8,
+    NewElement = 12,
+    DeleteElement = 14,
+}
+
+/// The requests of one transaction on one table.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    family: u8,
+    table: &'static str,
+    bytes: Vec<u8>,
+    requests: u32,
+    /// The offset and the flags of the last request.
+    last: (usize, u16),
 }
 
 /// The kernel's response to a request.
@@ -59,40 +79,90 @@ pub(super) enum NetlinkResponse {
     Generation(u32),
 }
 
-pub(super) fn batch<A: Address>(edits: &[Edit<A>]) -> Batch {
-    let mut bytes = Vec::new();
-    let mut number = 0;
-    let begin = (FAMILY_ANY, SUBSYSTEM);
-    message(&mut bytes, BATCH_BEGIN, FLAG_REQUEST, number, begin, |_| {});
-    for (position, edit) in edits.iter().enumerate() {
-        number += 1;
-        let ack = if position + 1 == edits.len() {
-            FLAG_ACK
-        } else {
-            0
-        };
-        let (kind, flags) = match edit {
-            Edit::Add(_) => (NEW_ELEMENT, FLAG_CREATE),
-            Edit::Delete(_) => (DELETE_ELEMENT, 0),
-        };
-        let flags = FLAG_REQUEST | ack | flags;
-        let family = (A::FAMILY.number(), 0);
-        message(&mut bytes, kind, flags, number, family, |body| {
-            list(body, edit);
+impl Batch {
+    pub(crate) fn new(family: u8, table: &'static str) -> Self {
+        let mut bytes = Vec::new();
+        delimiter(&mut bytes, BATCH_BEGIN, 0);
+        Self {
+            family,
+            table,
+            bytes,
+            requests: 0,
+            last: (0, FLAG_REQUEST),
+        }
+    }
+
+    /// Appends a request. `fill` writes the attributes that follow the table's name.
+    pub(crate) fn push(
+        &mut self,
+        operation: Operation,
+        flags: u16,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let kind = SUBSYSTEM << 8 | operation as u16;
+        let flags = FLAG_REQUEST | flags;
+        self.requests += 1;
+        self.last = (self.bytes.len(), flags);
+        let family = (self.family, 0);
+        let table = self.table;
+        message(
+            &mut self.bytes,
+            kind,
+            flags,
+            self.requests,
+            family,
+            |body| {
+                text(body, TABLE_NAME, table);
+                fill(body);
+            },
+        );
+    }
+
+    pub(super) const fn requests(&self) -> usize {
+        self.requests as usize
+    }
+
+    pub(super) fn edit<A: Address>(&mut self, edit: &Edit<A>) {
+        let element = edit.element();
+        let set = element.set().to_string();
+        let key = element.key_bytes();
+        match edit {
+            Edit::Add(_) => self.add(&set, &key, element.value_bytes(), element.comment()),
+            Edit::Delete(_) => self.delete(&set, &key),
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        set: &str,
+        key: &[u8],
+        value: Option<Vec<u8>>,
+        comment: Option<&str>,
+    ) {
+        self.push(Operation::NewElement, FLAG_CREATE, |body| {
+            list(body, set, key, |body| contents(body, value, comment));
         });
     }
-    message(
-        &mut bytes,
-        BATCH_END,
-        FLAG_REQUEST,
-        number + 1,
-        begin,
-        |_| {},
-    );
-    Batch {
-        bytes,
-        last: number,
+
+    pub(super) fn delete(&mut self, set: &str, key: &[u8]) {
+        self.push(Operation::DeleteElement, 0, |body| {
+            list(body, set, key, |_| {})
+        });
     }
+
+    /// Returns the encoded batch and the sequence number of its last request, which the kernel
+    /// acknowledges once all are applied. There must be at least one.
+    pub(super) fn finish(mut self) -> (Vec<u8>, u32) {
+        let (start, flags) = self.last;
+        self.bytes[start + 6..start + 8].copy_from_slice(&(flags | FLAG_ACK).to_ne_bytes());
+        delimiter(&mut self.bytes, BATCH_END, self.requests + 1);
+        (self.bytes, self.requests)
+    }
+}
+
+fn delimiter(bytes: &mut Vec<u8>, kind: u16, number: u32) {
+    let subsystem = (FAMILY_ANY, SUBSYSTEM);
+    message(bytes, kind, FLAG_REQUEST, number, subsystem, |_| {});
 }
 
 /// Encodes a request for the nftables generation.
@@ -109,27 +179,21 @@ pub(super) fn generation() -> Vec<u8> {
     bytes
 }
 
-fn list<A: Address>(body: &mut Vec<u8>, edit: &Edit<A>) {
-    let element = edit.element();
-    text(body, LIST_TABLE, TABLE);
-    text(body, LIST_SET, &element.set().to_string());
+fn list(body: &mut Vec<u8>, set: &str, key: &[u8], fill: impl FnOnce(&mut Vec<u8>)) {
+    text(body, LIST_SET, set);
     nested(body, LIST_ELEMENTS, |body| {
         nested(body, ELEMENT, |body| {
-            nested(body, ELEMENT_KEY, |body| {
-                attribute(body, VALUE, &element.key_bytes());
-            });
-            if matches!(edit, Edit::Add(_)) {
-                contents(body, element);
-            }
+            data(body, ELEMENT_KEY, key);
+            fill(body);
         });
     });
 }
 
-fn contents<A: Address>(body: &mut Vec<u8>, element: &Element<A>) {
-    if let Some(value) = element.value_bytes() {
-        nested(body, ELEMENT_VALUE, |body| attribute(body, VALUE, &value));
+fn contents(body: &mut Vec<u8>, value: Option<Vec<u8>>, comment: Option<&str>) {
+    if let Some(value) = value {
+        data(body, ELEMENT_VALUE, &value);
     }
-    if let Some(comment) = element.comment() {
+    if let Some(comment) = comment {
         // The length fits in a byte because the caller truncates the comment.
         let length = u8::try_from(comment.len() + 1).unwrap_or(u8::MAX);
         let mut userdata = vec![USERDATA_COMMENT, length];
@@ -160,7 +224,7 @@ fn message(
     bytes[start..start + 4].copy_from_slice(&length.to_ne_bytes());
 }
 
-fn nested(bytes: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
+pub(crate) fn nested(bytes: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
     let start = bytes.len();
     bytes.extend([0; 2]);
     bytes.extend((kind | NESTED).to_ne_bytes());
@@ -169,11 +233,15 @@ fn nested(bytes: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
     bytes[start..start + 2].copy_from_slice(&length.to_ne_bytes());
 }
 
-fn text(bytes: &mut Vec<u8>, kind: u16, text: &str) {
+pub(crate) fn data(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
+    nested(bytes, kind, |bytes| attribute(bytes, VALUE, value));
+}
+
+pub(crate) fn text(bytes: &mut Vec<u8>, kind: u16, text: &str) {
     attribute(bytes, kind, &[text.as_bytes(), &[0]].concat());
 }
 
-fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
+pub(crate) fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
     let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
     bytes.extend(length.to_ne_bytes());
     bytes.extend(kind.to_ne_bytes());
@@ -232,6 +300,7 @@ fn number(bytes: &[u8], at: usize) -> Option<u32> {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use super::super::element::Element;
     use super::*;
 
     fn edits() -> Vec<Edit<Ipv4Addr>> {
@@ -257,9 +326,11 @@ mod tests {
 
     #[test]
     fn an_element_is_named_by_table_set_and_key() {
-        let batch = batch(&edits());
-        assert_eq!(batch.last, 2);
-        let bodies = bodies(&batch.bytes);
+        let mut batch = Batch::new(2, "swarmr");
+        edits().iter().for_each(|edit| batch.edit(edit));
+        let (bytes, last) = batch.finish();
+        assert_eq!(last, 2);
+        let bodies = bodies(&bytes);
         assert_eq!(bodies.len(), 4);
         let mut expected = vec![11, 0, 1, 0];
         expected.extend(b"swarmr\0\0");

@@ -1,4 +1,4 @@
-//! The netlink socket through which nftables elements are edited.
+//! The netlink socket through which nftables is changed without the `nft` command.
 
 use std::io;
 use std::time::Duration;
@@ -7,9 +7,7 @@ use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use socket2::SockRef;
 
-use super::Address;
-use super::batch::{Batch, NetlinkResponse, batch, generation, parse_responses};
-use super::element::Edit;
+use super::batch::{Batch, NetlinkResponse, generation, parse_responses};
 
 /// Receive buffer size, larger than any response from the kernel.
 const DATAGRAM_BYTES: usize = 64 * 1024;
@@ -19,17 +17,16 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// A netlink connection to nftables, opened on first use in the network namespace of the calling
 /// thread.
 #[derive(Debug, Default)]
-pub(super) struct NftConnection {
+pub(crate) struct NftConnection {
     socket: Option<Socket>,
 }
 
 impl NftConnection {
-    /// Applies the edits atomically and returns the nftables generation before and after.
-    pub(super) async fn apply<A: Address>(&mut self, edits: &[Edit<A>]) -> io::Result<(u32, u32)> {
-        let batch = batch(edits);
+    /// Applies the batch atomically and returns the nftables generation before and after.
+    pub(crate) async fn apply(&mut self, batch: Batch) -> io::Result<(u32, u32)> {
         self.with_socket(move |socket| {
             let before = count(socket)?;
-            send_batch(socket, &batch)?;
+            send_batch(socket, batch)?;
             Ok((before, count(socket)?))
         })
         .await
@@ -81,12 +78,13 @@ fn count(socket: &Socket) -> io::Result<u32> {
     }
 }
 
-fn send_batch(socket: &Socket, batch: &Batch) -> io::Result<()> {
-    socket.send(&batch.bytes, 0)?;
+fn send_batch(socket: &Socket, batch: Batch) -> io::Result<()> {
+    let (bytes, last) = batch.finish();
+    socket.send(&bytes, 0)?;
     loop {
         for response in receive(socket)? {
             match response {
-                NetlinkResponse::Done(number) if number == batch.last => return Ok(()),
+                NetlinkResponse::Done(number) if number == last => return Ok(()),
                 NetlinkResponse::Error(code) => return Err(io::Error::from_raw_os_error(code)),
                 NetlinkResponse::Done(_) | NetlinkResponse::Generation(_) => {}
             }

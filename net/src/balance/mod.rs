@@ -19,7 +19,7 @@
 
 mod activator;
 mod addresses;
-mod batch;
+pub(crate) mod batch;
 mod binding;
 mod conntrack;
 mod conntrack_message;
@@ -27,6 +27,7 @@ mod desired;
 mod dispatch;
 mod edits;
 mod element;
+mod encoding;
 mod family;
 mod filters;
 mod firewall;
@@ -55,6 +56,7 @@ pub use addresses::Addresses;
 pub use binding::PortBinding;
 pub use conntrack::{Balanced, ConntrackError, Flows, Unanswered, callers};
 pub use desired::{DesiredBalancing, DesiredPort, DesiredVip, DesiredVipPort, Protocol};
+pub(crate) use edits::NftConnection;
 use family::{Address, Family};
 pub(crate) use firewall::EngineRules;
 pub use firewall::{EngineRulesCache, Firewall, FirewallError};

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use super::batch::MAX_EDITS;
 use super::edits::NftConnection;
 use super::element::Edit;
+use super::encoding::element_changes;
 use super::listing::Listing;
 use super::render::{add_vip_ports, render};
 use super::ruleset::{Change, removal, table};
@@ -19,9 +21,6 @@ use crate::in_words;
 
 /// Deadline for one transaction.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
-/// Maximum number of element edits in one netlink batch. Larger changes go through the `nft`
-/// command, because a batch must fit in a single send.
-const MAX_EDITS_PER_BATCH: usize = 1000;
 
 /// The nftables ruleset could not be changed or read.
 #[derive(Debug, Error)]
@@ -137,10 +136,12 @@ impl<A: Address> Nft<A> {
             edit: None,
         };
         let frame = frame(inputs, &put.slots);
-        match frame.change_from(&put.frame) {
-            Change::None if change.edits.is_empty() => {}
-            Change::None if change.edits.len() <= MAX_EDITS_PER_BATCH => {
-                let applied = self.edits.apply(&change.edits).await;
+        let batch = element_changes(A::FAMILY.number(), &put.frame, &frame);
+        match batch.filter(|batch| batch.requests() + change.edits.len() <= MAX_EDITS) {
+            Some(batch) if batch.requests() == 0 && change.edits.is_empty() => {}
+            Some(mut batch) => {
+                change.edits.iter().for_each(|edit| batch.edit(edit));
+                let applied = self.edits.apply(batch).await;
                 let (before, after) = applied.map_err(NftError::Elements)?;
                 self.commits = self.commits.wrapping_add(1);
                 // Ours is the only change since the table was last verified.
@@ -149,20 +150,17 @@ impl<A: Address> Nft<A> {
                 put.generation = Some(after).filter(|_| is_only_change);
                 outcome.edit = Some((before, after));
             }
-            Change::Rebuild => {
+            None => {
                 put.generation = None;
-                put.baseline = None;
-                self.commit(&replacement(&frame, &put.slots)).await?;
-            }
-            Change::None => {
-                put.generation = None;
-                self.commit(&render_edits(&change.edits)).await?;
-            }
-            Change::Script(script) => {
-                put.generation = None;
-                put.baseline = None;
-                self.commit(&(script + &render_edits(&change.edits)))
-                    .await?;
+                if frame != put.frame {
+                    put.baseline = None;
+                }
+                let script = match frame.change_from(&put.frame) {
+                    Change::None => render_edits(&change.edits),
+                    Change::Script(script) => script + &render_edits(&change.edits),
+                    Change::Rebuild => replacement(&frame, &put.slots),
+                };
+                self.commit(&script).await?;
             }
         }
         put.frame = frame;

@@ -221,7 +221,7 @@ pub(super) fn table(family: Family) -> String {
     format!("{} {TABLE}", family.nft_keyword())
 }
 
-fn without(
+pub(super) fn without(
     elements: &BTreeMap<String, Option<String>>,
     others: &BTreeMap<String, Option<String>>,
 ) -> BTreeMap<String, Option<String>> {

@@ -4,14 +4,17 @@ use thiserror::Error;
 
 use super::DesiredPolicies;
 use super::render::{Direction, EGRESS, INGRESS, render};
+use crate::balance::batch::MAX_EDITS;
+use crate::balance::encoding::element_changes;
 use crate::balance::listing::Listing;
 use crate::balance::nft::DEADLINE;
 use crate::balance::ruleset::{Change, removal_of};
-use crate::balance::{NftError, Ruleset, TABLE};
+use crate::balance::{NftConnection, NftError, Ruleset, TABLE};
 use crate::overlay::{DesiredOverlay, OverlayProblem, filter_bridged_frames};
 use crate::{command, in_words};
 
 const FAMILY: &str = "inet";
+const FAMILY_NUMBER: u8 = 1;
 
 /// Network policies cannot be put in force.
 #[derive(Debug, Error)]
@@ -37,6 +40,7 @@ pub(in crate::balance) struct PolicyTable {
     is_absent: bool,
     /// Transactions that this process has committed, modulo 2^32.
     commits: u32,
+    connection: NftConnection,
 }
 
 #[derive(Debug)]
@@ -61,7 +65,7 @@ impl PolicyTable {
         let applied = self.applied.as_ref();
         let is_done = match applied.map(|it| ruleset.change_in(&table(), &it.ruleset)) {
             Some(Change::None) => return Ok(bridged?),
-            Some(Change::Script(script)) => self.commit(&script).await.is_ok(),
+            Some(Change::Script(script)) => self.change(&ruleset, &script).await.is_ok(),
             Some(Change::Rebuild) | None => false,
         };
         if !is_done {
@@ -72,6 +76,20 @@ impl PolicyTable {
         let baseline = same_rules.and_then(|it| it.baseline);
         self.applied = Some(Applied { ruleset, baseline });
         Ok(bridged?)
+    }
+
+    /// Turns the applied table into `ruleset`: through netlink if only elements differ, and otherwise
+    /// with `script`.
+    async fn change(&mut self, ruleset: &Ruleset, script: &str) -> Result<(), NftError> {
+        let applied = self.applied.as_ref();
+        let batch = applied.and_then(|old| element_changes(FAMILY_NUMBER, &old.ruleset, ruleset));
+        let Some(batch) = batch.filter(|batch| batch.requests() <= MAX_EDITS) else {
+            return self.commit(script).await;
+        };
+        let result = self.connection.apply(batch).await;
+        result.map_err(NftError::Elements)?;
+        self.commits = self.commits.wrapping_add(1);
+        Ok(())
     }
 
     /// Writes the whole table. An existing one is changed in place if possible, because a packet
