@@ -199,7 +199,7 @@ impl Target {
             shared,
         };
         let listener = Listener::open(LISTEN_ADDRESS, handler)?;
-        rules::install().await.map_err(io::Error::other)?;
+        rules::install().await?;
         Ok(listener)
     }
 
