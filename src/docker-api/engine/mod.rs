@@ -10,6 +10,7 @@ mod transport;
 pub(crate) mod usage;
 pub(crate) mod versions;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,6 +95,8 @@ pub struct Engine {
     /// The engine's supported API versions. Cached until a request fails, because the engine may
     /// then have been upgraded.
     versions: ArcSwapOption<EngineVersions>,
+    /// The engine's data directory during the last build.
+    last_root: ArcSwapOption<PathBuf>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
 }
@@ -122,6 +125,7 @@ impl Engine {
         Self {
             transport,
             versions: ArcSwapOption::empty(),
+            last_root: ArcSwapOption::empty(),
             tasks,
             shutdown,
         }

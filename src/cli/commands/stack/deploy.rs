@@ -102,8 +102,6 @@ pub(super) async fn release(
     mut source: ReleaseSource,
 ) -> Result<(), Failure> {
     let name = stack.name.clone();
-    // The working tree may change during a long build.
-    source.git = git::commit_of(&source.directory).await;
     let mode = if args.dry_run {
         DeployMode::DryRun
     } else {
@@ -114,7 +112,11 @@ pub(super) async fn release(
         is_quiet: args.quiet,
         with_registry_auth: args.images.with_registry_auth,
     };
-    args.build.run(context, &mut stack, settings).await?;
+    // Not afterwards, because the working tree may change during a long build.
+    let commit = git::commit_of(&source.directory);
+    let (commit, built) = tokio::join!(commit, args.build.run(context, &mut stack, settings));
+    built?;
+    source.git = commit;
     let routed = stack.services.iter().filter(|spec| spec.has_routes());
     let mut routed: Vec<String> = routed.map(|spec| spec.name.clone()).collect();
     let selectors = stack.selector_services.iter();

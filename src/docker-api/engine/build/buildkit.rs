@@ -6,10 +6,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::maybe_done;
+use futures::FutureExt as _;
+use futures::future::{maybe_done, try_join};
 use swarmr_api_types::build::BuildEvent;
 use swarmr_http_server::error::ApiError;
-use swarmr_io::protobuf::{Message, bytes_field};
+use swarmr_io::protobuf::{Message, bytes_field, integer_field};
 use swarmr_spec::Digest;
 use tokio::time::timeout;
 
@@ -40,6 +41,7 @@ mod field {
     pub(super) const FRONTEND: u64 = 6;
     pub(super) const FRONTEND_OPTIONS: u64 = 7;
     pub(super) const CACHE: u64 = 8;
+    pub(super) const INTERNAL: u64 = 11;
     pub(super) const EXPORTERS: u64 = 13;
 
     pub(super) const CACHE_EXPORTERS: u64 = 4;
@@ -58,10 +60,32 @@ pub(super) struct BuildKit<'a> {
 
 impl BuildKit<'_> {
     pub(super) async fn build(&self, context: BuildContext) -> Result<Digest, ApiError> {
-        let info = images::get(self.engine, "/info").await?;
-        let root = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or("/var/lib/docker"));
+        let root = match self.engine.last_root.load_full() {
+            Some(root) => root,
+            None => self.read_root().await?,
+        };
         let build = |sources| self.build_sources(sources, &root);
         sources::receive(self.job.clone(), context, root.join("tmp"), build).await
+    }
+
+    /// Returns the engine's data directory. This is slow, because the engine runs several programs to
+    /// report their versions too.
+    async fn read_root(&self) -> Result<Arc<PathBuf>, ApiError> {
+        let info = images::get(self.engine, "/info").await?;
+        let root = info["DockerRootDir"].as_str().unwrap_or("/var/lib/docker");
+        let root = Arc::new(PathBuf::from(root));
+        self.engine.last_root.store(Some(root.clone()));
+        Ok(root)
+    }
+
+    /// Guards the steps under `last_root` at once, and follows the directory if it has moved.
+    async fn guard_memory(&self, last_root: &Path) -> Result<MemoryGuard, ApiError> {
+        let guard = MemoryGuard::start(last_root);
+        let root = self.read_root().await?;
+        if root.as_path() == last_root {
+            return Ok(guard);
+        }
+        Ok(MemoryGuard::start(&root))
     }
 
     async fn build_sources(&self, sources: Sources, root: &Path) -> Result<Digest, ApiError> {
@@ -74,8 +98,8 @@ impl BuildKit<'_> {
             ssh: SshRelay::new(self.events.clone(), sources.ssh_replies),
         };
         let session = Session::open(engine, &self.control, services).await?;
-        let guard = MemoryGuard::start(root);
-        let result = self.solve(session.id(), &frontend.options).await;
+        let solving = self.solve(session.id(), &frontend.options).map(Ok);
+        let (guard, result) = try_join(self.guard_memory(root), solving).await?;
         let memory = guard.finish().await;
         if let Some(message) = memory.warning() {
             self.events.send(BuildEvent::Warning { message }).await;
@@ -140,6 +164,8 @@ fn solve_request(id: &str, options: &BTreeMap<String, String>) -> Vec<u8> {
         bytes_field(field::ONLY_EXPORTER, b"moby"),
         bytes_field(field::EXPORTERS, &exporter("moby")),
         bytes_field(field::CACHE, &cache),
+        // BuildKit would write the build to its own history before it answers, in many synced steps.
+        integer_field(field::INTERNAL, 1),
     ];
     for (name, value) in options {
         let mut option = bytes_field(field::KEY, name.as_bytes());
