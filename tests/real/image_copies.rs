@@ -76,6 +76,26 @@ fn a_stack_serves_and_rolls_back_after_its_builder_is_lost() -> Result<()> {
 }
 
 #[test]
+fn extended_a_build_reaches_only_the_nodes_that_run_it_before_its_deployment() -> Result<()> {
+    let hosts = cluster_with_one_manager(4)?;
+    let steps = || {
+        swarmr(&hosts, "node pause h4")?;
+        deploy(&hosts, "one", &[])?;
+        swarmr(&hosts, "service scale shop_web=3")?;
+        fs::write(hosts[0].folder().join("home/source/index.html"), "two")?;
+        swarmr(&hosts, "build -t localhost/shop source")?;
+        let inspect = ["image", "inspect", "-f", "{{.Id}}", "localhost/shop"];
+        let image = hosts[0].docker(&inspect)?.ok()?;
+        ensure!(has_image(&hosts[1], &image)? || has_image(&hosts[2], &image)?);
+        wait_for_image(&hosts[1], &image)?;
+        wait_for_image(&hosts[2], &image)?;
+        ensure!(!has_image(&hosts[3], &image)?, "a needless copy");
+        Ok(())
+    };
+    hosts.explain(steps())
+}
+
+#[test]
 fn extended_builds_reach_new_nodes_and_the_holders_of_replicas() -> Result<()> {
     let hosts = Hosts::with_engines(&Setup::swarmr(4, env!("CARGO_BIN_EXE_swarmr")))?;
     let steps = || {

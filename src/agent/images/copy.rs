@@ -101,6 +101,7 @@ impl ImageCopier {
         from: Vec<NodeId>,
         is_required: bool,
     ) -> Result<(), CopyError> {
+        let _copying = self.images.copying.acquire(reference.to_owned()).await;
         self.images.peers.await_membership().await;
         let holders = self.images.holders_among(reference, from).await;
         let source = select_source(reference, &holders).ok_or(CopyError::NoSource)?;
@@ -120,8 +121,8 @@ impl Images {
         reference: &str,
         holders: &[ImageHolder],
     ) -> Result<(), RuntimeError> {
-        let name = self.name_for_copy(source, reference).await;
-        let fetched = self.fetch(source.image, holders).await;
+        let naming = self.name_for_copy(source, reference);
+        let (name, fetched) = tokio::join!(naming, self.fetch(source.image, holders));
         let view = fetched.map_err(|error| RuntimeError::Refused(error.to_string()))?;
         self.register_copy(&view, &name, source).await
     }

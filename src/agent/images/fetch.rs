@@ -37,8 +37,10 @@ const CONCURRENT_LAYERS: usize = 3;
 /// Maximum number of nodes with the image that are queried for a layer. The same number of other
 /// nodes, chosen at random, is queried too.
 const QUERIED_MAX: usize = 32;
-/// Average delay before retrying while all sources of a layer are busy.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Average delay before retrying while all sources of a layer are busy. It starts short, because the
+/// node that keeps a source busy can pass on its first chunk almost at once.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 /// The download fails if a layer makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// Number of concurrent image inspections on the engine.
@@ -78,7 +80,7 @@ impl Images {
         }
         let platform = self.platform().await?;
         let contents = self.contents(image, platform, holders).await?;
-        if let Some(view) = self.find_native(&possible_ids(&contents)).await? {
+        if let Some(view) = self.find_native(&other_ids(image, &contents)).await? {
             return Ok(view);
         }
         let local_layers = self.local_layer_count(&contents).await;
@@ -131,7 +133,8 @@ impl Images {
             .try_collect()
             .await?;
         self.engine.load(archive_of(contents, layers)).await?;
-        let view = self.find_native(&possible_ids(contents)).await?;
+        let ids = [vec![image], other_ids(image, contents)].concat();
+        let view = self.find_native(&ids).await?;
         let view = view.ok_or(FetchError::MissingAfterLoad)?;
         // The containerd store reports success even if it lacks an omitted layer, and then lists no
         // layers. Such an image cannot be passed on, and may not run.
@@ -269,17 +272,23 @@ impl Download<'_> {
         let descriptor = self.layer.descriptor;
         let mut writer = HashingWriter::new(self.layer.file.clone());
         // The export of a large layer takes long, and does not count as a stall.
-        self.offers_after_export(0).await;
+        let mut first_offers = Some(self.offers_after_export(0).await);
+        let mut retry_delay = RETRY_DELAY_MIN;
         let mut progress_at = Instant::now();
         let mut tried = BTreeSet::new();
         while writer.bytes_received() < descriptor.bytes {
             let before = writer.bytes_received();
-            let Some(source) = self.source(before, &tried).await else {
+            let offers = match first_offers.take() {
+                Some(offers) => offers,
+                None => self.offers_after_export(before).await,
+            };
+            let Some(source) = choose_source(&offers, before, &tried) else {
                 if progress_at.elapsed() > STALL_MAX {
                     return Err(FetchError::Stalled(descriptor.digest));
                 }
                 tried.clear();
-                sleep(RETRY_DELAY.mul_f64(0.5 + rand::random::<f64>())).await;
+                sleep(retry_delay.mul_f64(0.5 + rand::random::<f64>())).await;
+                retry_delay = RETRY_DELAY_MAX.min(retry_delay * 2);
                 continue;
             };
             self.read(source, &mut writer).await?;
@@ -297,12 +306,6 @@ impl Download<'_> {
             tracing::info!(layer = %descriptor.digest, %node, bytes, "received a layer of an image");
         }
         Ok(Ok(()))
-    }
-
-    /// Finds an idle node that has more of the layer than `local_bytes` bytes.
-    async fn source(&self, local_bytes: u64, tried: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let offers = self.offers_after_export(local_bytes).await;
-        choose_source(&offers, local_bytes, tried)
     }
 
     /// Returns the offers for the layer, after having it exported if no node has more than
@@ -389,11 +392,12 @@ impl Download<'_> {
     }
 }
 
-/// Returns the IDs that an image has in the containerd image store and in the classic one.
-fn possible_ids(contents: &ImageContents) -> Vec<Digest> {
+/// Returns the IDs that an image has in the containerd image store and in the classic one, except `image`.
+fn other_ids(image: Digest, contents: &ImageContents) -> Vec<Digest> {
     let manifests = manifest::manifests_for(contents);
     let documents = manifests.first().into_iter().chain([&contents.config]);
-    documents.map(|text| digest_of(text)).collect()
+    let ids = documents.map(|text| digest_of(text));
+    ids.filter(|id| *id != image).collect()
 }
 
 /// Builds the archive to load, containing only the layers that the engine lacks. The classic image

@@ -71,8 +71,16 @@ impl ImageFetcher {
         let (Some(images), Some(collector)) = (&self.images, &self.collector) else {
             return pull_only(&*self.runtime, desired).await;
         };
+        let reference = &desired.reference;
+        if images.copying.is_held(reference) {
+            progress.send_replace(format!("fetching image {reference} from another node"));
+            drop(images.copying.acquire(reference.clone()).await);
+            if let Some(obtained) = images.final_local_image(reference).await? {
+                return Ok(obtained);
+            }
+        }
         let obtain = || images.obtain(&*self.runtime, desired, progress);
-        collector.obtain_and_track(&desired.reference, obtain).await
+        collector.obtain_and_track(reference, obtain).await
     }
 }
 

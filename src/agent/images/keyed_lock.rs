@@ -27,6 +27,11 @@ impl<K: Ord, V: Default> KeyedLock<K, V> {
         entry_for.lock_owned().await
     }
 
+    pub(super) fn is_held(&self, key: &K) -> bool {
+        let locks = self.0.lock();
+        locks.get(key).is_some_and(|lock| lock.strong_count() > 0)
+    }
+
     fn entry_for(&self, key: K) -> Arc<AsyncMutex<V>> {
         let mut locks = self.0.lock();
         if let Some(entry_for) = locks.get(&key).and_then(Weak::upgrade) {

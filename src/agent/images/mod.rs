@@ -92,6 +92,8 @@ pub(crate) struct Images {
     known: Mutex<ContentsCache>,
     layer_sizes: Arc<store::LayerSizes>,
     digest_locks: KeyedLock<Digest>,
+    /// Held for each reference that this node is copying at the request of a manager.
+    copying: KeyedLock<String>,
     /// Tasks of a service that start together share one attempt to get their image.
     attempts: KeyedLock<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
 }
@@ -120,6 +122,7 @@ impl Images {
             known: Mutex::default(),
             layer_sizes: Arc::default(),
             digest_locks: KeyedLock::default(),
+            copying: KeyedLock::default(),
             polls: arrival::Polls::default(),
         }
     }

@@ -47,6 +47,20 @@ pub(crate) struct ObtainedImage {
     pub(crate) warning: Option<String>,
 }
 
+impl LocalImage {
+    /// Like [`Images::obtained`], for an image that has just been inspected, so that its tags are current.
+    fn obtained(&self, reference: &str) -> ObtainedImage {
+        let mut name = image::familiar(reference);
+        if !self.view.tags.contains(&name) {
+            name = self.view.id.to_string();
+        }
+        ObtainedImage {
+            name: (!self.is_direct).then_some(name),
+            warning: None,
+        }
+    }
+}
+
 impl Images {
     /// Returns the local image if no other source could have a better one: it is pinned by a
     /// digest, or a user built or loaded it here.
@@ -54,19 +68,17 @@ impl Images {
         &self,
         reference: &str,
     ) -> Result<Option<ObtainedImage>, RuntimeError> {
-        let Some(local) = self.find_local(reference).await? else {
-            return Ok(None);
-        };
+        let local = self.find_local(reference).await?;
+        let local = local.filter(|local| self.is_final(local, reference));
+        Ok(local.map(|local| local.obtained(reference)))
+    }
+
+    fn is_final(&self, local: &LocalImage, reference: &str) -> bool {
         let provenance = self.records.provenance(&local.view);
-        let is_final = match provenance.origin(&image::repository(reference)) {
+        match provenance.origin(&image::repository(reference)) {
             _ if reference.contains('@') => local.is_native,
             ImageOrigin::Local | ImageOrigin::Untracked => provenance.copied_from.is_none(),
             ImageOrigin::Registry | ImageOrigin::Unverified(_) => false,
-        };
-        if is_final {
-            self.obtained(&local, reference).await.map(Some)
-        } else {
-            Ok(None)
         }
     }
 
@@ -84,10 +96,9 @@ impl Images {
         if let Some(result) = &*shared {
             return result.clone();
         }
-        let result = match self.final_local_image(reference).await? {
-            Some(obtained) => Ok(obtained),
-            None => {
-                let local = self.find_local(reference).await?;
+        let result = match self.find_local(reference).await? {
+            Some(local) if self.is_final(&local, reference) => Ok(local.obtained(reference)),
+            local => {
                 let uses_registry = match desired.pull_policy() {
                     None | Some(PullPolicy::Always) => true,
                     Some(PullPolicy::IfNotPresent) => {

@@ -243,3 +243,14 @@ async fn the_copy_of_an_older_build_does_not_take_the_name() {
         assert_eq!(named.layers, build(3).digests(), "{stores:02b}");
     }
 }
+
+#[tokio::test]
+async fn a_pinned_build_runs_by_its_name_only_while_it_has_that_name() {
+    let nodes = nodes(1);
+    let (older, _) = build_with_swarmr(&nodes[0], 2, NAME).await;
+    let (newer, _) = build_with_swarmr(&nodes[0], 3, NAME).await;
+    for (id, name) in [(older, older.to_string()), (newer, NAME.to_owned())] {
+        let obtained = nodes[0].obtain_image(&format!("{NAME}@{id}")).await;
+        assert_eq!(obtained.unwrap().name, Some(name));
+    }
+}

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use swarmr_control::status::name;
 use swarmr_manager::peers::ask;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
@@ -21,6 +21,7 @@ use swarmr_protocol::image::copies::{
 };
 use swarmr_spec::NodeId;
 use swarmr_state::{Node as ClusterNode, State};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -51,6 +52,7 @@ pub(crate) enum CopyError {
 }
 
 /// The copies of one image.
+#[derive(Clone)]
 struct Copies<'a> {
     node: &'a Node,
     state: &'a State,
@@ -139,6 +141,31 @@ impl<'a> Copies<'a> {
         results.into_iter().collect()
     }
 
+    /// Copies a new build to a second node and to those that are expected to run it, all at once. The
+    /// first message to `outcome` tells whether it has a second copy.
+    async fn distribute(&self, outcome: &mpsc::Sender<Result<(), CopyError>>) {
+        let mut required = self.clone();
+        let ensuring = async { drop(outcome.try_send(required.ensure(BUILD_COPIES).await)) };
+        let mut others = self.targets().unwrap_or_default();
+        if let Some(best) = others.first()
+            && needs_copy(self.state, &self.keepers, BUILD_COPIES, best)
+        {
+            // `ensure` begins with this one.
+            others.remove(0);
+        }
+        others.retain(|target| self.usage.is_expected_on(target.id));
+        let prefetch = |target: Arc<ClusterNode>| async move {
+            // A task fetches its image anyway, and the leader retries for the holders of replicas.
+            if self.copy_to(&target).await.is_ok() && !target.is_drained() {
+                drop(outcome.try_send(Ok(())));
+            }
+        };
+        let prefetching = stream::iter(others)
+            .for_each_concurrent(CONCURRENT_COPIES, prefetch)
+            .boxed();
+        tokio::join!(ensuring, prefetching);
+    }
+
     async fn copy_to(&self, target: &ClusterNode) -> Result<(), CopyError> {
         let image = &self.usage.reference;
         let node = name(target);
@@ -178,8 +205,7 @@ impl<'a> Copies<'a> {
 }
 
 impl Node {
-    /// Returns once a second node has a new build. The other nodes that are expected to run it receive
-    /// it in the background.
+    /// Returns once a second node has a new build. Other copies continue in the background.
     pub(crate) async fn copy_build(
         self: Arc<Self>,
         reference: &str,
@@ -190,26 +216,21 @@ impl Node {
             return Ok(());
         }
         let usage = ImageUse::of_build(&state, reference, namespace);
-        let mut result = Ok(());
-        for _ in 0..BUILD_LOOKUPS {
-            let mut copies = Copies::find(&self, &state, &usage).await;
-            result = copies.ensure(BUILD_COPIES).await;
-            if !matches!(result, Err(CopyError::NoHolder)) {
-                break;
-            }
-            sleep(LOOKUP_DELAY).await;
-        }
+        let (sender, mut outcome) = mpsc::channel(1);
         let node = self.clone();
-        let prefetching = async move {
-            let expected = &usage.task_nodes | &usage.replica_nodes;
-            let copies = Copies::find(&node, &state, &usage).await;
-            // A task fetches its image anyway, and the leader retries for the holders of replicas.
-            drop(copies.prefetch(&expected).await);
+        let copying = async move {
+            for _ in 0..BUILD_LOOKUPS {
+                let copies = Copies::find(&node, &state, &usage).await;
+                if !copies.holders.is_empty() {
+                    return copies.distribute(&sender).await;
+                }
+                sleep(LOOKUP_DELAY).await;
+            }
         };
         let stopping = self.stopping.clone();
         self.tracker
-            .spawn(stopping.run_until_cancelled_owned(prefetching));
-        result
+            .spawn(stopping.run_until_cancelled_owned(copying));
+        outcome.recv().await.unwrap_or(Err(CopyError::NoHolder))
     }
 
     fn can_copy_images(&self, state: &State) -> bool {
