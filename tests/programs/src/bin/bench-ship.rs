@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use testhosts::cluster::form_with_client;
 use testhosts::{
     Apps, ArgParser, Host, Hosts, IMAGE_POSTGRES, Report, Setup, bench, eventually,
@@ -26,6 +26,7 @@ struct Options {
     json: bool,
     rounds: usize,
     changes: usize,
+    rows: Vec<Row>,
     swarmr: PathBuf,
 }
 
@@ -61,18 +62,27 @@ struct Testbed {
     image: String,
 }
 
+/// The time that the engines alone take to build a change on one host and to serve it on all.
+#[derive(Debug)]
+struct Floor {
+    /// The other hosts already have the image.
+    without_load: Duration,
+    /// They first load its new layer.
+    with_load: Duration,
+}
+
 fn main() -> ExitCode {
     bench("bench-ship", options(), run)
 }
 
 fn run(options: &Options) -> Result<()> {
     let mut samples: BTreeMap<(Row, System), Vec<f64>> = BTreeMap::new();
-    let mut floors = Vec::new();
+    let mut floors: Vec<Floor> = Vec::new();
     for round in 1..=options.rounds {
         for system in [System::Swarmr, System::Swarm] {
             eprintln!("round {round} of {}, {system:?}", options.rounds);
             let testbed = Testbed::start(system, options)?;
-            let times = testbed.hosts.explain(testbed.measure(options.changes));
+            let times = testbed.hosts.explain(testbed.measure(options));
             for (row, time) in times.with_context(|| format!("round {round}, {system:?}"))? {
                 let seconds = time.as_secs_f64();
                 samples.entry((row, system)).or_default().push(seconds);
@@ -85,24 +95,22 @@ fn run(options: &Options) -> Result<()> {
     let equal_settings = samples.get(&(Row::EqualSettings, System::Swarmr));
     let equal_settings = equal_settings.cloned().unwrap_or_default();
     let mut report = Report::default();
-    for row in Row::ALL.into_iter().rev() {
+    for &row in options.rows.iter().rev() {
         let swarmr = samples.remove(&(row, System::Swarmr)).unwrap_or_default();
         let swarm = samples.remove(&(row, System::Swarm)).unwrap_or_default();
         report.compare_with(row.name(), "s", swarmr, ("docker swarm", swarm));
     }
-    report.compare_with(
-        "ship_engine",
-        "s",
-        equal_settings,
-        ("engines alone", floors),
-    );
+    let without_load = floors.iter().map(|floor| floor.without_load.as_secs_f64());
+    let peer = ("engines alone", without_load.collect());
+    report.compare_with("ship_engine", "s", equal_settings.clone(), peer);
+    let with_load = floors.iter().map(|floor| floor.with_load.as_secs_f64());
+    let peer = ("engines with load", with_load.collect());
+    report.compare_with("ship_load", "s", equal_settings, peer);
     print!("{}", report.text(options.json));
     Ok(())
 }
 
-/// Returns the seconds that each change takes to build on one host and to start on all. The other
-/// hosts build their own copies, which is not timed.
-fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<f64>> {
+fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<Floor>> {
     hosts.each(|host| {
         host.start_engine()?;
         host.import_postgres()?;
@@ -112,40 +120,82 @@ fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<f64>> {
     let source = hosts[0].folder().join("app");
     write_dockerfile(&source)?;
     let context = source.display().to_string();
-    let build = |host: &Host| host.docker(&["build", "-t", "app", &context])?.ok();
-    let apps = Apps::new(hosts.iter(), PORT);
-    let mut times = Vec::new();
+    let mut floors = Vec::new();
     for version in 0..=changes {
         let page = format!("version {version}");
         fs::write(source.join("index.html"), &page)?;
-        for host in hosts.iter().skip(1) {
-            build(host)?;
-        }
         let begin = Instant::now();
-        build(&hosts[0])?;
-        let built_after = begin.elapsed();
-        hosts.each(start_container)?;
-        while !apps.all_serve(&page) {
-            ensure!(begin.elapsed() < WAIT_LIMIT, "{page:?} is not served");
-            thread::sleep(POLL_INTERVAL);
+        hosts[0].docker(&["build", "-t", "app", &context])?.ok()?;
+        let build = begin.elapsed();
+        let archive = save_without_base(&hosts[0])?;
+        let load_and_start = |host: &Host| {
+            if host.name() != hosts[0].name() {
+                host.engine()?.load_images(&archive)?;
+            }
+            start_container(host)
+        };
+        // As in the other rows, the first deployment is not measured, and later ones start beside it.
+        if version == 0 {
+            hosts.each(load_and_start)?;
+            continue;
         }
-        let time = begin.elapsed();
-        eprintln!("  floor: {time:.2?}, of which the build took {built_after:.2?}");
-        // As in the other rows, the first deployment is not measured.
-        if version > 0 {
-            times.push(time.as_secs_f64());
-        }
+        let floor = Floor {
+            with_load: build + time_to_serve(hosts, &page, load_and_start)?,
+            without_load: build + time_to_serve(hosts, &page, start_container)?,
+        };
+        eprintln!("  {floor:.2?}, of which the build took {build:.2?}");
+        floors.push(floor);
     }
-    Ok(times)
+    Ok(floors)
 }
 
-fn start_container(host: &Host) -> Result<()> {
+/// Returns an archive of the image that omits its base layer.
+fn save_without_base(host: &Host) -> Result<PathBuf> {
+    let run = |script: &str| {
+        host.sh(&format!("cd {} && {script}", host.folder().display()))?
+            .ok()
+    };
+    let save = "docker --host unix:///run/docker.sock save app";
+    run(&format!("mkdir saved && {save} | tar -x -C saved"))?;
+    let manifest: Value = serde_json::from_str(&run("cat saved/manifest.json")?)?;
+    let base = manifest[0]["Layers"][0].as_str();
+    let base = base.context("the image has no layers")?;
+    run(&format!("rm saved/{base} && tar -cf app.tar -C saved ."))?;
+    // Otherwise the next step would pay for these writes.
+    run("rm -r saved && sync -f .")?;
+    Ok(host.folder().join("app.tar"))
+}
+
+/// Starts a container on each host, and removes them once the time has ended: an update that starts
+/// first stops nothing before the new version serves.
+fn time_to_serve(
+    hosts: &Hosts,
+    page: &str,
+    start: impl Fn(&Host) -> Result<String> + Sync,
+) -> Result<Duration> {
+    let apps = Apps::new(hosts.iter(), PORT);
+    let begin = Instant::now();
+    let containers = hosts.each(start)?;
+    while !apps.all_serve(page) {
+        ensure!(begin.elapsed() < WAIT_LIMIT, "{page:?} is not served");
+        thread::sleep(POLL_INTERVAL);
+    }
+    let time = begin.elapsed();
+    for (host, id) in hosts.iter().zip(containers) {
+        host.engine()?
+            .delete(&format!("/containers/{id}?force=1"))?;
+    }
+    Ok(time)
+}
+
+/// Returns the container's ID.
+fn start_container(host: &Host) -> Result<String> {
     let engine = host.engine()?.within(WAIT_LIMIT);
     let container = json!({"Image": "app", "HostConfig": {"NetworkMode": "app"}});
     let created = engine.post("/containers/create", &container)?;
     let id = created["Id"].as_str().context("the engine gave no id")?;
     engine.post(&format!("/containers/{id}/start"), &json!({}))?;
-    Ok(())
+    Ok(id.to_owned())
 }
 
 fn write_dockerfile(source: &Path) -> Result<()> {
@@ -211,13 +261,13 @@ impl Testbed {
         }
     }
 
-    fn measure(&self, changes: usize) -> Result<Vec<(Row, Duration)>> {
+    fn measure(&self, options: &Options) -> Result<Vec<(Row, Duration)>> {
         write_dockerfile(&self.source)?;
-        let first = self.ship(Row::Defaults, "version 0")?;
+        let first = self.ship(Row::EqualSettings, "version 0")?;
         eprintln!("  first deployment: {first:.2?}");
         let mut times = Vec::new();
-        for row in Row::ALL {
-            for _ in 0..changes {
+        for &row in &options.rows {
+            for _ in 0..options.changes {
                 let time = self.ship(row, &format!("version {}", times.len() + 1))?;
                 eprintln!("  {}: {time:.2?}", row.name());
                 times.push((row, time));
@@ -333,16 +383,20 @@ fn options() -> Result<Option<Options>> {
         json: false,
         rounds: 3,
         changes: 2,
+        rows: Row::ALL.to_vec(),
         swarmr: PathBuf::new(),
     };
     let mut args = ArgParser::from_env();
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--help" => {
-                println!("bench-ship --swarmr FILE [--json] [--rounds N] [--changes N]");
+                println!(
+                    "bench-ship --swarmr FILE [--json] [--no-defaults] [--rounds N] [--changes N]"
+                );
                 return Ok(None);
             }
             "--json" => options.json = true,
+            "--no-defaults" => options.rows = vec![Row::EqualSettings],
             "--rounds" => options.rounds = args.number(&arg)?,
             "--changes" => options.changes = args.number(&arg)?,
             "--swarmr" => options.swarmr = args.file(&arg)?,
