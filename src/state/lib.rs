@@ -78,6 +78,7 @@ pub use store::difference::Difference;
 use store::document_users::DocumentUsers;
 use store::documents::Documents;
 pub use store::find::{AnyNetwork, FindError, Named};
+use store::lookup::Lookups;
 use store::namespace_index::NamespaceIndex;
 use store::route_index::RouteIndex;
 pub use store::route_index::RouteOwner;
@@ -163,6 +164,7 @@ pub struct State {
     route_index: RouteIndex,
     selector_index: SelectorIndex,
     namespace_index: NamespaceIndex,
+    lookups: Arc<Lookups>,
     /// Services, including removed ones, with a spec whose tasks keep needing secrets and configs.
     file_followers: OrdSet<ServiceId>,
     document_users: DocumentUsers,

@@ -114,7 +114,7 @@ impl State {
 
     /// Returns the ingress network, which the routing mesh uses.
     pub fn ingress(&self) -> Option<&Arc<Network>> {
-        self.networks.values().find(|network| network.spec.ingress)
+        self.network(self.lookups.ingress?)
     }
 
     /// Allocates a service's published ports and virtual IPs. Allocations in `former`, the

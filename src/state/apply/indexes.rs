@@ -12,6 +12,7 @@ impl State {
     /// Rebuilds the indexes from the tables, for example after loading a snapshot.
     pub(crate) fn rebuild_indexes(&mut self) {
         let index = self.index;
+        self.reset_lookups();
         self.tasks = self.tasks.iter().cloned().collect();
         (self.drained, self.down, self.blocked) = Default::default();
         self.tunnel_addrs = UsedAddresses::default();

@@ -47,14 +47,18 @@ impl State {
             None => 0,
         };
         let changes_totals = self.namespaces.is_empty() || (spec.adopt && stored.is_none());
+        let name = spec.name.clone();
         self.namespaces.insert(
-            spec.name.clone(),
+            name.clone(),
             Arc::new(Namespace {
                 meta,
                 spec,
                 incarnation,
             }),
         );
+        if stored.is_none() {
+            self.index_namespace_keys(&name);
+        }
         if changes_totals {
             self.rebuild_namespace_index();
         }
@@ -97,6 +101,7 @@ impl State {
             });
         }
         self.namespaces.remove(name);
+        self.index_namespace_keys(name);
         if self.level() >= ClusterVersion::FIFTH {
             self.release_builders(index, at, name);
         }

@@ -30,8 +30,10 @@ impl State {
                 self.check_enforceable(service.id, &service.spec, &[&spec])?;
             }
         }
+        let name = spec.name.clone();
         self.network_policies
-            .insert(spec.name.clone(), Arc::new(NetworkPolicy { meta, spec }));
+            .insert(name.clone(), Arc::new(NetworkPolicy { meta, spec }));
+        self.index_policy_keys(&name);
         self.policies_changed(index);
         Ok(Reply::Written { version: index })
     }
@@ -40,6 +42,7 @@ impl State {
         if self.network_policies.remove(name).is_none() {
             return Err(not_found(Kind::NetworkPolicy, &name));
         }
+        self.index_policy_keys(name);
         self.policies_changed(index);
         Ok(Reply::Done)
     }

@@ -43,6 +43,7 @@ impl State {
         let is_ingress = network.spec.ingress;
         self.networks.insert(id, Arc::new(network));
         if is_ingress {
+            self.lookups_mut().ingress = Some(id);
             self.activate_routes(index, at);
             // It is the mesh network of every service that lists no overlay.
             self.rebuild_service_index();
@@ -67,6 +68,9 @@ impl State {
         self.check_network_name(&spec.name)?;
         self.check_quota(&spec.name, QuotaResource::Networks, 1)?;
         let meta = Meta::new(index, at);
+        self.lookups_mut()
+            .local_network_names
+            .insert(spec.name.clone(), id);
         let network = LocalNetwork { id, meta, spec };
         self.local_networks.insert(id, Arc::new(network));
         self.networks_changed(index);
@@ -74,8 +78,9 @@ impl State {
     }
 
     fn check_network_name(&self, name: &str) -> Result<(), Rejected> {
-        let mut local = self.local_networks.values();
-        if self.network_names.contains_key(name) || local.any(|it| it.name() == name) {
+        if self.network_names.contains_key(name)
+            || self.lookups.local_network_names.contains_key(name)
+        {
             Err(Rejected::NameTaken {
                 kind: Kind::Network,
                 name: name.to_owned(),
@@ -97,6 +102,9 @@ impl State {
         }
         self.drop_attachments(|_, network| network == id);
         self.local_networks.remove(&id);
+        let lookups = self.lookups_mut();
+        lookups.local_network_names.remove(network.name());
+        lookups.ingress.take_if(|ingress| *ingress == id);
         if let Some(network) = self.networks.remove(&id) {
             self.network_names.remove(&network.spec.name);
             self.forget_removed_stack(&network.spec.labels);
@@ -107,12 +115,12 @@ impl State {
 
     /// Names a service, selector service, task or container that prevents the removal of a network.
     pub fn network_user(&self, id: NetworkId) -> Option<String> {
-        let mut services = self.services.values();
+        let mut services = self.services_that_may_use_network(id);
         let service = services.find(|service| {
             self.all_networks_of(&service.spec).contains(&id)
                 || service.endpoint.outgoing_networks.contains(&id)
         });
-        let selector = || self.selector_services().find(|it| it.network == id);
+        let selector = || self.selector_services_on(id).next();
         let task = || self.tasks_on_network(id).into_iter().next();
         service
             .map(|service| format!("service {}", service.name()))
@@ -134,7 +142,12 @@ impl State {
             let spec = self.spec_of(task).filter(|_| task.occupies_node());
             spec.is_some_and(|spec| self.local_networks_of(spec).any(|it| it.id == id))
         };
-        self.tasks().filter(uses).collect()
+        let mut services = self.possible_network_users(id);
+        services.sort_by_key(|service| service.id.family());
+        let tasks = services
+            .into_iter()
+            .flat_map(|service| self.tasks_of(service.id));
+        tasks.filter(uses).collect()
     }
 
     fn networks_changed(&mut self, index: u64) {

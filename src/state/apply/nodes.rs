@@ -406,6 +406,7 @@ impl State {
     /// Updates this node's entries in the indexes of drained nodes, unresponsive nodes and nodes
     /// that cannot set up some network, and records its tunnel address.
     pub(super) fn index_node(&mut self, id: NodeId) {
+        self.index_node_keys(id);
         let node = self.nodes.get(&id);
         if let Some(node) = node {
             self.tunnel_addrs.insert(node.tunnel_addr);

@@ -143,23 +143,24 @@ impl State {
         let shows = |id, name: &str| owns(name) || shared.contains(name) || used.contains(&id);
         let overlays = self.networks();
         let overlays = overlays.filter(|it| it.spec.ingress || shows(it.id, it.name()));
-        let overlays = overlays.map(|it| (it.id, Arc::new(view.restricted_network(it))));
+        let overlays = overlays.map(|it| (it.id, Arc::new(self.restricted_network(it, view))));
         let local = filtered(&self.local_networks, |it| shows(it.id, it.name()));
         view.networks = overlays.collect();
         view.local_networks = local;
     }
 
-    /// Returns a network without the addresses of objects that are not in this state.
-    fn restricted_network(&self, network: &Network) -> Network {
-        let selectors = self.selector_services();
-        let selectors = selectors.filter(|it| it.network == network.id);
+    /// Returns a network without the addresses of objects that are not in `view`.
+    fn restricted_network(&self, network: &Network, view: &Self) -> Network {
+        let selectors = self.selector_services_on(network.id);
+        let selectors =
+            selectors.filter(|selector| view.selector_service(selector.name()).is_some());
         let selectors: BTreeSet<u32> = selectors
             .filter_map(|it| network.subnet.offset(it.address?))
             .collect();
         let held = network.held.iter().filter(|(offset, holder)| match holder {
             Holder::Gateway(_) | Holder::Reserved => true,
-            Holder::Service(id) => self.services.contains_key(id),
-            Holder::Task(id) => self.task(*id).is_some(),
+            Holder::Service(id) => view.services.contains_key(id),
+            Holder::Task(id) => view.task(*id).is_some(),
             Holder::Selector => selectors.contains(offset),
             Holder::Container(_) => false,
         });

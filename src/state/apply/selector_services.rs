@@ -168,6 +168,7 @@ impl State {
         }
         if let Some(name) = name {
             self.index_selector_routes(&name);
+            self.index_selector_keys(&name);
         }
         self.settle_gateways(&networks);
         // Tasks may be waiting for the addresses that were released.

@@ -110,6 +110,7 @@ impl State {
         } else {
             self.task_metadata.insert(id, Arc::new(metadata))
         };
+        self.index_task_labels(id);
         Ok(Reply::Written { version: index })
     }
 }

@@ -82,6 +82,7 @@ impl State {
         };
         if self.task_metadata.contains_key(&id) {
             self.task_metadata.remove(&id);
+            self.index_task_labels(id);
         }
         if let Some(share) = Share::of(&task) {
             self.touched.load(share.node, index);

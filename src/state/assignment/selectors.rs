@@ -89,10 +89,13 @@ pub struct SelectorMember {
 impl State {
     /// Returns a selector service as it is sent to the nodes, or `None` if its network is missing.
     pub fn assigned_selector(&self, it: &SelectorService) -> Option<AssignedSelector> {
-        let namespace = self.namespace_of(it.name());
-        let services = self.services().filter(|service| {
-            it.spec.selects_tasks()
-                && self.namespace_of(service.name()) == namespace
+        if !it.spec.selects_tasks() {
+            return self.selector_with(it, &[]);
+        }
+        let candidates =
+            self.services_that_may_match(self.namespace_of(it.name()), &it.spec.selector);
+        let services = candidates.filter(|service| {
+            self.service(service.id).is_some()
                 && self
                     .possible_labels(service)
                     .any(|labels| labels.satisfy(&it.spec.selector))

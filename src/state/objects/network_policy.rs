@@ -49,7 +49,7 @@ impl State {
             let mut labels = applicable.map(|spec| self.spec_labels(current, spec));
             labels.any(|it| it.satisfy(&policy.spec.selector))
         };
-        self.policies_in_namespace_of(service.name())
+        self.policies_that_may_select(service)
             .filter(selects)
             .collect()
     }
@@ -60,7 +60,7 @@ impl State {
         object_name: &str,
     ) -> impl Iterator<Item = &'a Arc<NetworkPolicy>> + use<'a> {
         let namespace = self.namespace_of(object_name);
-        self.network_policies()
-            .filter(move |it| self.namespace_of(it.name()) == namespace)
+        let entries = self.entries_in(&self.network_policies, namespace);
+        entries.into_iter().map(|(_, policy)| policy)
     }
 }

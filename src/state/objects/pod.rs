@@ -87,7 +87,7 @@ fn join_truncated(base: &str, suffix: &str) -> String {
     name + suffix
 }
 
-fn dns_characters(name: &str) -> impl Iterator<Item = char> {
+pub(crate) fn dns_characters(name: &str) -> impl Iterator<Item = char> {
     name.chars().map(|char| {
         if char.is_ascii_alphanumeric() || char == '.' {
             char.to_ascii_lowercase()
@@ -219,9 +219,10 @@ impl State {
     pub fn kubernetes_node_name(&self, node: &Node) -> String {
         let name: String = dns_characters(&node.description.hostname).collect();
         let rank = |it: &Node| (it.status.has_left(), it.meta.created_at, it.id);
-        let is_taken = self.nodes().any(|other| {
-            rank(other) < rank(node) && dns_characters(&other.description.hostname).eq(name.chars())
-        });
+        let is_taken = self
+            .nodes_with_dns_name(&name)
+            .into_iter()
+            .any(|other| rank(other) < rank(node));
         match (name.is_empty(), is_taken) {
             (true, _) => join_truncated("node", &id_suffix(node.id)),
             (false, true) => name + &id_suffix(node.id),
@@ -231,10 +232,11 @@ impl State {
 
     /// Reverses [`Self::kubernetes_node_name`].
     pub fn kubernetes_node(&self, name: &str) -> Option<&Arc<Node>> {
-        self.nodes().find(|node| {
-            let mut rest = name.chars();
-            dns_characters(&node.description.hostname).all(|it| rest.next() == Some(it))
-                && self.kubernetes_node_name(node) == name
-        })
+        let without_id = name.rsplit_once('-').map_or("", |(host, _)| host);
+        [name, without_id, ""]
+            .into_iter()
+            .flat_map(|host| self.nodes_with_dns_name(host))
+            .filter(|node| self.kubernetes_node_name(node) == name)
+            .min_by_key(|node| node.id)
     }
 }

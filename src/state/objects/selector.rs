@@ -64,10 +64,7 @@ impl State {
 
     /// Returns whether a selector service sends connections to a task before it is ready.
     pub fn is_published_before_ready(&self, task: &Task) -> bool {
-        self.selector_services().any(|it| {
-            it.spec.publish_not_ready
-                && self.namespace_of(it.name()) == self.namespace_of_service(task.service)
-                && self.selects(&it.spec.selector, task)
-        })
+        self.selectors_that_may_select_task(task)
+            .any(|it| it.spec.publish_not_ready && self.selects(&it.spec.selector, task))
     }
 }

@@ -16,6 +16,13 @@ const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 /// The same without the namespace's prefix.
 pub const SHORT_NAME_LABEL: &str = "swarmr.io/service";
 
+const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
+const JOB_NAME: &str = "batch.kubernetes.io/job-name";
+const LEGACY_JOB_NAME: &str = "job-name";
+const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
+const LEGACY_JOB_UID: &str = "controller-uid";
+
 /// The labels of one task, or those that all tasks of a spec share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TaskLabels<'a> {
@@ -47,7 +54,14 @@ impl<'a> TaskLabels<'a> {
         name.or_else(|| sources.find_map(|it| it.get(key)).map(String::as_str))
     }
 
-    fn all(self) -> Labels {
+    pub(crate) fn in_first_slot(self) -> Self {
+        Self {
+            slot: Some(Slot::Replica(1)),
+            ..self
+        }
+    }
+
+    pub(crate) fn all(self) -> Labels {
         let sources = self.sources().into_iter().flatten();
         let mut labels: Labels = sources
             .flatten()
@@ -96,20 +110,17 @@ impl<'a> TaskLabels<'a> {
         };
         let mut labels = match (workload.kind, slot.run()) {
             (WorkloadKind::StatefulSet, _) => vec![
-                (
-                    "statefulset.kubernetes.io/pod-name",
-                    format!("{}-{}", workload.name, ordinal(slot)),
-                ),
-                ("apps.kubernetes.io/pod-index", ordinal(slot).to_string()),
+                (POD_NAME, format!("{}-{}", workload.name, ordinal(slot))),
+                (POD_INDEX, ordinal(slot).to_string()),
             ],
             (WorkloadKind::CronJob, Some(run)) => {
                 let name = run_job_name(workload, run);
                 let uid = run_job_uid(workload, run);
                 vec![
-                    ("batch.kubernetes.io/job-name", name.clone()),
-                    ("job-name", name),
-                    ("batch.kubernetes.io/controller-uid", uid.clone()),
-                    ("controller-uid", uid),
+                    (JOB_NAME, name.clone()),
+                    (LEGACY_JOB_NAME, name),
+                    (JOB_UID, uid.clone()),
+                    (LEGACY_JOB_UID, uid),
                 ]
             }
             _ => Vec::new(),
@@ -120,6 +131,17 @@ impl<'a> TaskLabels<'a> {
                 .then(|| (COMPLETION_INDEX, slot.to_string())),
         );
         labels
+    }
+}
+
+/// Returns the part of a label's value that is the same in all slots, if there is one.
+pub(crate) fn shared_part<'a>(key: &str, value: &'a str) -> Option<&'a str> {
+    match key {
+        POD_NAME => Some(value.rsplit_once('-').map_or(value, |(set, _)| set)),
+        POD_INDEX | COMPLETION_INDEX | JOB_NAME | LEGACY_JOB_NAME | JOB_UID | LEGACY_JOB_UID => {
+            None
+        }
+        _ => Some(value),
     }
 }
 

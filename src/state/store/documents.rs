@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use super::difference::{Difference, between};
-use crate::objects::document::{Document, DocumentKey, DocumentScope, token_key_document};
+use crate::objects::document::{
+    Document, DocumentKey, DocumentScope, PERSISTENT_VOLUMES, token_key_document,
+};
 use crate::{State, Table};
 
 /// Keys are reference-counted, because every change to a shared map clones some of them.
@@ -19,6 +21,8 @@ pub(crate) struct Documents {
     deleting: DocumentTable,
     owned: DocumentTable,
     warned: DocumentTable,
+    /// Each local volume with the names of the PersistentVolumes that stand for it.
+    provisioned: OrdSet<(String, String)>,
     bytes: usize,
 }
 
@@ -105,6 +109,9 @@ impl Documents {
                 index.insert(key.clone(), document.clone());
             }
         }
+        if let Some(entry) = provisioned_entry(&document) {
+            self.provisioned.insert(entry);
+        }
         if !content.uid.is_empty() {
             self.by_uid
                 .insert(content.uid.as_str().into(), document.clone());
@@ -150,10 +157,18 @@ impl Documents {
                 index.remove(&previous.key);
             }
         }
+        if let Some(entry) = provisioned_entry(previous) {
+            self.provisioned.remove(&entry);
+        }
         if previous.content.uid != next_uid {
             self.by_uid.remove(previous.content.uid.as_str());
         }
     }
+}
+
+fn provisioned_entry(document: &Document) -> Option<(String, String)> {
+    let volume = document.persistent_volume()?.provisioned()?;
+    Some((volume.to_owned(), document.key.name.clone()))
 }
 
 impl Collection {
@@ -215,6 +230,16 @@ impl State {
         let namespace = namespace.to_owned();
         let collections = self.documents.by_resource.iter();
         collections.flat_map(move |(resource, it)| it.in_namespace(resource, Some(&namespace)))
+    }
+
+    /// Returns the stored PersistentVolume of a claim's local volume.
+    pub fn provisioned_volume(&self, volume: &str) -> Option<&Arc<Document>> {
+        let first = self
+            .documents
+            .provisioned
+            .get_next(&(volume.to_owned(), String::new()));
+        let (_, name) = first.filter(|entry| entry.0 == volume)?;
+        self.document(&DocumentKey::new(PERSISTENT_VOLUMES, "", name))
     }
 
     /// Returns the documents that wait for their finalizers.

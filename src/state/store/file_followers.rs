@@ -42,6 +42,7 @@ impl State {
     /// Updates the index after the stored specs of a service changed, or the service was deleted.
     pub(crate) fn index_file_follower(&mut self, id: ServiceId) {
         self.index_document_users(id);
+        self.index_service_keys(id);
         if self
             .service_or_departed(id)
             .is_some_and(|it| is_file_follower(it))

@@ -221,9 +221,18 @@ fn find<'a, T: Named + 'a, All: Iterator<Item = &'a Arc<T>>>(
     }
 }
 
+/// Parses an ID that is written exactly as it is printed.
+fn exact_id<Id: FromStr + ToString>(text: &str) -> Option<Id> {
+    let id: Id = text.parse().ok()?;
+    (id.to_string() == text).then_some(id)
+}
+
 impl State {
     pub fn find_node(&self, text: &str) -> Result<&Arc<Node>, FindError> {
-        find(|| self.nodes.values(), text)
+        match exact_id(text).and_then(|id| self.node(id)) {
+            Some(found) => Ok(found),
+            None => find(|| self.nodes.values(), text),
+        }
     }
 
     pub fn find_service(&self, text: &str) -> Result<&Arc<Service>, FindError> {
@@ -273,7 +282,15 @@ impl State {
 
     /// Like [`State::find_network`], but it also finds node-local networks.
     pub fn find_any_network(&self, text: &str) -> Result<Arc<AnyNetwork>, FindError> {
-        AnyNetwork::find(&self.all_networks(), text).cloned()
+        let by_id = exact_id(text).and_then(|id| self.any_network(id));
+        let named = self
+            .network_names
+            .get(text)
+            .or_else(|| self.lookups.local_network_names.get(text));
+        match by_id.or_else(|| self.any_network(*named?)) {
+            Some(found) => Ok(Arc::new(found)),
+            None => AnyNetwork::find(&self.all_networks(), text).cloned(),
+        }
     }
 
     pub fn find_token(&self, text: &str) -> Result<&Arc<JoinToken>, FindError> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use swarmr_spec::namespace::{DEFAULT, QuotaResource};
 use swarmr_spec::service::Replicated;
 use swarmr_spec::{Mode, ServiceId, ServiceSpec};
@@ -76,21 +77,22 @@ impl State {
 
     /// Returns how much of a resource counts against a namespace's quota.
     pub fn quota_used(&self, name: &str, resource: QuotaResource) -> i64 {
-        let is_own = |object: &str| self.namespace_of(object) == name;
         let count = match resource {
-            QuotaResource::Services => self.service_names.keys().filter(|it| is_own(it)).count(),
-            QuotaResource::Secrets => self.secrets.names.keys().filter(|it| is_own(it)).count(),
-            QuotaResource::Configs => self.configs.names.keys().filter(|it| is_own(it)).count(),
+            QuotaResource::Services => self.entries_in(&self.service_names, name).len(),
+            QuotaResource::Secrets => self.entries_in(&self.secrets.names, name).len(),
+            QuotaResource::Configs => self.entries_in(&self.configs.names, name).len(),
             QuotaResource::Networks => {
-                let overlays = self.networks().filter(|it| !it.spec.ingress);
-                let local = self.local_networks().map(|it| it.name());
-                let names = overlays.map(|it| it.name()).chain(local);
-                names.filter(|it| is_own(it)).count()
+                let mut overlays = self.entries_in(&self.network_names, name);
+                overlays.retain(|(_, id)| Some(**id) != self.lookups.ingress);
+                overlays.len()
+                    + self
+                        .entries_in(&self.lookups.local_network_names, name)
+                        .len()
             }
             QuotaResource::Volumes => self.counted_volumes(name, None).len(),
             QuotaResource::PublishedPorts => {
-                let services = self.services().filter(|it| is_own(it.name()));
-                let selectors = self.selector_services().filter(|it| is_own(it.name()));
+                let services = self.services_in(name);
+                let selectors = self.selector_services_in(name);
                 (services.map(|it| it.spec.ports().len()))
                     .chain(selectors.map(|it| it.published_ports().count()))
                     .sum()
@@ -106,6 +108,26 @@ impl State {
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
+    /// Returns a namespace's entries in a table that is keyed by name, in order.
+    pub(crate) fn entries_in<'a, K: Ord + Clone + AsRef<str> + From<String>, V>(
+        &self,
+        table: &'a OrdMap<K, V>,
+        namespace: &str,
+    ) -> Vec<(&'a K, &'a V)> {
+        if namespace == DEFAULT {
+            let entries = table.iter();
+            entries
+                .filter(|&(name, _)| self.namespace_of(name.as_ref()) == DEFAULT)
+                .collect()
+        } else if self.namespaces.contains_key(namespace)
+            || self.hidden_namespaces.contains(namespace)
+        {
+            with_prefix(table, namespace)
+        } else {
+            Vec::new()
+        }
+    }
+
     /// Returns a namespace's volumes: those that exist, and those that the services other than
     /// `except` will create.
     pub(crate) fn counted_volumes(
@@ -113,8 +135,20 @@ impl State {
         namespace: &str,
         except: Option<ServiceId>,
     ) -> BTreeSet<String> {
-        let existing = self.volume_names().into_iter().map(str::to_owned);
-        let services = self.services().filter(|it| Some(it.id) != except);
+        let bound = self
+            .entries_in(&self.volumes, namespace)
+            .into_iter()
+            .map(|(name, _)| name);
+        let listed = self
+            .entries_in(&self.volume_copies, namespace)
+            .into_iter()
+            .map(|(name, _)| name);
+        let existing = bound.chain(listed).cloned();
+        let services: Vec<_> = match namespace {
+            DEFAULT => self.services().collect(),
+            _ => self.services_that_may_mount_in(namespace),
+        };
+        let services = services.into_iter().filter(|it| Some(it.id) != except);
         let planned = services.flat_map(|it| self.planned_volumes(it.id, &it.spec));
         let all = existing.chain(planned);
         all.filter(|it| self.namespace_of(it) == namespace)
@@ -162,4 +196,31 @@ impl State {
             self.index_task_usage(task, true);
         }
     }
+}
+
+/// Returns the entries whose names begin with `NAMESPACE_` in any case, in order. Each spelling is a
+/// range of the table, so this needs no index that writes would have to update.
+pub(crate) fn with_prefix<'a, K: Ord + Clone + AsRef<str> + From<String>, V>(
+    table: &'a OrdMap<K, V>,
+    namespace: &str,
+) -> Vec<(&'a K, &'a V)> {
+    let starting_with = |prefix: String| {
+        let rest = table.range(K::from(prefix.clone())..);
+        rest.take_while(move |&(name, _)| name.as_ref().starts_with(prefix.as_str()))
+    };
+    let mut spellings = vec![String::new()];
+    for character in namespace.chars().chain(['_']) {
+        if character.is_ascii_lowercase() {
+            let cases = [character.to_ascii_uppercase(), character];
+            let longer = spellings
+                .iter()
+                .flat_map(|start| cases.map(|next| format!("{start}{next}")));
+            spellings = longer
+                .filter(|start| starting_with(start.clone()).next().is_some())
+                .collect();
+        } else {
+            spellings.iter_mut().for_each(|start| start.push(character));
+        }
+    }
+    spellings.into_iter().flat_map(starting_with).collect()
 }

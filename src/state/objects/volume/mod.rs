@@ -162,7 +162,13 @@ pub enum VolumeAction {
 
 impl NodeDescription {
     pub fn volume(&self, name: &str) -> Option<&NodeVolume> {
-        self.volumes.iter().flatten().find(|it| it.name == name)
+        let volumes = self.volumes.as_deref()?;
+        // Agents sort the list, but nothing enforces that.
+        let expected = volumes.get(volumes.partition_point(|volume| volume.name.as_str() < name));
+        expected
+            .into_iter()
+            .chain(volumes)
+            .find(|volume| volume.name == name)
     }
 
     /// Whether the node has listed all of its volumes, and this one is not among them.
@@ -246,10 +252,11 @@ impl State {
     /// Whether the node of a bound volume has a different volume under its name.
     pub fn is_volume_recreated(&self, name: &str) -> bool {
         self.volume_binding(name).is_some_and(|binding| {
-            let copy = self.reported_copy(name, binding.node);
             binding.identity.is_some()
                 && binding.promoted_snapshot.is_none()
-                && copy.is_some_and(|it| it.is_recreated)
+                && self
+                    .reported_copy(name, binding.node)
+                    .is_some_and(|copy| copy.is_recreated)
         })
     }
 

@@ -121,12 +121,6 @@ impl State {
             .filter(|it| it.content.storage.is_none())
     }
 
-    /// Returns the stored PersistentVolume of a claim's local volume.
-    pub fn provisioned_volume(&self, volume: &str) -> Option<&Arc<Document>> {
-        let mut stored = self.documents(PERSISTENT_VOLUMES, None);
-        stored.find(|it| it.persistent_volume().and_then(|it| it.provisioned()) == Some(volume))
-    }
-
     /// Returns whether a local volume is bound or has a copy.
     pub fn has_volume_data(&self, volume: &str) -> bool {
         self.volume_binding(volume).is_some() || self.volume_copies(volume).next().is_some()

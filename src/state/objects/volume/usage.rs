@@ -236,7 +236,8 @@ impl State {
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a, 'n> {
-        self.services().filter(move |it| may_mount(it, name))
+        self.without_departed(self.possible_volume_users(name))
+            .filter(move |it| may_mount(it, name))
     }
 
     fn affinity(

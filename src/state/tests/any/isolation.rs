@@ -27,7 +27,13 @@ const QUOTAS: [&str; 6] = [
     "services=1",
     "volumes=1,secrets=1",
 ];
-const SELECTORS: [&str; 3] = ["app=x", "app!=x", "app"];
+const SELECTORS: [&str; 5] = [
+    "app=x",
+    "app!=x",
+    "app",
+    "app in (x,y)",
+    "app=x,swarmr.io/service=s1",
+];
 const PORTS: [&[&str]; 4] = [&[], &["80:http"], &["80,published=0"], &["80,published=81"]];
 const RULES: [&[&str]; 5] = [
     &[],

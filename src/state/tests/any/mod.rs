@@ -4,6 +4,7 @@
 
 mod changes;
 mod isolation;
+pub(super) mod lookups;
 mod operations;
 mod protection;
 mod routing;
@@ -165,6 +166,7 @@ proptest! {
             }
             if place % (1 + cut % 16) == 0 {
                 sessions.sync(&state);
+                lookups::assert_lookups_match_scans(&state);
             }
             log.push(command);
             if place == cut {

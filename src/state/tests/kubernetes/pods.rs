@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use swarmr_spec::kubernetes::JobLimits;
 
+use super::super::any::lookups::assert_lookups_match_scans;
 use super::super::isolation::{selector, write_selector};
 use super::*;
 use crate::assignment::{AssignedPod, AssignmentCache};
@@ -28,6 +29,7 @@ fn running(spec: ServiceSpec) -> Log {
     let mut log = kubernetes_cluster();
     log.put_workload(spec);
     log.running(1, 1, 1);
+    assert_lookups_match_scans(&log.state);
     log
 }
 
@@ -138,6 +140,7 @@ fn nodes_with_one_host_name_have_different_names() {
     let mut duplicate = add_node(3 << 100, Role::Worker);
     duplicate.description.hostname = "N2".to_owned();
     accepted(log.apply(Op::AddNode(Box::new(duplicate))));
+    assert_lookups_match_scans(&log.state);
     let names: Vec<String> = log
         .state
         .nodes()
