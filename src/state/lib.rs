@@ -83,6 +83,7 @@ use store::namespace_index::NamespaceIndex;
 use store::route_index::RouteIndex;
 pub use store::route_index::RouteOwner;
 use store::selector_index::SelectorIndex;
+pub use store::service_features::ServiceFeature;
 use store::service_index::ServiceIndex;
 use store::tasks::Tasks;
 pub use store::touched::Touched;
@@ -167,6 +168,8 @@ pub struct State {
     lookups: Arc<Lookups>,
     /// Services, including removed ones, with a spec whose tasks keep needing secrets and configs.
     file_followers: OrdSet<ServiceId>,
+    /// Those of them that refer to a secret or config by name.
+    name_followers: OrdSet<ServiceId>,
     document_users: DocumentUsers,
     /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,

@@ -324,27 +324,16 @@ fn check_totals(
         "move large values into configs, or remove another service",
     );
     if spec.has_routes() {
-        // The routes and the backends of all services, and of all but this one.
-        let mut before = (selector_routes(state), 0);
-        let mut others = before;
-        for service in state.routed_services() {
-            let routes = service.spec.routes().len() as u64;
-            let backends = routes * state.footprint(service.id).tasks(nodes);
-            before = (before.0 + routes, before.1 + backends);
-            if service.id != id {
-                others = (others.0 + routes, others.1 + backends);
-            }
-        }
-        let routes = spec.routes().len() as u64;
+        let of_selectors = state.selector_route_count();
         violations.count(
             "Swarmr.Routes",
-            (before.0, others.0 + routes),
+            (before.routes + of_selectors, after.routes + of_selectors),
             (limits.routes, "routes per cluster"),
             "use a wildcard host, or remove other routes",
         );
         violations.count(
             "Swarmr.Routes",
-            (before.1, others.1 + routes * new.tasks(nodes)),
+            (before.backends(nodes), after.backends(nodes)),
             (
                 limits.route_backends,
                 "route backends (routes times tasks) per cluster",
@@ -355,20 +344,13 @@ fn check_totals(
     require_none("service", violations.0)
 }
 
-fn selector_routes(state: &State) -> u64 {
-    let selectors = state.routed_selectors();
-    selectors.map(|it| it.spec.routes.len() as u64).sum()
-}
-
 /// Checks the number of routes after a selector service has `added` some.
 fn check_more_routes(
     added: u64,
     state: &State,
     limits: &ClusterLimits,
 ) -> Result<(), AdmissionError> {
-    let services = state.routed_services();
-    let of_services: u64 = services.map(|it| it.spec.routes().len() as u64).sum();
-    let before = of_services + selector_routes(state);
+    let before = state.total_footprint().routes + state.selector_route_count();
     let mut violations = LimitViolations::default();
     violations.count(
         "Routes",

@@ -90,15 +90,15 @@ impl State {
 
     /// Returns the services that use a secret or can roll back to a spec that does.
     pub fn secret_users(&self, name: &str) -> Vec<&Arc<Service>> {
-        self.services_with(self.uses_secret(name))
+        self.services_where(self.uses_secret(name))
     }
 
     /// Like [`Self::secret_users`], for configs.
     pub fn config_users(&self, name: &str) -> Vec<&Arc<Service>> {
-        self.services_with(self.uses_config(name))
+        self.services_where(self.uses_config(name))
     }
 
-    fn services_with(&self, uses: impl Fn(&ServiceSpec) -> bool) -> Vec<&Arc<Service>> {
+    fn services_where(&self, uses: impl Fn(&ServiceSpec) -> bool) -> Vec<&Arc<Service>> {
         let services = self.services();
         services
             .filter(|service| service.all_specs().any(|spec| uses(spec)))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::changes::Changes;
-use super::network_tables::NetworkTables;
+use super::network_cache::NetworkCache;
 use super::node_lists::NodeLists;
 use super::parts::{PublishedTable, TaskTables, set};
 use super::pods::PodContext;
@@ -32,13 +32,7 @@ pub struct AssignmentCache {
     drained: BTreeSet<TaskId>,
     /// Nodes without tasks have no entry.
     nodes: BTreeMap<NodeId, NodeTasks>,
-    networks: BTreeMap<NetworkId, NetworkTables>,
-    /// The copy of each network's tables that its nodes share. It is replaced only when they change.
-    shared_networks: BTreeMap<NetworkId, Arc<NetworkTables>>,
-    /// The networks that each node is on.
-    joined: BTreeMap<NodeId, Vec<NetworkId>>,
-    /// Each node's [`former_networks`](super::Assignment::former_networks).
-    previous_networks: BTreeMap<NodeId, Vec<NetworkId>>,
+    networks: NetworkCache,
     settings: ClusterSettings,
     lists: NodeLists,
     published: PublishedTable,
@@ -63,7 +57,7 @@ impl AssignmentCache {
     }
 
     /// Updates the tables to `state`. `drained` is as for [`State::assignment`]. The cost is
-    /// proportional to the nodes on all networks, plus the tasks of the services and nodes that
+    /// proportional to the nodes and volumes, plus the tasks of the services and nodes that
     /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
         // Adopted objects change their namespace without being written.
@@ -94,7 +88,7 @@ impl AssignmentCache {
                     routed.map(Arc::new),
                 );
             }
-            let tables = self.networks.entry(network).or_default();
+            let tables = self.networks.edit(network);
             set(&mut tables.selectors, name, selector.map(Arc::new));
         }
         self.policies.update(&old, state);
@@ -111,12 +105,7 @@ impl AssignmentCache {
             let passwords = state.assigned_passwords(&name);
             set(&mut self.routing.passwords, name, passwords);
         }
-        for network in changes.networks {
-            if state.network(network).is_none() {
-                self.networks.remove(&network);
-            }
-        }
-        self.share_networks(state);
+        self.networks.update(&old, state);
         self.settings = state.cluster_settings();
         let revoked = take(&mut self.settings.trust.revoked);
         self.lists.update(state, revoked);
@@ -127,17 +116,11 @@ impl AssignmentCache {
     pub fn assignment(&self, state: &State, node: NodeId, stamp: Stamp) -> Option<AssignmentParts> {
         let none = NodeTasks::default();
         let own = self.nodes.get(&node).unwrap_or(&none);
-        let joined = self.joined.get(&node).into_iter().flatten();
-        let networks = joined.filter_map(|id| Some((*id, self.shared_networks.get(id)?.clone())));
-        let networks: BTreeMap<NetworkId, Arc<NetworkTables>> = networks.collect();
+        let networks = self.networks.joined_by(node);
         let has_tunnel = networks.values().any(|it| it.is_encrypted());
         let mut settings =
             state.assignment_without_tables(node, &own.counts, &self.settings, has_tunnel)?;
-        settings.former_networks = self
-            .previous_networks
-            .get(&node)
-            .cloned()
-            .unwrap_or_default();
+        settings.former_networks = self.networks.left_by(node);
         let routing = match settings.routing.settings {
             Some(_) => self.routing.clone(),
             None => RoutingTables::default(),
@@ -168,29 +151,7 @@ impl AssignmentCache {
             SharedTable::Published(self.published.clone()),
             SharedTable::Routing(self.routing.clone()),
         ];
-        tables.replace(cluster_wide, &self.shared_networks);
-    }
-
-    fn share_networks(&mut self, state: &State) {
-        let mut previous = take(&mut self.shared_networks);
-        self.joined.clear();
-        self.previous_networks.clear();
-        for network in state.networks() {
-            for node in network.former_nodes() {
-                self.previous_networks
-                    .entry(node)
-                    .or_default()
-                    .push(network.id);
-            }
-            let tables = self.networks.entry(network.id).or_default();
-            tables.update(state, network);
-            for node in tables.nodes() {
-                self.joined.entry(node).or_default().push(network.id);
-            }
-            let unchanged = previous.remove(&network.id).filter(|it| **it == *tables);
-            let shared = unchanged.unwrap_or_else(|| Arc::new(tables.clone()));
-            self.shared_networks.insert(network.id, shared);
-        }
+        tables.replace(cluster_wide, &self.networks.shared);
     }
 
     fn update_tasks(&mut self, old: &State, state: &State, changed: &BTreeSet<TaskId>) {
@@ -234,12 +195,10 @@ impl AssignmentCache {
         let before = held_by(old, changed);
         let after = held_by(state, changed);
         for (network, address) in before.difference(&after) {
-            if let Some(tables) = self.networks.get_mut(network) {
-                tables.held.remove(address);
-            }
+            self.networks.edit(*network).held.remove(address);
         }
         for (network, address) in after.difference(&before) {
-            let tables = self.networks.entry(*network).or_default();
+            let tables = self.networks.edit(*network);
             tables.held.insert(*address, ());
         }
     }
@@ -255,9 +214,7 @@ impl AssignmentCache {
         let before = networks_of(old, id);
         let after = networks_of(state, id);
         for network in before.difference(&after) {
-            if let Some(tables) = self.networks.get_mut(network) {
-                tables.services.remove(&id);
-            }
+            self.networks.edit(*network).services.remove(&id);
         }
         let Some(service) = service else { return };
         for network in after.into_iter().filter_map(|id| state.network(id)) {
@@ -268,7 +225,7 @@ impl AssignmentCache {
             }
             tasks.sort_unstable_by_key(|(_, address)| *address);
             let entry = Arc::new(state.network_service(network, service, &tasks));
-            let tables = self.networks.entry(network.id).or_default();
+            let tables = self.networks.edit(network.id);
             set(&mut tables.services, id, Some(entry));
         }
     }

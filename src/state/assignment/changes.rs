@@ -17,8 +17,6 @@ use crate::{Difference, Network, Node, State, Task};
 pub(crate) struct Changes {
     pub(crate) services: BTreeSet<ServiceId>,
     pub(crate) tasks: BTreeSet<TaskId>,
-    /// Networks that were created, removed or redefined.
-    pub(super) networks: BTreeSet<NetworkId>,
     /// Hosts whose certificate or challenge can differ.
     pub(crate) hosts: BTreeSet<String>,
     /// The names of secrets whose value or use by routes can differ.
@@ -64,7 +62,6 @@ impl Changes {
         Self {
             services,
             tasks: tasks.iter().map(|task| task.id).collect(),
-            networks,
             hosts,
             secrets,
         }
@@ -84,6 +81,7 @@ impl State {
             task_metadata: self.task_metadata.clone(),
             networks: self.networks.clone(),
             local_networks: self.local_networks.clone(),
+            attachments: self.attachments.clone(),
             route_index: self.route_index.clone(),
             certificates: self.certificates.clone(),
             namespaces: self.namespaces.clone(),

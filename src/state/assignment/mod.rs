@@ -14,6 +14,7 @@ mod forward_auth;
 mod label_groups;
 mod logins;
 mod map_delta;
+mod network_cache;
 mod network_tables;
 mod networks;
 mod node_lists;

@@ -117,6 +117,11 @@ impl Document {
     /// Maximum size of all documents together. Every manager keeps them in memory.
     pub const TOTAL_BYTES_MAX: usize = 512 << 20;
 
+    /// Returns whether the body contains `text`. This rules most documents out without parsing them.
+    pub fn mentions(&self, text: &str) -> bool {
+        str::from_utf8(self.content.body.expose()).is_ok_and(|body| body.contains(text))
+    }
+
     /// Parses the body. Returns `Null` if it is corrupt.
     pub fn json(&self) -> Value {
         serde_json::from_slice(self.content.body.expose()).unwrap_or_default()

@@ -149,6 +149,9 @@ pub struct ReleaseOutcome {
     pub message: String,
 }
 
+/// Lets `Arc` compare by address first.
+impl Eq for StackHistory {}
+
 impl StackHistory {
     pub fn release(&self, number: u64) -> Option<&Arc<Release>> {
         self.releases.iter().find(|it| it.number == number)

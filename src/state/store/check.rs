@@ -177,6 +177,10 @@ fn check_indexes(state: &State, found: &mut Violations) {
     let documents = Documents::new(state.all_documents().cloned(), state.documents.writes());
     check_index(documents == state.documents, "documents");
     check_index(fresh.lookups == state.lookups, "lookups");
+    check_index(
+        fresh.name_followers == state.name_followers,
+        "name_followers",
+    );
     check_index(fresh.balanced == state.balanced, "balanced");
     check_index(fresh.dependents == state.dependents, "dependents");
     check_index(fresh.network_names == state.network_names, "network_names");

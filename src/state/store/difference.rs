@@ -12,6 +12,7 @@ use crate::objects::network::Network;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::node::Node;
 use crate::objects::protection::VolumeProtection;
+use crate::objects::release::StackHistory;
 use crate::objects::routing::RouteCertificate;
 use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
@@ -110,9 +111,59 @@ impl State {
         between(&previous.certificates.by_host, &self.certificates.by_host)
     }
 
+    pub fn changed_stack_histories<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, StackHistory>> {
+        between(&previous.releases, &self.releases)
+    }
+
     /// Returns the changed tasks, ordered by service and ID.
     pub fn changed_tasks<'a>(&'a self, previous: &'a Self) -> Vec<Difference<'a, Task>> {
         self.tasks.changes(&previous.tasks)
+    }
+}
+
+impl State {
+    /// Returns whether the cluster's settings, its nodes, and all that runs or is stored on them are
+    /// certainly as in `other`. It takes constant time. Secrets, configs, documents, certificates,
+    /// credentials, alerts, webhooks and the time are not compared.
+    pub fn has_same_workloads(&self, other: &Self) -> bool {
+        self.cluster().map(Arc::as_ptr) == other.cluster().map(Arc::as_ptr)
+            && self.recovered_at == other.recovered_at
+            && self.nodes.ptr_eq(&other.nodes)
+            && self.services.ptr_eq(&other.services)
+            && self.departed.ptr_eq(&other.departed)
+            && self.tasks.ptr_eq(&other.tasks)
+            && self.task_metadata.ptr_eq(&other.task_metadata)
+            && self.networks.ptr_eq(&other.networks)
+            && self.local_networks.ptr_eq(&other.local_networks)
+            && self.attachments.ptr_eq(&other.attachments)
+            && self.volumes.ptr_eq(&other.volumes)
+            && self.volume_moves.ptr_eq(&other.volume_moves)
+            && self.destinations.ptr_eq(&other.destinations)
+            && self.protections.ptr_eq(&other.protections)
+            && self.releases.ptr_eq(&other.releases)
+            && self.drills.ptr_eq(&other.drills)
+            && self.namespaces.ptr_eq(&other.namespaces)
+            && self.selector_services.ptr_eq(&other.selector_services)
+            && self.network_policies.ptr_eq(&other.network_policies)
+    }
+
+    /// Like [`Self::has_same_workloads`], for the routes without their backends.
+    pub fn has_same_routes(&self, other: &Self) -> bool {
+        self.route_index.routes.ptr_eq(&other.route_index.routes)
+    }
+
+    /// Like [`Self::has_same_workloads`], for the certificates of routes and their challenges.
+    pub fn has_same_certificates(&self, other: &Self) -> bool {
+        self.certificates
+            .by_host
+            .ptr_eq(&other.certificates.by_host)
+            && self
+                .certificates
+                .challenges
+                .ptr_eq(&other.certificates.challenges)
     }
 }
 

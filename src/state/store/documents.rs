@@ -262,6 +262,14 @@ impl State {
         self.documents.written(resource, "")
     }
 
+    /// Returns the resources of which a document was written or removed after log index `index`.
+    pub fn resources_written_since(&self, index: u64) -> impl Iterator<Item = &str> {
+        let collections = self.documents.by_resource.iter();
+        collections
+            .filter(move |(_, collection)| collection.written > index)
+            .map(|(resource, _)| &**resource)
+    }
+
     /// Returns the documents of a resource that changed since `former`, ordered by key.
     pub fn changed_documents<'a>(
         &'a self,

@@ -33,7 +33,7 @@ impl State {
     /// Returns whether a service's current spec, or that of one of its tasks, refers to a secret or
     /// config by name.
     pub(crate) fn is_file_followed(&self, kind: FileKind, name: &str) -> bool {
-        let ids = self.file_followers.iter();
+        let ids = self.name_followers.iter();
         let services = ids.filter_map(|id| self.service_or_departed(*id));
         let mut specs = services.flat_map(|service| service.specs.values());
         specs.any(|spec| references_file_by_name(spec, kind, name))
@@ -51,6 +51,14 @@ impl State {
         } else {
             self.file_followers.remove(&id);
         }
+        if self
+            .service_or_departed(id)
+            .is_some_and(|service| is_name_follower(service))
+        {
+            self.name_followers.insert(id);
+        } else {
+            self.name_followers.remove(&id);
+        }
     }
 
     pub(crate) fn rebuild_file_followers(&mut self) {
@@ -59,8 +67,9 @@ impl State {
             .filter(|it| is_file_follower(it));
         self.file_followers = followers.map(|it| it.id).collect();
         self.document_users = DocumentUsers::default();
+        self.name_followers.clear();
         for id in self.file_followers.clone() {
-            self.index_document_users(id);
+            self.index_file_follower(id);
         }
     }
 
@@ -76,4 +85,9 @@ impl State {
 
 fn is_file_follower(service: &Service) -> bool {
     service.specs.values().any(|spec| follows_files(spec))
+}
+
+fn is_name_follower(service: &Service) -> bool {
+    let mut references = service.specs.values().flat_map(|spec| spec.value_refs());
+    references.any(|reference| !reference.kubernetes)
 }

@@ -14,6 +14,7 @@ pub(crate) mod lookup;
 pub(crate) mod namespace_index;
 pub(crate) mod route_index;
 pub(crate) mod selector_index;
+pub(crate) mod service_features;
 pub mod service_index;
 pub mod snapshot;
 mod task_set;

@@ -25,6 +25,8 @@ pub(crate) struct RouteIndex {
     pub(crate) routes: Table<ServiceId, Vec<HttpRoute>>,
     /// The names of the routed selector services.
     selectors: OrdMap<ServiceId, String>,
+    /// The number of their routes.
+    selector_routes: usize,
     /// Each host with the services that have routes for it. A host is split into its parent domain
     /// and its first label, so that the hosts that a wildcard covers are adjacent.
     hosts: OrdSet<(String, String, ServiceId)>,
@@ -151,6 +153,11 @@ impl State {
         names.filter_map(|name| self.selector_service(name))
     }
 
+    /// Returns the number of routes of all selector services.
+    pub const fn selector_route_count(&self) -> u64 {
+        self.route_index.selector_routes as u64
+    }
+
     pub(crate) fn routed_selector(&self, id: ServiceId) -> Option<&Arc<SelectorService>> {
         self.selector_service(self.route_index.selectors.get(&id)?)
     }
@@ -264,11 +271,12 @@ impl State {
         let new = selector.map_or_else(Vec::new, |it| self.selector_routes(&it.spec));
         let id = route_id(name);
         if new.is_empty() {
-            self.route_index.selectors.remove(&id)
+            self.replace_routes(id, new);
+            self.route_index.selectors.remove(&id);
         } else {
-            self.route_index.selectors.insert(id, name.to_owned())
-        };
-        self.replace_routes(id, new);
+            self.route_index.selectors.insert(id, name.to_owned());
+            self.replace_routes(id, new);
+        }
     }
 
     /// Updates the index after a service was created, changed or removed.
@@ -293,6 +301,9 @@ impl State {
             return;
         }
         let old = index.routes.remove(&id).unwrap_or_default();
+        if index.selectors.contains_key(&id) {
+            index.selector_routes = (index.selector_routes + new.len()).saturating_sub(old.len());
+        }
         for route in old.iter() {
             index.hosts.remove(&host_key(route, id));
             if let Some(auth) = &route.forward_auth {

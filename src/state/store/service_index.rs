@@ -7,6 +7,7 @@ use swarmr_spec::validate::MAX_REPLICAS;
 use swarmr_spec::{Mode, NetworkId, ServiceId, ServiceSpec};
 
 use super::route_index::RouteIndex;
+use super::service_features::FeatureIndex;
 use crate::State;
 use crate::objects::service::Service;
 
@@ -24,6 +25,10 @@ pub struct Footprint {
     /// one for each combination of a name and a published port.
     pub replica_records: u64,
     pub records_per_node: u64,
+    pub routes: u64,
+    /// The backends of routes, counted in the same way. A task is one for each route.
+    pub replica_backends: u64,
+    pub backends_per_node: u64,
 }
 
 impl Footprint {
@@ -40,7 +45,11 @@ impl Footprint {
         let is_meshed = spec.publishes_in_mesh() || spec.has_routes();
         let names = names.sum::<usize>().max(is_meshed.into());
         let records = (names as u64 * spec.ports().len().max(1) as u64).min(1 << 24);
+        let routes = (spec.routes().len() as u64).min(1 << 24);
         Self {
+            routes,
+            replica_backends: routes * replicas,
+            backends_per_node: routes * tasks_per_node,
             replica_records: records * replicas,
             records_per_node: records * tasks_per_node,
             spec_bytes: JsonSize::of(spec).bytes as u64,
@@ -60,6 +69,11 @@ impl Footprint {
         self.replica_records + self.records_per_node * nodes as u64
     }
 
+    /// Returns the number of backends of routes in a cluster of `nodes` nodes.
+    pub const fn backends(&self, nodes: usize) -> u64 {
+        self.replica_backends + self.backends_per_node * nodes as u64
+    }
+
     /// Returns this total with one service's footprint changed from `old` to `new`.
     #[must_use]
     pub const fn replacing(self, old: Self, new: Self) -> Self {
@@ -70,6 +84,10 @@ impl Footprint {
             ports: self.ports + new.ports - old.ports,
             replica_records: self.replica_records + new.replica_records - old.replica_records,
             records_per_node: self.records_per_node + new.records_per_node - old.records_per_node,
+            routes: self.routes + new.routes - old.routes,
+            replica_backends: self.replica_backends + new.replica_backends - old.replica_backends,
+            backends_per_node: self.backends_per_node + new.backends_per_node
+                - old.backends_per_node,
         }
     }
 }
@@ -83,6 +101,7 @@ pub(crate) struct ServiceIndex {
     meshed: OrdSet<(NetworkId, ServiceId)>,
     /// The services whose priority is not 0, lowest first.
     priorities: OrdSet<(i32, ServiceId)>,
+    pub(super) features: FeatureIndex,
     entries: OrdMap<ServiceId, Entry>,
     total: Footprint,
 }
@@ -149,6 +168,7 @@ impl State {
             priority: service.spec.priority(),
         });
         let index = &mut self.service_index;
+        index.features.update(id, service.as_deref());
         let old = match new {
             Some(new) => index.entries.insert(id, new),
             None => index.entries.remove(&id),

@@ -77,6 +77,11 @@ pub(crate) struct Changed<'a, R> {
 }
 
 impl Tasks {
+    /// Returns whether one is an unchanged clone of the other.
+    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
+        self.by_service.ptr_eq(&other.by_service)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.count
     }

@@ -9,8 +9,8 @@ use swarmr_spec::protection::{Retention, SnapshotCommand};
 use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
-use crate::State;
 use crate::objects::volume::{AssignedImage, images_of};
+use crate::{ServiceFeature, State};
 
 /// One node's part in replicas and backups. Empty below format level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,8 +113,7 @@ impl State {
                     .push(record.name.clone());
             }
         }
-        let services = self.services();
-        let with_command = services.filter(|it| it.spec.snapshot_command().is_some());
+        let with_command = self.services_with(ServiceFeature::SnapshotCommand);
         index.services = with_command.map(|it| it.id).collect();
         index.followers = self.replica_followers();
         index

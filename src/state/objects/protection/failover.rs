@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
 
 use super::VolumeProtection;
-use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::node::NodeState;
+use crate::{ServiceFeature, State};
 
 /// What a failover would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl State {
         {
             return followers;
         }
-        for service in self.services().filter(|it| it.spec.has_named_volumes()) {
+        for service in self.services_with(ServiceFeature::NamedVolumes) {
             for used in self
                 .slot_volumes(service.id, &service.spec)
                 .into_iter()

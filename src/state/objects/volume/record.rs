@@ -11,9 +11,9 @@ use swarmr_spec::kubernetes::claim_volume;
 use swarmr_spec::{NodeId, Timestamp};
 
 use super::{BindCause, BindProgress, Binding, NamespaceIdentity};
-use crate::State;
 use crate::objects::document::CLAIMS;
 use crate::objects::level::ClusterVersion;
+use crate::{ServiceFeature, State};
 
 /// The content of the file beside a copy's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,7 +264,7 @@ impl State {
     fn copy_owners(&self) -> BTreeMap<(NodeId, String), Option<String>> {
         let mut owners = BTreeMap::new();
         if !self.volumes.is_empty() {
-            for service in self.services().filter(|it| it.spec.has_named_volumes()) {
+            for service in self.services_with(ServiceFeature::NamedVolumes) {
                 let uses = self.slot_volumes(service.id, &service.spec);
                 for used in uses.into_iter().flatten().filter(|it| it.nodes.is_none()) {
                     if let Some(node) = used.bound_node() {
