@@ -37,11 +37,11 @@ pub use cluster::binding::{
 };
 pub use cluster::protection::{outdated_protection, protection_of};
 pub use cluster::storage::{NODE_ANNOTATION, storage_of};
-pub use network::refresh::{ServiceInputs, outdated_services};
+pub use network::refresh::{outdated_services, outdated_services_since};
 pub use network::service::pending;
 pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};
 pub use workload::ephemeral::add_ephemeral_containers;
-pub use workload::job::expired_jobs;
+pub use workload::job::job_expiries;
 pub use workload::orphans::orphan;
 
 /// The native side of one write.

@@ -89,9 +89,20 @@ impl<'a> Lowering<'a> {
 
     /// Returns the objects of a kind as they are after the write, by name.
     pub(crate) fn objects(&mut self, kind: Kind, namespace: &str) -> Vec<Value> {
+        self.objects_where(kind, namespace, |_| true)
+    }
+
+    /// Like [`Self::objects`], without the stored ones that `filter` rules out.
+    pub(crate) fn objects_where(
+        &mut self,
+        kind: Kind,
+        namespace: &str,
+        filter: impl Fn(&Document) -> bool,
+    ) -> Vec<Value> {
         let has_own = kind == self.resource.kind && namespace == self.namespace;
         let stored = self.stored_documents(kind.key(), namespace).into_iter();
         let others = stored.filter(|it| !has_own || it.key.name != self.name);
+        let others = others.filter(|document| filter(document));
         let mut objects = Vec::from_iter(others.map(|it| it.json()));
         objects.extend(self.object.filter(|_| has_own).cloned());
         objects.sort_by(|a, b| name_of(a).cmp(name_of(b)));

@@ -9,6 +9,7 @@ mod owners;
 mod pass;
 mod replication_controllers;
 mod services;
+mod settled;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +18,11 @@ use std::time::Duration;
 
 use swarmr_control::compute;
 use swarmr_control::request::WriteError;
-use swarmr_kube_lower::ServiceInputs;
 use swarmr_state::{DocumentWrite, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::pass::Pass;
+use self::settled::Settled;
 use crate::api::{Api, Bootstrap};
 use crate::store::{dry_run_op, operation};
 
@@ -80,6 +81,7 @@ fn is_enabled(state: &State) -> bool {
 async fn run_while_enabled(api: &Api) {
     let mut states = api.context.control.watch_state();
     let mut volumes_tried = BTreeMap::new();
+    let mut settled = None;
     let mut settled_services = None;
     loop {
         // `run` reads the same channel, so that it does not start this again at once.
@@ -89,11 +91,13 @@ async fn run_while_enabled(api: &Api) {
         let leader = api.context.control.consensus().leader;
         if leader.is_none() || leader != api.context.here() {
             api.context.control.record_attempt(ACTIVITY, None);
+            settled = None;
+            settled_services = None;
             sleep(FOLLOWER_INTERVAL).await;
             continue;
         }
         let (pause, wake_after) =
-            run_leader_pass(api, &mut volumes_tried, &mut settled_services).await;
+            run_leader_pass(api, &mut volumes_tried, &mut settled, &mut settled_services).await;
         sleep(pause).await;
         if let Ok(Err(_)) = timeout(wake_after, states.changed()).await {
             return;
@@ -105,7 +109,8 @@ async fn run_while_enabled(api: &Api) {
 async fn run_leader_pass(
     api: &Api,
     volumes_tried: &mut BTreeMap<String, Instant>,
-    settled_services: &mut Option<ServiceInputs>,
+    settled: &mut Option<Settled>,
+    settled_services: &mut Option<Arc<State>>,
 ) -> (Duration, Duration) {
     let mut failure = bootstrap::run(api)
         .await
@@ -115,23 +120,26 @@ async fn run_leader_pass(
     let registry = api.registry(&state);
     let mut pass = Pass::new(&state, &registry, api.context.control.cluster_time(&state));
     let started = Instant::now();
-    compute::in_place(|| {
-        owners::collect(&mut pass);
-        // A dependent's owner can be looked up only while the owner's definition exists.
-        let are_dependents_collected = pass.writes.is_empty();
-        owners::finalize(&mut pass);
-        owners::remove_orphaned_services(&mut pass);
-        contents::empty_deleted_namespaces(&mut pass);
-        contents::empty_deleted_definitions(&mut pass, are_dependents_collected);
-        claims::reconcile(&mut pass);
-        volumes::reconcile(&mut pass);
-        replication_controllers::reconcile(&mut pass);
-        expiry::remove_expired(&mut pass);
-        pass.add_pending_load_balancers();
-        services::refresh(&mut pass, settled_services);
+    let idle_until = settled
+        .take()
+        .filter(|settled| settled.holds_in(&state))
+        .map(|settled| settled.until);
+    let are_services_settled = compute::in_place(|| {
+        if idle_until.is_none() {
+            run_steps(&mut pass);
+        }
+        services::refresh(&mut pass, settled_services.as_deref())
     });
+    *settled_services = are_services_settled.then(|| state.clone());
+    let until = idle_until.unwrap_or(started + pass.wake_after);
+    if pass.writes.is_empty() && pass.unused_claims.is_empty() {
+        *settled = Some(Settled {
+            state: state.clone(),
+            until,
+        });
+    }
     let pause = PASS_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
-    let mut wake_after = pass.wake_after;
+    let mut wake_after = until - started;
     for write in batches(pass.writes) {
         match commit(api, write).await {
             Ok(()) => {}
@@ -160,6 +168,21 @@ async fn run_leader_pass(
     } else {
         (pause, wake_after)
     }
+}
+
+fn run_steps(pass: &mut Pass<'_>) {
+    owners::collect(pass);
+    // A dependent's owner can be looked up only while the owner's definition exists.
+    let are_dependents_collected = pass.writes.is_empty();
+    owners::finalize(pass);
+    owners::remove_orphaned_services(pass);
+    contents::empty_deleted_namespaces(pass);
+    contents::empty_deleted_definitions(pass, are_dependents_collected);
+    claims::reconcile(pass);
+    volumes::reconcile(pass);
+    replication_controllers::reconcile(pass);
+    expiry::remove_expired(pass);
+    pass.add_pending_load_balancers();
 }
 
 /// Proposes a write unless a trial shows that it would fail, which would only fill the audit log.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use swarmr_kube_model::{Kind, k8s};
 use swarmr_state::{
-    Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op, State,
+    Document, DocumentContent, DocumentKey, DocumentScope, DocumentWrite, Op, ServiceFeature, State,
 };
 
 use super::pass::Pass;
@@ -171,8 +171,8 @@ fn orphan_pods(pass: &mut Pass<'_>, workload: &Document) -> bool {
 /// Removes the orphaned services that have no pods left, or whose namespace is being deleted.
 pub(super) fn remove_orphaned_services(pass: &mut Pass<'_>) {
     let state = pass.state;
-    for service in state.services() {
-        let Some(workload) = service.spec.workload().filter(|workload| workload.orphaned) else {
+    for service in state.services_with(ServiceFeature::Orphaned) {
+        let Some(workload) = service.spec.workload() else {
             continue;
         };
         let namespace = state.namespace_of(service.name());

@@ -1,19 +1,18 @@
 //! Keeps the certificates of Ingresses and the manual endpoints of Services up to date.
 
-use swarmr_kube_lower::{ServiceInputs, outdated_services};
-use swarmr_state::DocumentWrite;
+use swarmr_kube_lower::{outdated_services, outdated_services_since};
+use swarmr_state::{DocumentWrite, State};
 
 use super::pass::Pass;
 use crate::store::write_of;
 
-/// `settled` holds the inputs of the last pass that found nothing to do, which spares the later ones the work.
-pub(super) fn refresh(pass: &mut Pass<'_>, settled: &mut Option<ServiceInputs>) {
-    let inputs = Some(ServiceInputs::of(pass.state));
-    if *settled == inputs {
-        return;
-    }
-    let outdated = outdated_services(pass.state, rand::random());
-    *settled = inputs.filter(|_| outdated.is_empty());
+/// `settled` is an earlier state in which all were up to date. Returns whether they still are.
+pub(super) fn refresh(pass: &mut Pass<'_>, settled: Option<&State>) -> bool {
+    let outdated = match settled {
+        Some(settled) => outdated_services_since(pass.state, settled, rand::random()),
+        None => outdated_services(pass.state, rand::random()),
+    };
+    let is_settled = outdated.is_empty();
     for lowered in outdated {
         pass.writes.push(DocumentWrite {
             effects: lowered.effects,
@@ -21,4 +20,5 @@ pub(super) fn refresh(pass: &mut Pass<'_>, settled: &mut Option<ServiceInputs>) 
             ..write_of(pass.state, Vec::new())
         });
     }
+    is_settled
 }

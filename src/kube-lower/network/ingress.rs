@@ -11,6 +11,7 @@ use swarmr_state::ClusterVersion;
 use super::annotations::Settings;
 use super::certificates;
 use super::routes::Routes;
+use super::scope::Scope;
 use super::service::update_routes;
 use crate::fields;
 use crate::json::name_of;
@@ -69,7 +70,8 @@ pub(crate) fn report_other_class(lowering: &mut Lowering<'_>, ingress: &Value) {
 /// Updates the routes of the namespace of the Ingress that is written or removed.
 pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
-    let routes = Routes::of_namespace(lowering, &namespace);
+    let scope = Scope::affected_by(lowering.state, &namespace, &lowering.versions());
+    let routes = Routes::of(lowering, &namespace, &scope);
     if lowering.object.is_some() {
         let name = lowering.name.clone();
         let errors = routes.errors_of(&name);
@@ -99,7 +101,7 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
             }
         }
     }
-    update_routes(lowering, &namespace, &routes)
+    update_routes(lowering, &namespace, &scope, &routes)
 }
 
 /// Starts or stops serving the Ingresses of the class that is written or removed.
@@ -108,7 +110,7 @@ pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let mut members = Vec::from_iter(documents.into_iter().map(|it| (&it.key, it.json())));
     members.retain(|(_, ingress)| class_name(ingress) == lowering.name);
     for namespace in BTreeSet::from_iter(members.iter().map(|(key, _)| &key.namespace)) {
-        let routes = Routes::of_namespace(lowering, namespace);
+        let routes = Routes::of(lowering, namespace, &Scope::All);
         for (key, ingress) in members
             .iter()
             .filter(|(key, _)| key.namespace == *namespace)
@@ -129,7 +131,7 @@ pub(crate) fn class_changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
                 return Err(lowering.refused("spec.controller", why));
             }
         }
-        update_routes(lowering, namespace, &routes)?;
+        update_routes(lowering, namespace, &Scope::All, &routes)?;
     }
     Ok(())
 }

@@ -8,4 +8,5 @@ pub(crate) mod policy;
 pub(crate) mod refresh;
 mod rewrite;
 mod routes;
+mod scope;
 pub(crate) mod service;

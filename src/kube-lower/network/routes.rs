@@ -16,6 +16,7 @@ use swarmr_state::ClusterVersion;
 
 use super::annotations::Settings;
 use super::rewrite::{Deviation, matches_only_below};
+use super::scope::Scope;
 use super::{certificates, ingress};
 use crate::json::{name_of, namespace_of, port};
 use crate::lowering::Lowering;
@@ -78,8 +79,9 @@ impl Entry {
 pub(super) struct Routes(Vec<Entry>);
 
 impl Routes {
-    pub(super) fn of_namespace(lowering: &mut Lowering<'_>, namespace: &str) -> Self {
-        let mut ingresses = lowering.objects(Kind::Ingress, namespace);
+    /// The result is right only for the Services in `scope`, and for the Ingress that is written.
+    pub(super) fn of(lowering: &mut Lowering<'_>, namespace: &str, scope: &Scope) -> Self {
+        let mut ingresses = scope.ingresses(lowering, namespace);
         ingresses.retain(|it| ingress::is_served(lowering, it));
         // The Ingress that is being written comes last, so it is the one that has the conflicts.
         let is_written =

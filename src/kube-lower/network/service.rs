@@ -20,6 +20,7 @@ use swarmr_state::{Op, SelectorService, State};
 
 use super::endpoints;
 use super::routes::Routes;
+use super::scope::Scope;
 use crate::json::{changes, name_of, namespace_of, port, port_ref, protocol};
 use crate::lowering::Lowering;
 use crate::{Lowered, problems};
@@ -155,7 +156,8 @@ pub(crate) fn write(lowering: &mut Lowering<'_>, service: &Value) -> Result<(), 
     check_api_service(lowering, service)?;
     report_unreachable(lowering, service)?;
     let namespace = lowering.namespace.clone();
-    let routes = Routes::of_namespace(lowering, &namespace).to_service(lowering, service);
+    let scope = Scope::Services([lowering.name.clone()].into());
+    let routes = Routes::of(lowering, &namespace, &scope).to_service(lowering, service);
     let spec = SelectorServiceSpec {
         endpoints: endpoints::of_service(lowering, service),
         ..selector_service(lowering, service, existing, routes)?
@@ -302,13 +304,14 @@ pub(crate) fn remove(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     Ok(())
 }
 
-/// Gives the Services of a namespace the routes that its Ingresses now define.
+/// Gives the Services in `scope` the routes that the Ingresses now define.
 pub(super) fn update_routes(
     lowering: &mut Lowering<'_>,
     namespace: &str,
+    scope: &Scope,
     routes: &Routes,
 ) -> Result<(), Status> {
-    for document in lowering.stored_documents(Kind::Service.key(), namespace) {
+    for document in scope.services(lowering, namespace) {
         let name = &document.key.name;
         let Some(existing) = owned(lowering.state, &qualify(namespace, name)) else {
             continue;
@@ -440,9 +443,7 @@ pub fn pending(state: &State, seed: u128) -> Vec<Lowered> {
     for document in state.documents(Kind::Service.key(), None) {
         let namespace = &document.key.namespace;
         let name = &document.key.name;
-        // This runs often, so most documents are ruled out without parsing them.
-        let body = String::from_utf8_lossy(document.content.body.expose());
-        if body.contains("\"LoadBalancer\"")
+        if document.mentions("\"LoadBalancer\"")
             && !document.content.deleting
             && owned(state, &load_balancer_name(namespace, name)).is_none()
             && let Some(main) = owned(state, &qualify(namespace, name))

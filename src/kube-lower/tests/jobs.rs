@@ -75,7 +75,11 @@ fn a_job_expires_after_its_run_has_ended() {
     let service = cluster.service("work");
     let ended_at = cluster.state.clock();
     let expired = |cluster: &Cluster, seconds| {
-        crate::expired_jobs(&cluster.state, ended_at + Nanos::from_secs(seconds)).len()
+        let now = ended_at + Nanos::from_secs(seconds);
+        crate::job_expiries(&cluster.state)
+            .iter()
+            .filter(|(_, at)| *at <= now)
+            .count()
     };
     assert_eq!(expired(&cluster, 1000), 0);
     let mut job = service.job.clone().unwrap();

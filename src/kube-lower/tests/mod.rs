@@ -9,6 +9,7 @@ mod network;
 mod pods;
 mod protection;
 mod quotas;
+mod scopes;
 mod security;
 mod workloads;
 

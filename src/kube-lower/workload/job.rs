@@ -191,8 +191,8 @@ fn schedule(cron_job: k8s::CronJobSpec<'_>) -> Schedule {
     }
 }
 
-/// Returns the Jobs that finished more than `ttlSecondsAfterFinished` ago.
-pub fn expired_jobs(state: &State, now: Timestamp) -> Vec<DocumentKey> {
+/// Returns the finished Jobs with a `ttlSecondsAfterFinished`, each with the time when that ends.
+pub fn job_expiries(state: &State) -> Vec<(DocumentKey, Timestamp)> {
     let expiry = |document: &Document| {
         let run = service_of(state, document)?
             .job
@@ -210,7 +210,7 @@ pub fn expired_jobs(state: &State, now: Timestamp) -> Vec<DocumentKey> {
         )
     };
     let jobs = state.documents(WorkloadKind::Job.resource(), None);
-    jobs.filter(|it| !it.content.deleting && expiry(it).is_some_and(|at| at <= now))
-        .map(|it| it.key.clone())
+    jobs.filter(|job| !job.content.deleting && job.mentions("ttlSecondsAfterFinished"))
+        .filter_map(|job| Some((job.key.clone(), expiry(job)?)))
         .collect()
 }

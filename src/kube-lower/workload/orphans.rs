@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::WorkloadKind;
-use swarmr_state::{Op, Service};
+use swarmr_state::{Op, Service, ServiceFeature};
 
 use super::update_op;
 use crate::lowering::Lowering;
@@ -27,9 +27,7 @@ pub(super) fn adoptable<'a>(
     kind: WorkloadKind,
 ) -> Option<&'a Arc<Service>> {
     let state = lowering.state;
-    let mut orphaned = state
-        .services()
-        .filter(|service| service.spec.is_orphaned());
+    let mut orphaned = state.services_with(ServiceFeature::Orphaned);
     orphaned.find(|service| {
         let workload = service.spec.workload();
         workload.is_some_and(|workload| workload.kind == kind && workload.name == lowering.name)
