@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_spec::routing::CertificateSource;
+use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 use swarmr_state::objects::routing::CertificateChange;
 use tokio::sync::Mutex;
@@ -21,6 +22,8 @@ use crate::daemon::{Control, is_leader};
 const PASS_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval of passes while work is due. Neither the leadership nor the proxies can be watched.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of passes while no work is scheduled.
+const IDLE_INTERVAL: Nanos = Nanos::from_secs(24 * 3600);
 /// How long a new leader leaves an order that is under way to its predecessor.
 const HANDOVER_DELAY: Duration = Duration::from_secs(10);
 const REMOVALS_PER_PASS: usize = 16;
@@ -60,6 +63,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         desired: DesiredCertificates::new(),
         jobs: BTreeMap::new(),
         term: None,
+        idle_until: None,
     };
     shutdown
         .run_until_cancelled(async { tokio::join!(issuer.run(), renewal_info) })
@@ -74,6 +78,8 @@ struct Issuer {
     jobs: BTreeMap<String, (Provider, AbortOnDropHandle<()>)>,
     /// The last term in which this manager led, and when it noticed that.
     term: Option<(u64, Instant)>,
+    /// Set while no work is due, and neither routes nor certificates change.
+    idle_until: Option<Timestamp>,
 }
 
 impl Issuer {
@@ -91,8 +97,13 @@ impl Issuer {
                 }
                 continue;
             }
-            if previous.is_none_or(|previous| routes_may_differ(&previous, &state)) {
-                self.desired = schedule::desired(&state);
+            match previous.filter(|previous| !routes_may_differ(previous, &state)) {
+                Some(previous) if state.has_same_certificates(&previous) => {}
+                Some(_) => self.idle_until = None,
+                None => {
+                    self.desired = schedule::desired(&state);
+                    self.idle_until = None;
+                }
             }
             let pause = self.pass(&state).await;
             previous = Some(state);
@@ -111,14 +122,19 @@ impl Issuer {
             !task.is_finished() && desired.get(host) == Some(&*provider)
         });
         let now = self.control.cluster_time(state);
+        if let Some(until) = self.idle_until.filter(|until| *until > now) {
+            return (until - now).to_std();
+        }
         let Schedule {
             issue,
             remove,
             next,
         } = schedule::decide(state, desired, now);
         if issue.is_empty() && remove.is_empty() {
-            return next.map_or(Duration::MAX, |at| (at - now).to_std());
+            let until = *self.idle_until.insert(next.unwrap_or(now + IDLE_INTERVAL));
+            return (until - now).to_std();
         }
+        self.idle_until = None;
         let consensus = self.control.consensus();
         if is_leader(&consensus, &self.control.standing()) {
             let known = self.term.filter(|(term, _)| *term == consensus.term);
@@ -200,8 +216,10 @@ fn routes_may_differ(previous: &State, state: &State) -> bool {
             .cluster()
             .map(|it| (it.id, it.meta.version, state.level()))
     };
+    let dns_secret = state
+        .cluster()
+        .and_then(|cluster| cluster.spec.routing().dns_secret());
     version(previous) != version(state)
-        || state.changed_services(previous).next().is_some()
-        || state.changed_secrets(previous).next().is_some()
-        || state.changed_selector_services(previous).next().is_some()
+        || !state.has_same_routes(previous)
+        || dns_secret.is_some_and(|name| state.route_secret(name) != previous.route_secret(name))
 }

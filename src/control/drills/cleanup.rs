@@ -5,7 +5,7 @@ use std::time::Duration;
 use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
 use swarmr_spec::drill::attempt_of;
-use swarmr_state::{Op, State};
+use swarmr_state::{Op, ServiceFeature, State};
 use tokio::time::{sleep, timeout};
 
 use super::stream::node_error;
@@ -30,7 +30,7 @@ impl Leftovers {
             .filter(|it| Some(*it) != finished);
         let is_left = |name: &str| attempt_of(name).is_some_and(|it| Some(it) != running);
         let services = state
-            .services()
+            .services_with(ServiceFeature::CreatedByDrill)
             .filter(|it| is_left(it.name()))
             .map(|it| Op::RemoveService { id: it.id });
         let networks = state

@@ -19,7 +19,7 @@ use std::time::Duration;
 use swarmr_spec::Timestamp;
 use swarmr_state::objects::drill::DrillStep;
 use swarmr_state::objects::protection::ProtectionChange;
-use swarmr_state::{Op, Reply, State};
+use swarmr_state::{Op, Reply, ServiceFeature, State};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -44,7 +44,10 @@ async fn run(control: &dyn Control) {
     loop {
         let state = states.borrow_and_update().clone();
         let now = control.cluster_time(&state);
-        let next = state.services().filter_map(|it| state.next_drill(it)).min();
+        let next = state
+            .services_with(ServiceFeature::BackupTest)
+            .filter_map(|it| state.next_drill(it))
+            .min();
         let has_work = next.is_some_and(|next| next <= now)
             || state.drills().any(|it| it.is_due())
             || !Leftovers::find(&state, None).is_empty();
@@ -88,7 +91,7 @@ async fn pass(control: &dyn Control, now: Timestamp) -> Result<(), DrillError> {
 
 fn scheduled_stacks(state: &State, now: Timestamp) -> BTreeSet<String> {
     let due = state
-        .services()
+        .services_with(ServiceFeature::BackupTest)
         .filter(|it| state.next_drill(it).is_some_and(|next| next <= now));
     due.filter_map(|it| it.spec.stack().map(str::to_owned))
         .collect()

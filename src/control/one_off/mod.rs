@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use swarmr_protocol::status::LocalNodeState;
 use swarmr_spec::{NodeId, ServiceId};
-use swarmr_state::{Op, Service, State};
+use swarmr_state::{Op, Service, ServiceFeature, State};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,7 @@ async fn run(control: &dyn Control, leases: &OneOffLeases) {
         let state = states.borrow_and_update().clone();
         let abandoned: Vec<ServiceId> = match control.standing() {
             LocalNodeState::Member { node, .. } => state
-                .services()
+                .services_with(ServiceFeature::OneOff)
                 .filter(|service| leases.is_abandoned(service, &state, node))
                 .map(|service| service.id)
                 .collect(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use swarmr_net::tick;
 use swarmr_plan::{check_error_rate, error_rate_limit};
 use swarmr_spec::ServiceId;
-use swarmr_state::Reply;
+use swarmr_state::{Reply, ServiceFeature};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -44,8 +44,8 @@ pub(super) async fn run(
 async fn check(store: &Store, loads: &LoadReader) -> anyhow::Result<()> {
     let state = store.state();
     let updating: Vec<ServiceId> = state
-        .routed_services()
-        .filter(|service| error_rate_limit(service).is_some())
+        .services_with(ServiceFeature::MaxErrorRate)
+        .filter(|service| service.spec.has_routes() && error_rate_limit(service).is_some())
         .map(|service| service.id)
         .collect();
     if updating.is_empty() {

@@ -1,6 +1,7 @@
 //! Proposes the planned changes of replicas and backups, and the nodes' reports on them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_net::critical::SpawnCritical as _;
@@ -11,7 +12,7 @@ use swarmr_state::objects::protection::{
 };
 use swarmr_state::{Op, Reply, State};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -23,6 +24,15 @@ const PLANNING: &str = "planning replicas and backups";
 const RECORDING: &str = "recording the results of replicas and backups";
 /// The minimum time between two passes, each of which reads all services.
 const PASS_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a change that should not concern volumes may go without a pass.
+const UNRELATED_WAIT: Duration = Duration::from_secs(30);
+/// The Kubernetes resources that are written often, and that no plan reads.
+const UNRELATED_RESOURCES: [&str; 4] = [
+    "configmaps",
+    "events",
+    "leases.coordination.k8s.io",
+    "secrets",
+];
 /// Sleep time when no timer is pending, so that only a state change can create new work.
 const IDLE_WAIT: Duration = Duration::from_secs(3_600);
 /// Maximum length in bytes of a report's text in the replicated state.
@@ -37,13 +47,11 @@ pub(super) async fn plan(store: Store, failures: Failures) {
         let state = states.borrow_and_update().clone();
         let now = store.cluster_time(&state);
         let planned = plan_protection(&state, now);
-        drop(state);
         if planned.changes.is_empty() {
             failures.clear(PLANNING);
             let wait = planned.wake_at.map_or(IDLE_WAIT, |at| (at - now).to_std());
-            tokio::select! {
-                changed = states.changed() => if changed.is_err() { return },
-                () = sleep(wait) => {}
+            if wait_for_work(&mut states, state, wait).await.is_err() {
+                return;
             }
         } else if store.raft().read_barrier().await.is_ok() {
             // Decide only on a state that includes all earlier leaders' changes.
@@ -53,6 +61,29 @@ pub(super) async fn plan(store: Store, failures: Failures) {
         }
         sleep(PASS_INTERVAL).await;
     }
+}
+
+/// Waits for a change that can affect the plan of the state `seen`, for at most `limit`.
+async fn wait_for_work(
+    states: &mut watch::Receiver<Arc<State>>,
+    mut seen: Arc<State>,
+    limit: Duration,
+) -> Result<(), watch::error::RecvError> {
+    let mut deadline = Instant::now() + limit.min(IDLE_WAIT);
+    while let Ok(changed) = timeout_at(deadline, states.changed()).await {
+        changed?;
+        let state = states.borrow_and_update().clone();
+        let is_unrelated = state.has_same_workloads(&seen)
+            && state
+                .resources_written_since(seen.index())
+                .all(|resource| UNRELATED_RESOURCES.contains(&resource));
+        if !is_unrelated || Instant::now() >= deadline {
+            break;
+        }
+        seen = state;
+        deadline = deadline.min(Instant::now() + UNRELATED_WAIT);
+    }
+    Ok(())
 }
 
 async fn propose_plan(store: &Store, changes: Vec<PlannedProtection>, failures: &Failures) {

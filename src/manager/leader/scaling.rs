@@ -10,7 +10,7 @@ use swarmr_net::tick;
 use swarmr_plan::{autoscale, wake};
 use swarmr_spec::ServiceId;
 use swarmr_state::command::{Op, ServiceScaling};
-use swarmr_state::{Reply, State};
+use swarmr_state::{Reply, ServiceFeature, State};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -93,8 +93,7 @@ async fn wake_requested_services(
 
 /// Returns the services that have autoscaling enabled.
 fn scaling(state: &State) -> Vec<ServiceId> {
-    let services = state.services();
-    let scaling = services.filter(|service| service.spec.autoscale().is_some());
+    let scaling = state.services_with(ServiceFeature::Autoscaled);
     scaling.map(|service| service.id).collect()
 }
 

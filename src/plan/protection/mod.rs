@@ -8,7 +8,7 @@ mod replicas;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{ClusterVersion, Rejected, State};
+use swarmr_state::{ClusterVersion, Rejected, ServiceFeature, State};
 
 use self::groups::Users;
 
@@ -77,15 +77,14 @@ pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
 }
 
 fn is_in_use(state: &State) -> bool {
-    let mut mounts = state.services().flat_map(|it| it.spec.named_volumes());
     state.protections().next().is_some()
         || state
             .cluster()
             .is_some_and(|it| it.spec.backup_policy().is_some())
-        || mounts.any(|mount| mount.has_protection_labels())
         || state
-            .services()
-            .any(|it| it.spec.backed_up_binds().next().is_some())
+            .services_with(ServiceFeature::Protection)
+            .next()
+            .is_some()
         || state
             .claimed_settings()
             .any(|(_, settings)| !settings.is_empty())

@@ -44,8 +44,8 @@ pub(crate) async fn follow(node: Weak<Node>) {
 
 #[derive(Default)]
 struct Checks {
-    /// The log index of the state that the other fields reflect.
-    index: u64,
+    /// The state that the other fields reflect.
+    state: Arc<State>,
     nodes: Vec<UsableNode>,
     by_image: BTreeMap<String, Check>,
 }
@@ -67,10 +67,11 @@ struct Check {
 
 impl Checks {
     async fn run_due(&mut self, node: &Node, state: &Arc<State>) {
-        if self.index != state.index()
-            && let Ok(uses) = image_uses(state).await
-        {
+        if state.has_same_workloads(&self.state) {
+            self.state = state.clone();
+        } else if let Ok(uses) = image_uses(state).await {
             self.update(state, uses);
+            self.state = state.clone();
         }
         let now = Instant::now();
         let mut due: Vec<&mut Check> = self.by_image.values_mut().collect();
@@ -94,7 +95,6 @@ impl Checks {
         }));
         let have_nodes_changed = nodes != self.nodes;
         self.nodes = nodes;
-        self.index = state.index();
         let now = Instant::now();
         let mut previous = std::mem::take(&mut self.by_image);
         for usage in uses {
