@@ -68,13 +68,10 @@ impl Policy<'_> {
     }
 
     fn workloads_in(&self, namespace: &str) -> impl Iterator<Item = &Service> {
-        let state = self.state;
-        state
-            .services()
+        self.state
+            .services_in(namespace)
             .map(|service| &**service)
-            .filter(move |service| {
-                service.spec.is_workload() && state.namespace_of(service.name()) == namespace
-            })
+            .filter(|service| service.spec.is_workload())
     }
 
     /// Returns whether the caller is a workload's own account. A trusted controller's pods have

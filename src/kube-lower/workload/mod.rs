@@ -293,10 +293,9 @@ fn service_name(state: &State, subject: &Subject<'_>) -> String {
         return service.name().to_owned();
     }
     let is_taken = |name: &str| {
-        let selectors = state.selector_services().filter(|it| !it.spec.kubernetes);
-        let services = state.services().map(|it| it.name());
-        let mut names = services.chain(selectors.map(|it| it.name()));
-        names.any(|it| it.eq_ignore_ascii_case(name))
+        let mut selectors = state.selector_services().filter(|it| !it.spec.kubernetes);
+        state.has_name_ignoring_case(name)
+            || selectors.any(|selector| selector.name().eq_ignore_ascii_case(name))
     };
     let plain = qualify(subject.namespace(), subject.name());
     let with_kind = format!("{plain}-{}", subject.kind.to_string().to_lowercase());

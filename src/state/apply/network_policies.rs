@@ -25,8 +25,8 @@ impl State {
         let meta = written_meta(Kind::NetworkPolicy, name, stored, version, index, at)?;
         self.check_nodes_support("network policies")?;
         let namespace = self.namespace_of(name);
-        for service in self.services() {
-            if self.namespace_of(service.name()) == namespace {
+        for service in self.services_that_may_match(namespace, &spec.selector) {
+            if self.service(service.id).is_some() {
                 self.check_enforceable(service.id, &service.spec, &[&spec])?;
             }
         }

@@ -13,7 +13,7 @@ impl State {
     ///
     /// Builds the upper- and lower-case spellings of `name` one letter at a time, and keeps only
     /// those that are a prefix of an existing name. This avoids a scan of all services.
-    pub(super) fn has_name_ignoring_case(&self, name: &str) -> bool {
+    pub fn has_name_ignoring_case(&self, name: &str) -> bool {
         let begins_a_name = |prefix: &String| {
             let next = self.service_names.get_next(prefix);
             next.is_some_and(|(name, _)| name.starts_with(prefix))

@@ -38,7 +38,18 @@ impl Changes {
         if old.level() != new.level() {
             services.extend(new.services.keys().chain(new.departed.keys()));
         } else if !networks.is_empty() {
-            let affected = new.services().filter(|service| {
+            // Specs use the ingress network without naming it.
+            let was_ingress =
+                |id: &NetworkId| old.network(*id).is_some_and(|network| network.spec.ingress);
+            let candidates: Vec<_> = if networks.iter().any(was_ingress) {
+                new.services().collect()
+            } else {
+                networks
+                    .iter()
+                    .flat_map(|id| new.services_that_may_use_network(*id))
+                    .collect()
+            };
+            let affected = candidates.into_iter().filter(|service| {
                 let mut used = [old, new]
                     .into_iter()
                     .flat_map(|it| it.all_networks_of(&service.spec))
@@ -83,6 +94,7 @@ impl State {
             local_networks: self.local_networks.clone(),
             attachments: self.attachments.clone(),
             route_index: self.route_index.clone(),
+            lookups: self.lookups.clone(),
             certificates: self.certificates.clone(),
             namespaces: self.namespaces.clone(),
             selector_services: self.selector_services.clone(),

@@ -11,7 +11,7 @@ use swarmr_spec::extension::PortRef;
 use swarmr_spec::network_policy::{PolicyPeer, PolicyPort, PolicyRule};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::Protocol;
-use swarmr_spec::{NodeId, ServiceSpec};
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec};
 
 use super::label_groups::LabelGroup;
 use crate::State;
@@ -117,6 +117,35 @@ impl<'a> Resolver<'a> {
         self.is_target(group)
             || rules.any(|rule| self.is_peer(rule, group))
             || egress().any(|rule| !named_ports(rule, group.spec).is_empty())
+    }
+
+    /// Returns a superset of the services that the policy concerns, if they are all in its namespace.
+    pub(super) fn candidates(&self) -> Option<BTreeSet<ServiceId>> {
+        let spec = &self.policy.spec;
+        let egress = || spec.egress.iter().flatten();
+        if egress()
+            .flat_map(|rule| &rule.ports)
+            .any(|port| matches!(port.port, Some(PortRef::Name(_))))
+        {
+            return None;
+        }
+        let mut selectors = vec![&spec.selector];
+        for peer in spec
+            .ingress
+            .iter()
+            .flatten()
+            .chain(egress())
+            .flat_map(|rule| &rule.peers)
+        {
+            if peer.namespace_selector.is_some() {
+                return None;
+            }
+            selectors.extend(peer.selector.as_ref());
+        }
+        let services = selectors
+            .into_iter()
+            .flat_map(|selector| self.state.services_that_may_match(self.namespace, selector));
+        Some(services.map(|service| service.id).collect())
     }
 
     /// Returns the entries of each node that has selected tasks, given the tasks that it concerns.

@@ -57,11 +57,22 @@ impl PolicyCache {
             return;
         }
         let changed = readdressed_services(old, state);
-        let is_relabelled = state.changed_namespaces(old).next().is_some();
+        let is_relabelled = state
+            .changed_namespaces(old)
+            .filter_map(|(before, after)| after.or(before))
+            .any(|namespace| !state.services_and_departed_in(namespace.name()).is_empty());
         let changed_groups = LazyCell::new(|| state.changed_label_groups(old, &changed));
         let all =
             LazyCell::new(|| state.label_groups(state.services_and_departed().map(|it| it.id)));
-        for policy in state.network_policies() {
+        let due: Vec<_> = if is_relabelled || !changed.is_empty() {
+            state.network_policies().collect()
+        } else {
+            rewritten
+                .iter()
+                .filter_map(|name| state.network_policy(name))
+                .collect()
+        };
+        for policy in due {
             let name = policy.name();
             let resolver = Resolver::new(state, policy);
             let known = match self.policies.get_mut(name) {
@@ -69,7 +80,15 @@ impl PolicyCache {
                 None => &mut self.policies.entry(name.to_owned()).or_default().services,
             };
             let is_new = is_relabelled || rewritten.contains(name);
-            let candidates = if is_new { &*all } else { &*changed_groups };
+            let indexed = is_new
+                .then(|| resolver.candidates())
+                .flatten()
+                .map(|services| state.label_groups(services.into_iter()));
+            let candidates = match &indexed {
+                Some(groups) => groups,
+                None if is_new => &*all,
+                None => &*changed_groups,
+            };
             let concerned = candidates.iter().filter(|group| resolver.concerns(group));
             let concerned: BTreeSet<ServiceId> = concerned.map(|group| group.service).collect();
             if !is_new && concerned.is_empty() && known.is_disjoint(&changed) {

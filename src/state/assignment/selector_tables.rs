@@ -1,26 +1,22 @@
 //! The selector services of all networks, kept up to date, and the differences between two versions
 //! of them.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NetworkId, ServiceId};
 
-use super::label_groups::LabelGroup;
 use super::selectors::{AssignedSelector, SelectorMember};
 use super::splice::{Splice, diff, patch};
-use crate::{State, Table};
+use crate::{SelectorService, State, Table};
 
 /// The selector services of one network, by name.
 pub(super) type SelectorTable = Table<String, AssignedSelector>;
 
-/// For each selector service, the services whose tasks it selects. With it, a change of a task tests
-/// that task against the selectors of its namespace, and recomputes only those that it concerns, from
-/// their own services.
+/// For each service, the names of the selector services that may have selected its tasks so far.
 #[derive(Debug, Default)]
-pub(super) struct SelectorCache(BTreeMap<String, BTreeSet<ServiceId>>);
+pub(super) struct SelectorCache(BTreeMap<ServiceId, BTreeSet<String>>);
 
 impl SelectorCache {
     /// Returns the entries that can differ from those of `old`, by network and name. `services` are
@@ -32,55 +28,50 @@ impl SelectorCache {
         services: &BTreeSet<ServiceId>,
     ) -> Vec<(NetworkId, String, Option<AssignedSelector>)> {
         let mut entries = Vec::new();
+        let mut due: BTreeSet<String> = BTreeSet::new();
+        for id in services {
+            due.extend(self.0.remove(id).into_iter().flatten());
+            if let Some(service) = state.service(*id) {
+                due.extend(
+                    state
+                        .selectors_that_may_select(service)
+                        .map(|selector| selector.name().to_owned()),
+                );
+            }
+        }
         for (before, after) in state.changed_selector_services(old) {
+            due.extend(after.map(|selector| selector.name().to_owned()));
             let Some(before) = before else { continue };
-            self.0.remove(before.name());
+            for id in candidates(state, before) {
+                if let Some(names) = self.0.get_mut(&id) {
+                    names.remove(before.name());
+                }
+            }
             if after.is_none_or(|it| it.network != before.network) {
                 entries.push((before.network, before.name().to_owned(), None));
             }
         }
-        let changed = LazyCell::new(|| by_namespace(state.changed_label_groups(old, services)));
-        let all =
-            LazyCell::new(|| by_namespace(state.label_groups(state.services.keys().copied())));
-        for selector in state.selector_services() {
-            let name = selector.name();
-            let known = self.0.get(name);
-            let candidates = if known.is_some() { &*changed } else { &*all };
-            let candidates = candidates
-                .get(state.namespace_of(name))
-                .into_iter()
-                .flatten();
-            let selected = candidates.filter(|group| group.is_selected_by(selector));
-            let mut concerned: BTreeSet<ServiceId> = selected.map(|group| group.service).collect();
-            if concerned.is_empty() && known.is_some_and(|it| it.is_disjoint(services)) {
+        for name in due {
+            let Some(selector) = state.selector_service(&name) else {
                 continue;
+            };
+            for id in candidates(state, selector) {
+                self.0.entry(id).or_default().insert(name.clone());
             }
-            concerned.extend(known.into_iter().flatten());
-            let existing = concerned
-                .into_iter()
-                .filter(|id| state.service(*id).is_some());
-            let mut groups = state.label_groups(existing);
-            groups.retain(|group| group.is_selected_by(selector));
-            self.0.insert(
-                name.to_owned(),
-                groups.iter().map(|it| it.service).collect(),
-            );
-            entries.push((
-                selector.network,
-                name.to_owned(),
-                state.selector_with(selector, &groups),
-            ));
+            entries.push((selector.network, name, state.assigned_selector(selector)));
         }
         entries
     }
 }
 
-fn by_namespace(groups: Vec<LabelGroup<'_>>) -> BTreeMap<&str, Vec<LabelGroup<'_>>> {
-    let mut all: BTreeMap<&str, Vec<LabelGroup<'_>>> = BTreeMap::new();
-    for group in groups {
-        all.entry(group.namespace).or_default().push(group);
+fn candidates(state: &State, selector: &SelectorService) -> Vec<ServiceId> {
+    if !selector.spec.selects_tasks() {
+        return Vec::new();
     }
-    all
+    state
+        .services_that_may_match(state.namespace_of(selector.name()), &selector.spec.selector)
+        .map(|service| service.id)
+        .collect()
 }
 
 /// A new or changed entry of a [`SelectorTable`].
