@@ -1,5 +1,6 @@
 //! The state that all requests of one listener share. The maintenance has one of its own.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use swarmr_control::request::RequestContext;
 use swarmr_http_server::InProcessClient;
 use swarmr_kube_model::webhook::Webhook;
 use swarmr_kube_model::{Kind, Registry, Status};
+use swarmr_kube_view::Listing;
 use swarmr_state::State;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -20,6 +22,16 @@ use crate::queues::WriteQueues;
 
 /// How long a request waits for the built-in objects to be created.
 const BOOTSTRAP_WAIT: Duration = Duration::from_secs(10);
+/// Number of unfinished lists whose names are kept for their next pages.
+const LISTINGS_MAX: usize = 8;
+
+/// A list at one version, whatever its selectors.
+#[derive(PartialEq, Eq)]
+pub(crate) struct ListId {
+    pub(crate) version: u64,
+    pub(crate) resource: String,
+    pub(crate) namespace: Option<String>,
+}
 
 /// The progress of creating the built-in objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +64,8 @@ pub(crate) struct Api {
     registry: Mutex<Option<(u64, Arc<Registry>)>>,
     rbac: Mutex<Option<Arc<Rbac>>>,
     webhooks: Mutex<Arc<Webhooks>>,
+    /// The most recently read first.
+    listings: Mutex<VecDeque<(ListId, Listing)>>,
 }
 
 impl Api {
@@ -71,7 +85,22 @@ impl Api {
             registry: Mutex::default(),
             rbac: Mutex::default(),
             webhooks: Mutex::default(),
+            listings: Mutex::default(),
         }
+    }
+
+    /// Returns what the previous page of a list has left, or else an empty listing.
+    pub(crate) fn take_listing(&self, id: &ListId) -> Listing {
+        let mut listings = self.listings.lock();
+        let position = listings.iter().position(|(other, _)| other == id);
+        let entry = position.and_then(|position| listings.remove(position));
+        entry.map(|(_, listing)| listing).unwrap_or_default()
+    }
+
+    pub(crate) fn keep_listing(&self, id: ListId, listing: Listing) {
+        let mut listings = self.listings.lock();
+        listings.truncate(LISTINGS_MAX - 1);
+        listings.push_front((id, listing));
     }
 
     /// Returns this manager's latest state, with all namespaces.

@@ -163,7 +163,7 @@ fn normalized_hostname(node: &Node) -> String {
 }
 
 /// Returns the characters of a native name that are kept when it becomes a Kubernetes name.
-pub(crate) fn letters(name: &str) -> impl Iterator<Item = char> {
+fn letters(name: &str) -> impl Iterator<Item = char> {
     let kept = name.chars().filter(char::is_ascii_alphanumeric);
     kept.map(|it| it.to_ascii_lowercase())
 }

@@ -54,14 +54,13 @@ pub(crate) fn get(
     }
 }
 
-/// Returns a superset of the keys of a resource's objects.
+/// Returns a superset of the keys of a resource's objects, except for computed EndpointSlices.
 pub(crate) fn keys(state: &State, resource: &Resource, scope: Option<&str>) -> BTreeSet<Key> {
     let kind = resource.kind;
     let computed = match kind {
         Kind::Deployment | Kind::DaemonSet | Kind::Job => workload::keys(state, kind, scope),
         Kind::ReplicaSet | Kind::ControllerRevision => revision::keys(state, kind, scope),
         Kind::Endpoints => document_keys(state, Kind::Service.key(), scope),
-        Kind::EndpointSlice => endpoints::slice_keys(state, scope),
         Kind::PersistentVolume => storage::volume_keys(state),
         Kind::Namespace | Kind::ConfigMap | Kind::ServiceAccount => {
             namespace::keys(state, kind, scope)

@@ -36,7 +36,7 @@ use swarmr_state::{Service, State, Task};
 
 pub use self::cluster::storage::{RECLAIM_POLICY, is_retained, provisioned_name};
 use self::delta::Delta;
-pub use self::page::{Page, PageRange, page};
+pub use self::page::{Listing, Page, PageRange, page};
 pub use self::table::table;
 pub use self::workload::budget::blocking_budget;
 pub use self::workload::scale::scale;
@@ -64,20 +64,15 @@ pub fn list(
     namespace: Option<&str>,
     filter: &Filter,
 ) -> Vec<Value> {
-    let namespace = namespace.filter(|_| resource.namespaced);
-    let scope = namespace.or((!resource.namespaced).then_some(""));
-    let mut objects = match (scope.zip(filter.name()), resource.kind) {
-        (Some((namespace, name)), _) => Vec::from_iter(get(state, resource, namespace, name)),
-        (None, Kind::Pod) => pod::list(state, namespace, filter),
-        (None, Kind::Event) => events::list(state, namespace, filter),
-        (None, _) => {
-            let keys = kinds::keys(state, resource, namespace).into_iter();
-            let objects = keys.filter_map(|key| kinds::get(state, resource, &key.0, &key.1));
-            return objects.filter(|it| filter.matches(it)).collect();
-        }
-    };
-    objects.retain(|it| filter.matches(it));
-    objects
+    page(
+        state,
+        resource,
+        namespace,
+        filter,
+        &PageRange::default(),
+        &mut Listing::default(),
+    )
+    .objects
 }
 
 /// Appends the result of [`list`] as the JSON array of a list's items.

@@ -89,12 +89,22 @@ pub fn pods(state: &State, loads: &Loads, namespace: Option<&str>, now: Timestam
     samples.collect()
 }
 
-/// Sets `status.currentMetrics` of an autoscaler to the mean usage of its target's serving pods.
-pub fn add_current(state: &State, loads: &Loads, autoscaler: &mut Value) {
+/// Sets `status.currentMetrics` of each autoscaler to the mean usage of its target's serving pods.
+pub fn add_current(state: &State, loads: &Loads, autoscalers: &mut [Value]) {
+    let loads = by_task(loads);
+    for autoscaler in autoscalers {
+        set_current(state, &loads, autoscaler);
+    }
+}
+
+fn set_current(
+    state: &State,
+    loads: &BTreeMap<TaskId, (Timestamp, &Usage)>,
+    autoscaler: &mut Value,
+) {
     let Some(service) = autoscaler::target(state, autoscaler) else {
         return;
     };
-    let loads = by_task(loads);
     let serving = state.tasks_of(service.id).filter(|it| it.is_serving());
     let usages = Vec::from_iter(serving.filter_map(|it| Some(loads.get(&it.id)?.1)));
     let mean = |amount: &dyn Fn(&Usage) -> Option<f64>| {

@@ -9,6 +9,7 @@ use swarmr_kube_view::PageRange;
 use swarmr_state::State;
 
 use super::{BufferedResponse, Call, metrics};
+use crate::api::ListId;
 use crate::error;
 use crate::object::{list_version, needs_conversion, set};
 use crate::request::{ContinueToken, ListOptions, Representation};
@@ -61,7 +62,7 @@ pub(super) struct Page {
     pub(super) objects: Vec<Value>,
     version: u64,
     next: Option<ContinueToken>,
-    /// The number of objects on later pages, if there are any and the list has no selector.
+    /// The number of objects on later pages, if there are any and it is known.
     remaining: Option<usize>,
 }
 
@@ -90,12 +91,31 @@ pub(super) async fn page(call: &Call<'_>, options: &ListOptions) -> Result<Page,
         &options.filter
     };
     let scope = call.path.scope();
-    let find = || swarmr_kube_view::page(&state, resource, scope, filter, &options.range);
+    let id = ListId {
+        version,
+        resource: resource.key().to_owned(),
+        namespace: scope.map(str::to_owned),
+    };
+    let mut listing = call.api.take_listing(&id);
+    let find = || {
+        swarmr_kube_view::page(
+            &state,
+            resource,
+            scope,
+            filter,
+            &options.range,
+            &mut listing,
+        )
+    };
     let swarmr_kube_view::Page {
         mut objects,
+        has_more,
         remaining,
     } = compute::run(find).await;
-    let last = objects.last().filter(|_| remaining > 0).map(k8s::metadata);
+    if has_more {
+        call.api.keep_listing(id, listing);
+    }
+    let last = objects.last().filter(|_| has_more).map(k8s::metadata);
     let next = last.map(|it| ContinueToken {
         version,
         namespace: it.namespace().to_owned(),
@@ -110,7 +130,7 @@ pub(super) async fn page(call: &Call<'_>, options: &ListOptions) -> Result<Page,
     Ok(Page {
         objects,
         version,
-        remaining: (next.is_some() && options.filter.is_empty()).then_some(remaining),
+        remaining: remaining.filter(|_| options.filter.is_empty()),
         next,
     })
 }
@@ -141,8 +161,6 @@ async fn add_usage(call: &Call<'_>, objects: &mut [Value]) {
         && !objects.is_empty()
         && let Ok(loads) = metrics::loads(call).await
     {
-        for autoscaler in objects {
-            swarmr_kube_view::metrics::add_current(&call.state, &loads, autoscaler);
-        }
+        swarmr_kube_view::metrics::add_current(&call.state, &loads, objects);
     }
 }

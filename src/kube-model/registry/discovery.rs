@@ -1,6 +1,7 @@
 //! The discovery documents, in their plain and their aggregated form.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -64,18 +65,14 @@ impl Registry {
     }
 
     fn group_names(&self) -> Vec<&str> {
-        let mut names = Vec::new();
-        for resource in self.resources() {
-            if !names.contains(&resource.group.as_str()) {
-                names.push(resource.group.as_str());
-            }
-        }
-        names
+        let mut seen = BTreeSet::new();
+        let names = self.resources().map(|resource| resource.group.as_str());
+        names.filter(|name| seen.insert(*name)).collect()
     }
 
     /// Returns a group's versions, with the preferred one first.
     fn versions(&self, name: &str) -> Vec<&str> {
-        let members = self.resources().filter(|it| it.group == name);
+        let members = self.resources_in(name).into_iter();
         let mut versions = Vec::from_iter(members.map(|it| it.version.as_str()));
         versions.sort_by_key(|it| (Reverse(priority(it)), *it));
         versions.dedup();
@@ -83,8 +80,8 @@ impl Registry {
     }
 
     fn members(&self, group: &str, version: &str) -> Vec<&Resource> {
-        let is_member = |it: &&Resource| it.group == group && it.version == version;
-        let mut members = Vec::from_iter(self.resources().filter(is_member));
+        let mut members = self.resources_in(group);
+        members.retain(|resource| resource.version == version);
         members.sort_by_key(|it| &it.plural);
         members
     }

@@ -4,6 +4,7 @@ mod discovery;
 mod kind;
 mod openapi;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -126,6 +127,8 @@ pub(crate) fn is_built_in_group(group: &str) -> bool {
 pub struct Registry {
     /// The served versions of custom resources.
     served: Vec<Resource>,
+    /// The positions in `served` of each group.
+    groups: BTreeMap<String, Vec<usize>>,
     /// The stored version of each custom resource, which need not be served.
     stored: Vec<Resource>,
 }
@@ -142,6 +145,8 @@ impl Registry {
                     registry.stored.push(resource.clone());
                 }
                 if version.served() {
+                    let positions = registry.groups.entry(resource.group.clone()).or_default();
+                    positions.push(registry.served.len());
                     registry.served.push(resource);
                 }
             }
@@ -153,6 +158,16 @@ impl Registry {
     pub fn resources(&self) -> impl Iterator<Item = &Resource> {
         let built_in = BUILT_IN.iter().filter(|it| !it.verbs.is_empty());
         built_in.chain(&self.served)
+    }
+
+    fn resources_in(&self, group: &str) -> Vec<&Resource> {
+        let built_in = BUILT_IN
+            .iter()
+            .filter(|resource| !resource.verbs.is_empty() && resource.group == group);
+        let positions = self.groups.get(group).into_iter().flatten();
+        built_in
+            .chain(positions.map(|position| &self.served[*position]))
+            .collect()
     }
 
     pub fn find(&self, group: &str, version: &str, plural: &str) -> Option<&Resource> {

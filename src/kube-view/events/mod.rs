@@ -2,20 +2,20 @@
 //!
 //! A computed event lasts as long as its cause is in the state.
 
-mod object;
-mod pod;
+pub(crate) mod object;
+pub(crate) mod pod;
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
 use swarmr_kube_model::k8s;
-use swarmr_kube_model::selector::Filter;
 use swarmr_spec::Timestamp;
 use swarmr_state::State;
 
-use crate::delta::{Delta, Key, document_keys, key};
+use crate::delta::{Delta, Key, key};
 use crate::json::{self, computed, derived_uid, hash, stamp};
+use crate::page::key_of;
 use crate::pod::find;
 use crate::{Change, kinds};
 
@@ -108,13 +108,8 @@ fn stored(state: &State, (namespace, name): &Key) -> Option<Value> {
     json::document(state, Kind::Event, namespace, name).map(json::stored)
 }
 
-fn key_of(event: &Value) -> Key {
-    let metadata = k8s::metadata(event);
-    key(metadata.namespace(), metadata.name())
-}
-
 /// Returns the computed events of all objects with one name.
-fn events_for(state: &State, key: &Key) -> Vec<Value> {
+pub(crate) fn events_for(state: &State, key: &Key) -> Vec<Value> {
     let mut events = Vec::from_iter(
         object::KINDS
             .into_iter()
@@ -134,33 +129,6 @@ pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
         // As in a list, the last one wins if a clock jump gave two events one name.
         events.rfind(|it| k8s::metadata(it).name() == name)
     })
-}
-
-/// Returns a superset of the events that pass the filter.
-pub(crate) fn list(state: &State, scope: Option<&str>, filter: &Filter) -> Vec<Value> {
-    let mut events = Vec::new();
-    if let Some((namespace, name)) = scope.zip(filter.field("involvedObject.name")) {
-        events = events_for(state, &key(namespace, name));
-    } else {
-        let only = filter.field("involvedObject.kind");
-        let is_requested = |kind: &Kind| only.is_none_or(|it| it == kind.resource().kind_name);
-        for kind in object::KINDS.into_iter().filter(is_requested) {
-            let keys = kinds::keys(state, kind.resource(), scope).into_iter();
-            events.extend(keys.flat_map(|key| object::events(state, kind, &key)));
-        }
-        if is_requested(&Kind::Pod) {
-            events.extend(
-                find::all(state, scope)
-                    .iter()
-                    .flat_map(|it| pod::events(state, it)),
-            );
-        }
-    }
-    let keys = document_keys(state, Kind::Event.key(), scope);
-    events.extend(keys.iter().filter_map(|key| stored(state, key)));
-    // A stored event comes last, and so replaces a computed one with its name.
-    let by_key = BTreeMap::from_iter(events.into_iter().map(|it| (key_of(&it), it)));
-    by_key.into_values().collect()
 }
 
 pub(crate) fn candidates(delta: &Delta<'_>) -> Vec<Change> {

@@ -15,7 +15,7 @@ use crate::kinds;
 use crate::pod::find::is_withheld;
 use crate::workload::{self, autoscaler, revision};
 
-pub(super) const KINDS: [Kind; 8] = [
+pub(crate) const KINDS: [Kind; 8] = [
     Kind::Deployment,
     Kind::StatefulSet,
     Kind::DaemonSet,
@@ -34,7 +34,7 @@ const JOB_FAILURES: [&str; 5] = [
     "PodFailurePolicy",
 ];
 
-pub(super) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
+pub(crate) fn events(state: &State, kind: Kind, key: &Key) -> Vec<Value> {
     let Some(object) = kinds::get(state, kind.resource(), &key.0, &key.1) else {
         return Vec::new();
     };

@@ -11,7 +11,7 @@ use crate::delta::key;
 use crate::json;
 use crate::pod::find::Pod;
 
-pub(super) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
+pub(crate) fn events(state: &State, pod: &Pod<'_>) -> Vec<Value> {
     let Some(task) = pod.task else {
         return Vec::new();
     };

@@ -12,7 +12,7 @@ use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Document, SelectorService, State, Task};
 
 use super::{mirror, service};
-use crate::delta::{Delta, Key, covers, document_keys};
+use crate::delta::{Delta, Key, covers};
 use crate::json::{self, compact, computed, controlled_by, derived_uid, hash};
 use crate::pod::find::{affected_tasks, is_withheld};
 use crate::pod::swarm::protocol_name;
@@ -246,6 +246,25 @@ pub(crate) fn slice(state: &State, (namespace, name): (&str, &str)) -> Option<Va
         return mirror::slices(state, namespace, owner).remove(name);
     };
     let members = backends.take_slices().remove(name)?;
+    Some(render_slice(&mut backends, name, &members))
+}
+
+/// Returns the slices that are computed for a Service.
+pub(crate) fn all_slices(state: &State, (namespace, service): &Key) -> Vec<Value> {
+    let Some(mut backends) = Backends::of(state, (namespace, service)) else {
+        return mirror::slices(state, namespace, service)
+            .into_values()
+            .collect();
+    };
+    let slices = backends.take_slices().into_iter();
+    slices
+        .map(|(name, members)| render_slice(&mut backends, &name, &members))
+        .collect()
+}
+
+fn render_slice(backends: &mut Backends<'_>, name: &str, members: &[Member]) -> Value {
+    let document = backends.document;
+    let owner = document.key.name.as_str();
     let (mut object, service) = backends.object(Kind::EndpointSlice, name);
     let mut slice = k8s::EndpointSlice::edit(&mut object);
     let mut metadata = slice.metadata();
@@ -280,22 +299,12 @@ pub(crate) fn slice(state: &State, (namespace, name): (&str, &str)) -> Option<Va
         endpoint
     });
     slice.endpoints().set(Value::from_iter(endpoints));
-    Some(object)
+    object
 }
 
 fn slices(state: &State, (namespace, name): &Key) -> BTreeMap<String, Vec<Member>> {
     let backends = Backends::of(state, (namespace, name));
     backends.map(|mut it| it.take_slices()).unwrap_or_default()
-}
-
-pub(crate) fn slice_keys(state: &State, scope: Option<&str>) -> Vec<Key> {
-    let services = document_keys(state, Kind::Service.key(), scope).into_iter();
-    let keys = services.flat_map(|service| {
-        let mirrored = mirror::slices(state, &service.0, &service.1).into_keys();
-        let names = slices(state, &service).into_keys().chain(mirrored);
-        names.map(move |name| (service.0.clone(), name))
-    });
-    keys.collect()
 }
 
 /// Returns the Services that changed themselves.
@@ -310,30 +319,29 @@ fn rewritten(delta: &Delta<'_>) -> BTreeSet<Key> {
 /// Returns the Services whose endpoints may have changed.
 pub(crate) fn affected(delta: &Delta<'_>) -> BTreeSet<Key> {
     let mut affected = rewritten(delta);
-    let mut tasks: BTreeMap<&str, Vec<(&State, &Task)>> = BTreeMap::new();
-    for (state, task) in affected_tasks(delta) {
-        let namespace = state.namespace_of_service(task.service);
-        tasks.entry(namespace).or_default().push((state, task));
-    }
-    let may_move_api = delta.changes_any_node() || delta.changes_cluster();
-    if tasks.is_empty() && !may_move_api {
-        return affected;
-    }
-    for native in delta
-        .after
-        .selector_services()
-        .filter(|it| it.spec.kubernetes)
-    {
-        let namespace = delta.after.namespace_of(native.name());
-        let mut tasks = tasks.get(namespace).into_iter().flatten();
-        let is_affected = if native.spec.api_server {
-            may_move_api && covers(delta.scope, namespace)
-        } else {
-            tasks.any(|(state, task)| state.selects(&native.spec.selector, task))
+    let mut tasks = affected_tasks(delta);
+    let group = |(state, task): &(&State, &Task)| (state.index(), task.service);
+    tasks.sort_by_key(group);
+    for tasks in tasks.chunk_by(|one, other| group(one) == group(other)) {
+        let (state, first) = tasks[0];
+        let Some(owner) = state.service_or_departed(first.service) else {
+            continue;
         };
-        if is_affected {
-            affected.insert(service::key_of(delta.after, native));
-        }
+        let selecting = state.selectors_that_may_select(owner).filter(|native| {
+            native.spec.kubernetes
+                && tasks
+                    .iter()
+                    .any(|(_, task)| state.selects(&native.spec.selector, task))
+        });
+        affected.extend(selecting.map(|native| service::key_of(state, native)));
+    }
+    if delta.changes_any_node() || delta.changes_cluster() {
+        let apis = delta
+            .after
+            .selector_services()
+            .filter(|native| native.spec.api_server);
+        let keys = apis.map(|native| service::key_of(delta.after, native));
+        affected.extend(keys.filter(|key| covers(delta.scope, &key.0)));
     }
     affected
 }

@@ -6,18 +6,14 @@ use std::sync::Arc;
 use swarmr_kube_model::Kind;
 use swarmr_spec::id::ID_LENGTH;
 use swarmr_spec::kubernetes::WorkloadKind;
-use swarmr_spec::namespace::short_name;
 use swarmr_spec::{ServiceId, ServiceSpec, TaskId, Timestamp};
 use swarmr_state::objects::task::{DesiredState, TaskState, Waiting};
 use swarmr_state::{Document, Service, State, Task};
 
 use super::template::Template;
-use crate::delta::{Delta, covers, letters};
+use crate::delta::Delta;
 use crate::json;
 use crate::workload::job::shown_runs;
-
-/// How many letters at the start of a generated name are never shortened.
-const KEPT_LETTERS: usize = 8;
 
 /// A pod: a task, a document, or both.
 #[derive(Clone)]
@@ -124,11 +120,13 @@ fn sort_and_dedup(mut pods: Vec<Pod<'_>>) -> Vec<Pod<'_>> {
 pub(crate) fn all<'a>(state: &'a State, scope: Option<&str>) -> Vec<Pod<'a>> {
     let documents = state.documents(Kind::Pod.key(), scope);
     let mut pods = Vec::from_iter(documents.map(|it| Pod::of_document(state, it)));
-    for service in state.services_and_departed() {
+    let services = match scope {
+        Some(namespace) => state.services_and_departed_in(namespace),
+        None => state.services_and_departed().collect(),
+    };
+    for service in services {
         let namespace = state.namespace_of(service.name());
-        if covers(scope, namespace) {
-            pods.extend(visible_tasks(state, service).map(|it| Pod::of_task(state, namespace, it)));
-        }
+        pods.extend(visible_tasks(state, service).map(|it| Pod::of_task(state, namespace, it)));
     }
     sort_and_dedup(pods)
 }
@@ -141,20 +139,17 @@ pub(crate) fn one<'a>(state: &'a State, namespace: &str, name: &str) -> Option<P
 fn with_generated_name<'a>(state: &'a State, namespace: &str, name: &str) -> Option<Pod<'a>> {
     let (_, id_start) = name.rsplit_once('-')?;
     let lowest: TaskId = format!("{id_start:0<ID_LENGTH$}").parse().ok()?;
-    state.services_and_departed().find_map(|service| {
-        let base = match service.spec.workload() {
-            Some(workload) => &workload.name,
-            None => short_name(namespace, service.name()),
-        };
-        let mut pairs = letters(base).zip(letters(name)).take(KEPT_LETTERS);
-        pairs.all(|(a, b)| a == b).then_some(())?;
-        let service_namespace =
-            Some(state.namespace_of(service.name())).filter(|it| *it == namespace)?;
-        let tasks = visible_tasks(state, service).skip_while(|task| task.id < lowest);
-        let tasks = tasks.take_while(|task| task.id.to_string().starts_with(id_start));
-        (tasks.map(|task| Pod::of_task(state, service_namespace, task)))
-            .find(|pod| pod.name == name)
-    })
+    state
+        .services_that_may_own_pod(namespace, name)
+        .into_iter()
+        .find_map(|service| {
+            let service_namespace =
+                Some(state.namespace_of(service.name())).filter(|it| *it == namespace)?;
+            let tasks = visible_tasks(state, service).skip_while(|task| task.id < lowest);
+            let tasks = tasks.take_while(|task| task.id.to_string().starts_with(id_start));
+            (tasks.map(|task| Pod::of_task(state, service_namespace, task)))
+                .find(|pod| pod.name == name)
+        })
 }
 
 /// Returns the bare pods and the pods of StatefulSets that have one of these names.
@@ -181,10 +176,11 @@ fn with_fixed_names<'a>(
                 .insert(ordinal.saturating_add(1));
         }
     }
-    if bare.is_empty() {
-        return pods;
-    }
-    for service in state.services_and_departed() {
+    let owners = bare
+        .iter()
+        .flat_map(|name| state.services_that_may_own_pod(namespace, name));
+    let owners = BTreeMap::from_iter(owners.map(|service| (service.id, service)));
+    for service in owners.into_values() {
         let slots = match service.spec.workload() {
             Some(it) if it.kind == WorkloadKind::Pod && bare.contains(&*it.name) => None,
             Some(it) if it.kind == WorkloadKind::StatefulSet && slots.contains_key(&*it.name) => {

@@ -33,26 +33,6 @@ pub(crate) fn get(state: &State, namespace: &str, name: &str) -> Option<Value> {
     Renderer::new(state).object(&find::one(state, namespace, name)?)
 }
 
-/// Returns a superset of the pods that pass the filter.
-pub(crate) fn list(state: &State, scope: Option<&str>, filter: &Filter) -> Vec<Value> {
-    let mut renderer = Renderer::new(state);
-    let node = filter.field("spec.nodeName").filter(|it| !it.is_empty());
-    let pods = find::all(state, scope).into_iter().filter_map(|pod| {
-        if let Some(task) = pod.task.filter(|_| pod.document.is_none()) {
-            let host = node.and_then(|_| renderer.host(task));
-            // A pod that is not placed yet may still name its node.
-            let is_other_node = host.is_some_and(|it| Some(it.name.as_str()) != node);
-            if is_other_node
-                || !(filter.is_empty() || filter.matches_labels(&state.pod_labels(task)))
-            {
-                return None;
-            }
-        }
-        renderer.object(&pod)
-    });
-    pods.collect()
-}
-
 /// Writes the pods that pass a filter without fields. Most are serialized without building values.
 pub(crate) fn write_items(state: &State, scope: Option<&str>, filter: &Filter, out: &mut Vec<u8>) {
     let mut renderer = Renderer::new(state);
@@ -139,19 +119,38 @@ struct Shared {
 }
 
 /// Renders the pods of one state, and caches what they share.
-struct Renderer<'a> {
+pub(crate) struct Renderer<'a> {
     state: &'a State,
     shared: BTreeMap<(ServiceId, u64, Option<u64>), Rc<Shared>>,
     hosts: BTreeMap<NodeId, Rc<Host>>,
 }
 
 impl<'a> Renderer<'a> {
-    const fn new(state: &'a State) -> Self {
+    pub(crate) const fn new(state: &'a State) -> Self {
         Self {
             state,
             shared: BTreeMap::new(),
             hosts: BTreeMap::new(),
         }
+    }
+
+    /// Renders a pod, unless its labels or its node show that the filter excludes it.
+    pub(crate) fn unless_excluded(&mut self, pod: &Pod<'_>, filter: &Filter) -> Option<Value> {
+        if let Some(task) = pod
+            .task
+            .filter(|_| pod.document.is_none() && !filter.is_empty())
+        {
+            let node = filter
+                .field("spec.nodeName")
+                .filter(|name| !name.is_empty());
+            let host = node.and_then(|_| self.host(task));
+            // A pod that is not placed yet may still name its node.
+            let is_other_node = host.is_some_and(|host| Some(host.name.as_str()) != node);
+            if is_other_node || !filter.matches_labels(&self.state.pod_labels(task)) {
+                return None;
+            }
+        }
+        self.object(pod)
     }
 
     fn object(&mut self, pod: &Pod<'_>) -> Option<Value> {

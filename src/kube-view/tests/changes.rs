@@ -265,6 +265,7 @@ fn checked_list(
         "{kind:?}"
     );
     if is_thorough {
+        assert_pages(state, kind, scope, &objects);
         let mut expected = objects.clone();
         expected.iter_mut().for_each(|it| add_nulls(resource, it));
         let mut written = Vec::new();
@@ -290,6 +291,30 @@ fn checked_list(
         .into_iter()
         .map(|it| (key_of(&it), unversioned(it)))
         .collect()
+}
+
+/// Checks that a page can start after every object of a list.
+fn assert_pages(state: &State, kind: Kind, scope: Option<&str>, objects: &[Value]) {
+    let mut listing = crate::Listing::default();
+    let mut range = crate::PageRange {
+        after: Key::default(),
+        limit: Some(1),
+    };
+    for (position, object) in objects.iter().enumerate() {
+        let page = crate::page(
+            state,
+            kind.resource(),
+            scope,
+            &Filter::default(),
+            &range,
+            &mut listing,
+        );
+        let later = objects.len() - position - 1;
+        assert_eq!(page.objects, std::slice::from_ref(object));
+        assert_eq!(page.has_more, later > 0);
+        assert!(page.remaining.is_none_or(|remaining| remaining >= later));
+        range.after = key_of(object);
+    }
 }
 
 fn check(states: &[State], kind: Kind, scope: Option<&str>) {

@@ -241,7 +241,7 @@ fn usage_appears_in_metrics_and_in_autoscalers() {
 
     let resource = Kind::HorizontalPodAutoscaler.resource();
     let mut autoscaler = cluster.get(resource.kind, "web");
-    metrics::add_current(state, &loads, &mut autoscaler);
+    metrics::add_current(state, &loads, std::slice::from_mut(&mut autoscaler));
     let table = crate::table(resource, vec![autoscaler], "None", now);
     assert_eq!(table["rows"][0]["cells"][2], "cpu: 50%/80%");
 }

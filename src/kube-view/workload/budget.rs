@@ -41,10 +41,10 @@ impl Health {
         let mut pods = 0;
         let selector = selector_of(budget);
         let selects = |task: &Task| selector.as_ref().is_some_and(|it| state.selects(it, task));
-        for service in state
-            .services()
-            .filter(|it| state.namespace_of(it.name()) == namespace)
-        {
+        let candidates = selector
+            .iter()
+            .flat_map(|selector| state.services_that_may_match(namespace, selector));
+        for service in candidates.filter(|service| state.service(service.id).is_some()) {
             let before = pods;
             for task in state
                 .tasks_of(service.id)

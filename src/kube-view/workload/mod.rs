@@ -16,7 +16,7 @@ use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::{Mode, ServiceSpec};
 use swarmr_state::{Document, Service, State, Task, run_job_name, run_job_uid};
 
-use crate::delta::{Delta, Key, covers, key};
+use crate::delta::{Delta, Key, key};
 use crate::json::{self, controlled_by};
 
 pub(crate) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
@@ -52,7 +52,8 @@ fn swarm_service<'a>(state: &'a State, kind: Kind, key: (&str, &str)) -> Option<
     let qualified = qualify(namespace, name);
     // The prefix in a service's name may differ from its namespace in case.
     let service = state.service_named(&qualified).or_else(|| {
-        let mut services = state.services().take_while(|_| qualified != name);
+        let similar = state.services_that_may_own_pod(namespace, name).into_iter();
+        let mut services = similar.filter_map(|service| state.service(service.id));
         services.find(|it| it.name().eq_ignore_ascii_case(&qualified) && it.name().ends_with(name))
     })?;
     let is_match = !service.spec.is_workload()
@@ -136,9 +137,14 @@ fn keys_of(state: &State, service: &Service, kind: Kind) -> Vec<Key> {
 }
 
 pub(crate) fn keys(state: &State, kind: Kind, scope: Option<&str>) -> Vec<Key> {
-    let services = state.services();
-    let services = services.filter(|it| covers(scope, state.namespace_of(it.name())));
-    services.flat_map(|it| keys_of(state, it, kind)).collect()
+    let services: Vec<_> = match scope {
+        Some(namespace) => state.services_in(namespace).collect(),
+        None => state.services().collect(),
+    };
+    services
+        .into_iter()
+        .flat_map(|it| keys_of(state, it, kind))
+        .collect()
 }
 
 pub(crate) fn affected(delta: &Delta<'_>, kind: Kind) -> Vec<Key> {
