@@ -51,8 +51,7 @@ pub fn render(namespace: &swarmr_state::Namespace, state: &State) -> Namespace {
         limit: namespace.spec.quota.limit(resource),
     });
     let waiting = state
-        .services()
-        .filter(|service| state.namespace_of(service.name()) == name)
+        .services_in(name)
         .flat_map(|service| state.tasks_of(service.id))
         .filter(|task| task.is_unplaced());
     Namespace {

@@ -467,7 +467,7 @@ fn peers(network: &swarmr_state::Network, state: &State) -> Vec<Peer> {
 
 fn services(network: &swarmr_state::Network, state: &State) -> BTreeMap<String, ServiceInfo> {
     state
-        .services()
+        .services_that_may_use_network(network.id)
         .filter(|service| state.networks_of(&service.spec).contains(&network.id))
         .map(|service| {
             let tasks = state

@@ -1,5 +1,7 @@
 //! Network policies: `/swarmr/v1/network-policies`.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::network_policy::NetworkPolicySpec;
@@ -23,24 +25,25 @@ pub fn render_all<'a>(
     policies: impl IntoIterator<Item = &'a swarmr_state::NetworkPolicy>,
     state: &State,
 ) -> Vec<NetworkPolicy> {
-    let rendered = policies.into_iter().map(|policy| NetworkPolicy {
-        meta: policy.meta.into(),
-        spec: policy.spec.clone(),
-        services: Vec::new(),
-    });
-    let mut rendered: Vec<NetworkPolicy> = rendered.collect();
+    let mut selected: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for service in state.services() {
         for policy in state.policies_of(service.id) {
-            let name = &policy.spec.name;
-            if let Some(rendered_policy) = rendered.iter_mut().find(|it| it.spec.name == *name) {
-                rendered_policy.services.push(service.name().to_owned());
-            }
+            selected
+                .entry(policy.name())
+                .or_default()
+                .push(service.name().to_owned());
         }
     }
-    for policy in &mut rendered {
-        policy.services.sort();
-    }
-    rendered
+    let rendered = policies.into_iter().map(|policy| {
+        let mut services = selected.remove(policy.name()).unwrap_or_default();
+        services.sort();
+        NetworkPolicy {
+            meta: policy.meta.into(),
+            spec: policy.spec.clone(),
+            services,
+        }
+    });
+    rendered.collect()
 }
 
 pub fn render(policy: &swarmr_state::NetworkPolicy, state: &State) -> NetworkPolicy {

@@ -252,10 +252,13 @@ fn render_with(name: &str, users: Users<'_>, state: &State) -> Volume {
         .into_iter()
         .map(|node| copy(name, node, state))
         .collect();
+    copies.sort_by_key(|copy| copy.node_id);
     for task in users.tasks {
         let service = state.spec_of(task).map_or("", |spec| spec.name.as_str());
-        if let Some(copy) = copies.iter_mut().find(|it| Some(it.node_id) == task.node) {
-            copy.tasks.push(format!("{service}.{}", task.slot));
+        if let Ok(position) = copies.binary_search_by_key(&task.node, |copy| Some(copy.node_id)) {
+            copies[position]
+                .tasks
+                .push(format!("{service}.{}", task.slot));
         }
     }
     copies.iter_mut().for_each(|copy| copy.tasks.sort());

@@ -159,7 +159,12 @@ impl Rows<'_> {
             && (mount.is_some_and(is_disposable)
                 || mount
                     .is_some_and(|it| service.spec.path_backup(&it.target) == Some(Setting::Off)));
-        if row.services.iter().all(|it| it != service.name()) {
+        // Services are added one after another.
+        if row
+            .services
+            .last()
+            .is_none_or(|last| last != service.name())
+        {
             row.services.push(service.name().to_owned());
         }
     }

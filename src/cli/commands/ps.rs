@@ -1,7 +1,7 @@
 //! `swarmr ps`: the tasks of the whole cluster, in the manner of `docker ps`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::format::{age, natural, ports};
@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
 async fn selected_services(
     context: &Context,
     args: &PsArgs,
-) -> Result<Option<Vec<ServiceId>>, Failure> {
+) -> Result<Option<BTreeSet<ServiceId>>, Failure> {
     let name = match &args.service {
         Some(name) => short_names::service(context, &args.project, name).await?,
         None if short_names::has_environment(&args.project) => {

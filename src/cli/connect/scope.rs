@@ -1,5 +1,6 @@
 //! The namespace that a command works in, and the translation between full names and names in it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -23,7 +24,7 @@ struct Selected {
     name: String,
     shared_networks: Vec<String>,
     /// The names of all namespaces that the caller may see.
-    namespaces: Vec<String>,
+    namespaces: BTreeSet<String>,
 }
 
 impl Scope {
@@ -189,8 +190,9 @@ impl Scope {
 
 impl Selected {
     fn owner(&self, name: &str) -> &str {
-        let mut namespaces = self.namespaces.iter();
-        let owner = namespaces.find(|it| namespace::has_prefix(it, name));
+        let owner = name
+            .split_once('_')
+            .and_then(|(prefix, _)| self.namespaces.get(&prefix.to_ascii_lowercase()));
         owner.map_or(DEFAULT, String::as_str)
     }
 }

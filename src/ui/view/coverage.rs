@@ -1,5 +1,7 @@
 //! What backups and replicas cover, on the pages of volumes and of a stack.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use swarmr_api_types::coverage::{Coverage, DataKind};
 use swarmr_state::Service;
@@ -14,7 +16,8 @@ pub(super) fn render(ctx: &ViewContext) -> Part {
 }
 
 pub(super) fn of_services(ctx: &ViewContext, services: &[&Service]) -> Part {
-    let is_member = |name: &String| services.iter().any(|service| service.name() == name);
+    let members: BTreeSet<&str> = services.iter().map(|service| service.name()).collect();
+    let is_member = |name: &String| members.contains(name.as_str());
     section(ctx, "Volumes and other data", |row| {
         row.services.iter().any(is_member)
     })
