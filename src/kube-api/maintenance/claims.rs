@@ -26,12 +26,12 @@ const LISTED_WITHIN: Nanos = Nanos::from_secs(30);
 pub(super) fn reconcile(pass: &mut Pass<'_>) {
     let state = pass.state;
     let resource = Kind::PersistentVolumeClaim.resource();
-    for claim in swarmr_kube_lower::missing_claims(state) {
+    for claim in swarmr_kube_lower::missing_claims(state, pass.settled) {
         if !pass.is_full() {
             pass.add(pass::create(state, resource, claim, pass.now).map(|it| it.write));
         }
     }
-    for (key, value) in swarmr_kube_lower::outdated_claims(state) {
+    for (key, value) in swarmr_kube_lower::outdated_claims(state, pass.settled) {
         if let Some(claim) = state.document(&key) {
             let path = ["metadata", "annotations", swarmr_kube_lower::SCALED_WITH];
             pass.edit(claim, |it| set(it, &path, value));
@@ -121,9 +121,10 @@ fn record_retention(pass: &mut Pass<'_>) {
     if !volumes.any(|it| {
         it.persistent_volume()
             .is_some_and(|it| it.provisioned().is_some())
-    }) && !classes
-        .any(|class| k8s::StorageClass::new(&class.json()).reclaim_policy() == Some("Retain"))
-    {
+    }) && !classes.any(|class| {
+        class.mentions("Retain")
+            && k8s::StorageClass::new(&class.json()).reclaim_policy() == Some("Retain")
+    }) {
         return;
     }
     let claims = state.documents(Kind::PersistentVolumeClaim.key(), None);

@@ -38,6 +38,10 @@ const VOLUME_RETRY: Duration = Duration::from_secs(30);
 /// Maximum number of documents in one log entry, and of their bytes.
 const BATCH: usize = 128;
 const BATCH_BYTES: usize = 512 << 10;
+/// For how many log entries the last state without work is kept in memory.
+const SETTLED_ENTRIES_MAX: u64 = 1_000;
+/// Debug builds check a pass against a full one, in clusters of up to this many documents.
+const CHECKED_DOCUMENTS_MAX: usize = 200;
 
 const ACTIVITY: &str = "maintaining Kubernetes objects";
 
@@ -118,26 +122,43 @@ async fn run_leader_pass(
         .map(|error| error.to_string());
     let state = api.local_state();
     let registry = api.registry(&state);
+    let earlier = settled.take();
     let mut pass = Pass::new(&state, &registry, api.context.control.cluster_time(&state));
     let started = Instant::now();
-    let idle_until = settled
-        .take()
-        .filter(|settled| settled.holds_in(&state))
-        .map(|settled| settled.until);
+    pass.settled = earlier.as_ref().map(|earlier| &*earlier.state);
+    let idle_until = earlier
+        .as_ref()
+        .filter(|earlier| earlier.holds_in(&state))
+        .map(|earlier| earlier.until);
     let are_services_settled = compute::in_place(|| {
         if idle_until.is_none() {
             run_steps(&mut pass);
+            expiry::remove_expired(&mut pass);
         }
         services::refresh(&mut pass, settled_services.as_deref())
     });
     *settled_services = are_services_settled.then(|| state.clone());
     let until = idle_until.unwrap_or(started + pass.wake_after);
-    if pass.writes.is_empty() && pass.unused_claims.is_empty() {
-        *settled = Some(Settled {
+    *settled = if pass.writes.is_empty() && pass.unused_claims.is_empty() && !pass.has_failures {
+        debug_assert!(
+            !has_missed_work(&pass),
+            "maintenance skipped work at index {}",
+            state.index()
+        );
+        Some(Settled {
             state: state.clone(),
             until,
-        });
-    }
+        })
+    } else {
+        // The steps run again, but only for what has changed since.
+        earlier
+            .as_ref()
+            .filter(|earlier| state.index() < earlier.state.index() + SETTLED_ENTRIES_MAX)
+            .map(|earlier| Settled {
+                state: earlier.state.clone(),
+                until: started,
+            })
+    };
     let pause = PASS_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
     let mut wake_after = until - started;
     for write in batches(pass.writes) {
@@ -170,6 +191,21 @@ async fn run_leader_pass(
     }
 }
 
+/// Repeats a pass that found nothing to do, without skipping anything.
+fn has_missed_work(pass: &Pass<'_>) -> bool {
+    let mut full = Pass::new(pass.state, pass.registry, pass.now);
+    if pass
+        .state
+        .all_documents()
+        .nth(CHECKED_DOCUMENTS_MAX)
+        .is_none()
+    {
+        run_steps(&mut full);
+        services::refresh(&mut full, None);
+    }
+    !full.writes.is_empty()
+}
+
 fn run_steps(pass: &mut Pass<'_>) {
     owners::collect(pass);
     // A dependent's owner can be looked up only while the owner's definition exists.
@@ -181,7 +217,6 @@ fn run_steps(pass: &mut Pass<'_>) {
     claims::reconcile(pass);
     volumes::reconcile(pass);
     replication_controllers::reconcile(pass);
-    expiry::remove_expired(pass);
     pass.add_pending_load_balancers();
 }
 

@@ -19,6 +19,10 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Pass<'a> {
     pub(super) state: &'a State,
+    /// An earlier state in which there was nothing to do. Steps may skip what is as it was then.
+    pub(super) settled: Option<&'a State>,
+    /// Whether a write is needed, but could not be planned.
+    pub(super) has_failures: bool,
     pub(super) registry: &'a Registry,
     pub(super) now: Timestamp,
     pub(super) writes: Vec<DocumentWrite>,
@@ -67,6 +71,8 @@ impl<'a> Pass<'a> {
     pub(super) const fn new(state: &'a State, registry: &'a Registry, now: Timestamp) -> Self {
         Self {
             state,
+            settled: None,
+            has_failures: false,
             registry,
             now,
             writes: Vec::new(),
@@ -82,7 +88,10 @@ impl<'a> Pass<'a> {
     pub(super) fn add(&mut self, write: Result<Option<DocumentWrite>, Status>) {
         match write {
             Ok(write) => self.writes.extend(write),
-            Err(error) => tracing::debug!(%error, "cannot maintain a Kubernetes object"),
+            Err(error) => {
+                self.has_failures = true;
+                tracing::debug!(%error, "cannot maintain a Kubernetes object");
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use swarmr_kube_model::Kind;
 use swarmr_spec::budget::Budget;
-use swarmr_state::{Document, DocumentKey, State};
+use swarmr_state::{Document, DocumentKey};
 
 use super::pass::{Pass, own_manager};
 use crate::store::Update;
@@ -10,7 +10,7 @@ use crate::store::Update;
 pub(super) fn reconcile(pass: &mut Pass<'_>) {
     let state = pass.state;
     for controller in state.documents(Kind::ReplicationController.key(), None) {
-        if pass.is_full() || is_autoscaled(state, controller) {
+        if pass.is_full() || !may_differ(pass, controller) {
             continue;
         }
         let update = Update {
@@ -23,12 +23,26 @@ pub(super) fn reconcile(pass: &mut Pass<'_>) {
     }
 }
 
-/// Returns whether an autoscaler targets the controller's Deployment. The two would undo each other's
-/// changes without end.
-fn is_autoscaled(state: &State, controller: &Document) -> bool {
+/// Returns whether a controller's Deployment may have to be restored. It is not while an autoscaler
+/// targets it, because the two would undo each other's changes without end.
+fn may_differ(pass: &Pass<'_>, controller: &Document) -> bool {
+    let state = pass.state;
     let key = &controller.key;
-    let deployment = DocumentKey::new(Kind::Deployment.key(), &key.namespace, &key.name);
-    state
-        .document_service(&deployment)
-        .is_some_and(|service| service.spec.autoscale().is_some())
+    let Some(deployment) = state.document(&DocumentKey::new(
+        Kind::Deployment.key(),
+        &key.namespace,
+        &key.name,
+    )) else {
+        return true;
+    };
+    let Some(service) = deployment.content.service.and_then(|id| state.service(id)) else {
+        return true;
+    };
+    let written = controller
+        .meta
+        .version
+        .max(deployment.meta.version)
+        .max(service.meta.version);
+    service.spec.autoscale().is_none()
+        && pass.settled.is_none_or(|settled| written > settled.index())
 }

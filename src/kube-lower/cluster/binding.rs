@@ -76,12 +76,22 @@ impl<'a> Pool<'a> {
 
 /// Returns the bindings that can be made now.
 pub fn new_bindings(state: &State) -> Vec<Binding<'_>> {
-    let mut pool = Pool::of(state);
-    if pool.0.is_empty() {
+    if state
+        .documents(Kind::PersistentVolume.key(), None)
+        .next()
+        .is_none()
+    {
         return Vec::new();
     }
     let claims = state.documents(Kind::PersistentVolumeClaim.key(), None);
     let mut waiting = Vec::from_iter(claims.filter(|it| can_be_bound(state, it)));
+    if waiting.is_empty() {
+        return Vec::new();
+    }
+    let mut pool = Pool::of(state);
+    if pool.0.is_empty() {
+        return Vec::new();
+    }
     // No other claim may take a volume that one of them names.
     waiting.sort_by_key(|it| (it.claimed_volume().is_none(), it.meta.created_at));
     let mut bindings = Vec::new();

@@ -91,6 +91,9 @@ fn inherited_earlier(state: &State, claim: k8s::PersistentVolumeClaim<'_>) -> Pr
 /// Returns the claims whose class was created or replaced after them, with their new settings.
 pub fn outdated_protection(state: &State) -> Vec<(&Arc<Document>, ProtectionSpec)> {
     let kind = Kind::PersistentVolumeClaim;
+    if state.documents(kind.key(), None).next().is_none() {
+        return Vec::new();
+    }
     let mut classes = state.documents(Kind::StorageClass.key(), None);
     let has_class_settings = classes.any(|it| !of_class(&it.json()).is_empty());
     // This runs often, so in most clusters no claim is parsed.

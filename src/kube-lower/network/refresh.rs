@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmr_kube_model::Kind;
 use swarmr_spec::kubernetes::load_balancer_name;
-use swarmr_spec::namespace::qualify;
+use swarmr_spec::namespace::{qualify, short_name};
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_state::{ClusterVersion, Document, State};
 
@@ -66,6 +66,19 @@ pub fn outdated_services_since(state: &State, settled: &State, seed: u128) -> Ve
                     .add(kind, document);
             }
         }
+    }
+    // What changed their routes may be gone again.
+    for selector in state
+        .changed_selector_services(settled)
+        .filter_map(|(_, after)| after)
+    {
+        let namespace = state.namespace_of(selector.name());
+        let name = short_name(namespace, selector.name()).to_owned();
+        namespaces
+            .entry(namespace)
+            .or_default()
+            .services
+            .insert(name);
     }
     namespaces
         .into_iter()

@@ -37,7 +37,7 @@ fn a_stateful_set_has_a_claim_for_each_ordinal() {
         spec.mounts().next().unwrap().source,
         "shop_pvc-data-db-{{.Task.Ordinal}}"
     );
-    let missing = missing_claims(&cluster.state);
+    let missing = missing_claims(&cluster.state, None);
     assert_eq!(
         Vec::from_iter(missing.iter().map(name_of)),
         ["data-db-0", "data-db-1"]
@@ -52,7 +52,7 @@ fn a_stateful_set_has_a_claim_for_each_ordinal() {
     cluster.patch(Kind::StatefulSet, "db", json!({"spec": {"replicas": 0}}));
     assert_eq!(
         (
-            missing_claims(&cluster.state),
+            missing_claims(&cluster.state, None),
             surplus_claims(&cluster.state)
         ),
         (vec![], vec![])
@@ -63,7 +63,7 @@ fn a_stateful_set_has_a_claim_for_each_ordinal() {
 fn a_claim_that_was_retained_survives_a_change_of_the_policy() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::StatefulSet, database(json!({})));
-    for claim in missing_claims(&cluster.state) {
+    for claim in missing_claims(&cluster.state, None) {
         cluster.create(Kind::PersistentVolumeClaim, claim);
     }
     cluster.patch(Kind::StatefulSet, "db", json!({"spec": {"replicas": 1}}));
@@ -72,7 +72,7 @@ fn a_claim_that_was_retained_survives_a_change_of_the_policy() {
     cluster.patch(Kind::StatefulSet, "db", policy);
     assert!(surplus_claims(&cluster.state).is_empty());
     let uid = cluster.get(Kind::StatefulSet, "db")["metadata"]["uid"].clone();
-    let outdated = outdated_claims(&cluster.state).into_iter();
+    let outdated = outdated_claims(&cluster.state, None).into_iter();
     assert_eq!(
         Vec::from_iter(outdated.map(|(key, value)| (key.name, value))),
         [("data-db-0".to_owned(), uid)]
@@ -87,7 +87,7 @@ fn claims_are_deleted_only_as_the_retention_policy_says() {
         database(json!({"whenScaled": "Delete", "whenDeleted": "Delete"})),
     );
     let owner = cluster.get(Kind::StatefulSet, "db")["metadata"]["uid"].clone();
-    for claim in missing_claims(&cluster.state) {
+    for claim in missing_claims(&cluster.state, None) {
         assert_eq!(claim["metadata"]["ownerReferences"][0]["uid"], owner);
         cluster.create(Kind::PersistentVolumeClaim, claim.clone());
         let similar = format!("data-db-0{}", &name_of(&claim)["data-db-".len()..]);
@@ -113,7 +113,7 @@ fn claims_are_deleted_only_as_the_retention_policy_says() {
 fn a_scale_down_keeps_a_claim_that_another_workload_mounts() {
     let mut cluster = Cluster::new();
     cluster.create(Kind::StatefulSet, database(json!({"whenScaled": "Delete"})));
-    for claim in missing_claims(&cluster.state) {
+    for claim in missing_claims(&cluster.state, None) {
         cluster.create(Kind::PersistentVolumeClaim, claim);
     }
     let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}});

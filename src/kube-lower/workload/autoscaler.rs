@@ -52,7 +52,11 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
 }
 
 pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
-    let mut autoscalers = lowering.objects(Kind::HorizontalPodAutoscaler, subject.namespace());
+    let mut autoscalers = lowering.objects_where(
+        Kind::HorizontalPodAutoscaler,
+        subject.namespace(),
+        |autoscaler| autoscaler.mentions(subject.name()),
+    );
     autoscalers.retain(|it| targets(it, subject.kind, subject.name()));
     spec.swarmr.get_or_insert_default().autoscale = None;
     // As in Kubernetes, scaling to zero turns autoscaling off until the workload is scaled up.

@@ -35,7 +35,16 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
 
 /// Gives a service the strictest of the budgets that select its pods.
 pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
-    let objects = lowering.objects(Kind::PodDisruptionBudget, subject.namespace());
+    let labels = &spec.task_template.container_spec.labels;
+    let texts: Vec<String> = labels
+        .iter()
+        .map(|(key, value)| format!(r#""{key}":"{value}""#))
+        .collect();
+    let objects =
+        lowering.objects_where(Kind::PodDisruptionBudget, subject.namespace(), |budget| {
+            !budget.mentions(r#""matchLabels":{""#)
+                || texts.iter().any(|text| budget.mentions(text))
+        });
     let budgets = objects
         .iter()
         .filter(|it| selects(it, spec))

@@ -84,9 +84,32 @@ fn deletes_when_deleted(set: k8s::StatefulSet<'_>) -> bool {
         == "Delete"
 }
 
-fn live_sets(state: &State) -> impl Iterator<Item = (Value, &Service)> {
+/// Returns a filter for the StatefulSets that changed since `settled`, or whose pods or claims did.
+fn changed_since<'a>(state: &'a State, settled: Option<&'a State>) -> impl Fn(&Document) -> bool {
+    let index = settled.map_or(0, State::index);
+    let claims: Vec<&DocumentKey> = settled
+        .into_iter()
+        .flat_map(|settled| state.changed_documents(settled, Kind::PersistentVolumeClaim.key()))
+        .filter_map(|(before, after)| Some(&after.or(before)?.key))
+        .collect();
+    move |set: &Document| {
+        set.meta.version > index
+            || set
+                .content
+                .service
+                .is_some_and(|id| state.service_changed(id) > index)
+            || claims.iter().any(|claim| {
+                claim.namespace == set.key.namespace && claim.name.contains(&set.key.name)
+            })
+    }
+}
+
+fn live_sets(
+    state: &State,
+    filter: impl Fn(&Document) -> bool,
+) -> impl Iterator<Item = (Value, &Service)> {
     let sets = state.documents(WorkloadKind::StatefulSet.resource(), None);
-    sets.filter(|it| !it.content.deleting)
+    sets.filter(move |set| !set.content.deleting && filter(set))
         .filter_map(|document| {
             let service = service_of(state, document)?;
             let has_claims = !service.spec.workload()?.claims.is_empty();
@@ -95,9 +118,10 @@ fn live_sets(state: &State) -> impl Iterator<Item = (Value, &Service)> {
 }
 
 /// Returns the claims that the pods of StatefulSets need, and that do not exist.
-pub fn missing_claims(state: &State) -> Vec<Value> {
+/// `settled` is an earlier state that had none.
+pub fn missing_claims(state: &State, settled: Option<&State>) -> Vec<Value> {
     let mut missing = Vec::new();
-    for (set, service) in live_sets(state) {
+    for (set, service) in live_sets(state, changed_since(state, settled)) {
         let set = k8s::StatefulSet::new(&set);
         let ordinals = 0..service.spec.replicas().unwrap_or(0);
         let desired = ordinals.flat_map(|ordinal| {
@@ -183,17 +207,17 @@ fn claims_of<'a>(
 }
 
 fn is_scaled_with(claim: &Document, set: k8s::StatefulSet<'_>) -> bool {
-    // This runs often, so most claims are ruled out without parsing them.
-    String::from_utf8_lossy(claim.content.body.expose()).contains(SCALED_WITH)
+    claim.mentions(SCALED_WITH)
         && k8s::metadata(&claim.json()).annotations().find(SCALED_WITH)
             == Some(set.metadata().uid())
 }
 
 /// Returns the claims whose [`SCALED_WITH`] contradicts the retention policy, each with the right
 /// value. Null means none.
-pub fn outdated_claims(state: &State) -> Vec<(DocumentKey, Value)> {
+/// `settled` is an earlier state that had none.
+pub fn outdated_claims(state: &State, settled: Option<&State>) -> Vec<(DocumentKey, Value)> {
     let mut outdated = Vec::new();
-    for (set, service) in live_sets(state) {
+    for (set, service) in live_sets(state, changed_since(state, settled)) {
         let set = k8s::StatefulSet::new(&set);
         let is_deleted = deletes_when_scaled(set);
         for (claim, is_needed) in claims_of(state, set, service) {
@@ -219,7 +243,7 @@ fn is_shared(state: &State, claim: &Document, own: &Service) -> bool {
 /// Returns the claims of pods that are gone after a scale-down, if the retention policy deletes them.
 pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
     let mut surplus = Vec::new();
-    for (set, service) in live_sets(state) {
+    for (set, service) in live_sets(state, |set| set.mentions("\"Delete\"")) {
         let set = k8s::StatefulSet::new(&set);
         if !deletes_when_scaled(set) {
             continue;

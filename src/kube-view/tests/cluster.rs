@@ -213,7 +213,7 @@ impl Cluster {
 
     /// Runs the planner and the API's maintenance until they have nothing left to do.
     pub(super) fn plan(&mut self) {
-        for claim in swarmr_kube_lower::missing_claims(&self.state) {
+        for claim in swarmr_kube_lower::missing_claims(&self.state, None) {
             drop(self.write(claim));
         }
         for _ in 0..20 {
