@@ -21,6 +21,11 @@ const COST_PER_OBJECT: Duration = Duration::from_micros(5);
 /// What a pass is charged for each assignment that it sends. A change that concerns every node, such
 /// as a join, is then sent to 1,000 nodes at most twice a second.
 const COST_PER_ASSIGNMENT: Duration = Duration::from_micros(500);
+/// Each round of a replica changes two assignments, which list all of their nodes' replicas. They are
+/// sent at most once in this time for each protected volume, or the cost would be quadratic.
+const ROUNDS_INTERVAL_PER_VOLUME: Duration = Duration::from_millis(3);
+/// Less than the time for which a holder waits until its round is recorded.
+const ROUNDS_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// The cost that is admitted without delay after a quiet period.
 const BURST: Duration = Duration::from_secs(1);
 /// How long the tables of the term's first pass are kept for nodes that have yet to connect.
@@ -48,6 +53,8 @@ pub(super) struct Assigner {
     draining: Draining,
     rate: RateLimit,
     not_before: Instant,
+    /// The last state in which only rounds of replicas were unsent, and until when they wait.
+    rounds: Option<(State, Instant)>,
 }
 
 impl Assigner {
@@ -65,6 +72,7 @@ impl Assigner {
             draining: Draining::default(),
             rate: RateLimit::new(BURST, now),
             not_before: now,
+            rounds: None,
         }
     }
 
@@ -88,6 +96,7 @@ impl Assigner {
         if std::mem::take(&mut self.has_confirmations) || self.draining.is_due() {
             self.is_requested |= self.draining.confirm(state, sessions);
         }
+        self.rounds.take_if(|(_, until)| *until <= Instant::now());
         let single = state.touched().single_assignments_since(self.index);
         let single: Option<BTreeSet<NodeId>> = single.map(Iterator::collect);
         if self.is_requested || state.touched().assignments() > self.index || single.is_none() {
@@ -95,19 +104,40 @@ impl Assigner {
             if now < self.not_before {
                 return Some(self.not_before);
             }
+            self.rounds = None;
             let sent = self.pass(state, sessions);
             let placed = state.nodes().map(|node| state.usage(node.id).present);
             let objects = placed.sum::<u64>() + state.services().len() as u64;
             let cost = COST_PER_OBJECT * u32::try_from(objects).unwrap_or(u32::MAX);
             let cost = cost.max(COST_PER_ASSIGNMENT * sent);
             self.not_before = now + self.rate.charge(cost, now);
-        } else if let Some(mut nodes) = single {
+        } else if let Some(mut nodes) = single
+            && !self.has_only_rounds(state)
+        {
             nodes.append(&mut self.connected);
             if !nodes.is_empty() {
                 self.assign_only(&nodes, state, sessions);
+                let volumes = u32::try_from(state.protections().len()).unwrap_or(u32::MAX);
+                let interval = ROUNDS_INTERVAL_MAX.min(ROUNDS_INTERVAL_PER_VOLUME * volumes);
+                self.rounds = (volumes > 0).then(|| (state.clone(), Instant::now() + interval));
             }
         }
-        self.draining.next_deadline()
+        let rounds_due = self.rounds.as_ref().map(|(_, until)| *until);
+        rounds_due
+            .into_iter()
+            .chain(self.draining.next_deadline())
+            .min()
+    }
+
+    /// Returns whether all that has not been sent are rounds of replicas, which may still wait.
+    fn has_only_rounds(&mut self, state: &State) -> bool {
+        match &mut self.rounds {
+            Some((seen, _)) if self.connected.is_empty() && state.has_same_workloads(seen) => {
+                seen.clone_from(state);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Queues the assignments of `nodes`, after changes that affect neither the others nor the cache.

@@ -376,8 +376,8 @@ impl State {
     }
 
     /// Returns the services with tasks on node `id` that must be reconciled after the node changed.
-    /// If only the node's labels changed and its taints did not, omits the services whose constraints
-    /// evaluate as before.
+    /// If only the node's labels or volumes changed and its taints did not, omits the services whose
+    /// constraints evaluate as before, and whose volumes are reported as before.
     fn affected_services_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
         let local_services: BTreeSet<ServiceId> =
             self.tasks_on(id).map(|task| task.service).collect();
@@ -386,6 +386,23 @@ impl State {
         };
         let mut relabelled = before.clone();
         relabelled.meta = after.meta;
+        let mut volume_users = BTreeSet::new();
+        if let (Some(old), Some(new)) = (
+            &mut relabelled.description.volumes,
+            &after.description.volumes,
+        ) && *old != *new
+        {
+            for volume in
+                BTreeSet::from_iter(old.iter()).symmetric_difference(&new.iter().collect())
+            {
+                volume_users.extend(
+                    self.possible_volume_users(&volume.name)
+                        .iter()
+                        .map(|service| service.id),
+                );
+            }
+            old.clone_from(new);
+        }
         relabelled.spec.labels.clone_from(&after.spec.labels);
         if relabelled != **after || !before.spec.taints().eq(after.spec.taints()) {
             return local_services;
@@ -395,10 +412,11 @@ impl State {
             constraint.is_ok_and(|it| it.holds(&before.facts()) == it.holds(&after.facts()))
         };
         let affected = |id: &ServiceId| {
-            self.services.get(id).is_none_or(|service| {
-                let mut specs = service.specs.values();
-                !specs.all(|spec| spec.task_template.constraints().iter().all(has_same_result))
-            })
+            volume_users.contains(id)
+                || self.services.get(id).is_none_or(|service| {
+                    let mut specs = service.specs.values();
+                    !specs.all(|spec| spec.task_template.constraints().iter().all(has_same_result))
+                })
         };
         local_services.into_iter().filter(affected).collect()
     }

@@ -20,7 +20,7 @@ use super::selector_tables::SelectorCache;
 use super::shared_tables::{SharedTable, SharedTables};
 use super::spec_counts::SpecCounts;
 use super::tasks::can_be_omitted;
-use super::{AssignmentParts, ClusterSettings, Stamp};
+use super::{AssignmentParts, ClusterSettings, Stamp, volume_lists};
 use crate::objects::selector::route_id;
 use crate::{State, Task};
 
@@ -57,7 +57,7 @@ impl AssignmentCache {
     }
 
     /// Updates the tables to `state`. `drained` is as for [`State::assignment`]. The cost is
-    /// proportional to the nodes and volumes, plus the tasks of the services and nodes that
+    /// proportional to the nodes and protected volumes, plus the tasks of the services and nodes that
     /// changed.
     pub fn update(&mut self, state: &State, drained: &BTreeSet<TaskId>) {
         // Adopted objects change their namespace without being written.
@@ -76,6 +76,9 @@ impl AssignmentCache {
             changes.tasks.extend(state.pod_tasks());
             self.pods = pods;
         }
+        changes
+            .tasks
+            .extend(state.pods_with_changed_documents(&old));
         self.update_tasks(&old, state, &changes.tasks);
         self.update_held(&old, state, &changes.tasks);
         for (network, name, selector) in self.selectors.update(&old, state, &changes.services) {
@@ -92,6 +95,12 @@ impl AssignmentCache {
             set(&mut tables.selectors, name, selector.map(Arc::new));
         }
         self.policies.update(&old, state);
+        let volumes = volume_lists::updated(
+            take(&mut self.settings.volumes),
+            &old,
+            state,
+            &changes.services,
+        );
         for service in changes.services {
             self.update_service(&old, state, service);
         }
@@ -106,7 +115,7 @@ impl AssignmentCache {
             set(&mut self.routing.passwords, name, passwords);
         }
         self.networks.update(&old, state);
-        self.settings = state.cluster_settings();
+        self.settings = state.cluster_settings(volumes);
         let revoked = take(&mut self.settings.trust.revoked);
         self.lists.update(state, revoked);
     }
@@ -181,6 +190,7 @@ impl AssignmentCache {
             let Some(own) = self.nodes.get_mut(&node) else {
                 continue;
             };
+            own.counts.classify(state, key);
             let used = Some(key).filter(|key| own.counts.contains(*key));
             let spec = used.and_then(|key| state.assigned_spec(key));
             set(&mut own.tables.specs, key, spec);

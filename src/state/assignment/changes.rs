@@ -9,6 +9,8 @@ use imbl::ordmap::DiffItem;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
 
+use crate::objects::account_token::ACCOUNTS;
+use crate::objects::document::{CLAIMS, PERSISTENT_VOLUMES};
 use crate::store::difference::between;
 use crate::{Difference, Network, Node, State, Task};
 
@@ -93,6 +95,10 @@ impl State {
             networks: self.networks.clone(),
             local_networks: self.local_networks.clone(),
             attachments: self.attachments.clone(),
+            volumes: self.volumes.clone(),
+            volume_moves: self.volume_moves.clone(),
+            volume_copies: self.volume_copies.clone(),
+            documents: self.documents.only(&[ACCOUNTS, CLAIMS, PERSISTENT_VOLUMES]),
             route_index: self.route_index.clone(),
             lookups: self.lookups.clone(),
             certificates: self.certificates.clone(),
@@ -165,7 +171,7 @@ fn affects_tasks(&(old, new): &Difference<'_, Node>) -> bool {
     old.zip(new).is_none_or(|(old, new)| {
         old.is_down() != new.is_down()
             || old.spec.labels != new.spec.labels
-            || old.description != new.description
+            || !old.description.eq_apart_from_volumes(&new.description)
             || old.data_path_addr != new.data_path_addr
     })
 }

@@ -14,7 +14,6 @@ use super::spec_counts::SpecCounts;
 use crate::State;
 use crate::objects::document::DocumentKey;
 use crate::objects::pod::hash_128;
-use crate::store::file_followers::follows_files;
 
 /// Limit on the payloads in one assignment: half of a session's maximum message size.
 const BYTES_MAX: usize = 32 << 20;
@@ -112,15 +111,13 @@ impl State {
     }
 
     /// Returns the specs of a node's unfinished tasks that keep needing their files.
-    pub(super) fn following_specs<'a>(
+    fn following_specs<'a>(
         &'a self,
         specs: &'a SpecCounts,
     ) -> impl Iterator<Item = (ServiceId, &'a ServiceSpec)> {
-        let live = (!self.file_followers.is_empty()).then(|| specs.live());
-        (live.into_iter().flatten())
-            .filter(|(service, _)| self.file_followers.contains(service))
+        specs
+            .reading()
             .filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)))
-            .filter(|(_, spec)| follows_files(spec))
     }
 
     /// Returns the files of a spec whose payloads are not in `included` yet.

@@ -40,8 +40,14 @@ impl State {
         let mut logins = BTreeMap::new();
         let waiting = specs.waiting();
         let waiting = waiting.filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)));
-        let pods = self
-            .following_specs(specs)
+        let pods: Vec<_> = if self.registries.is_empty() || self.file_followers.is_empty() {
+            specs.authenticated().collect()
+        } else {
+            specs.live().collect()
+        };
+        let pods = pods
+            .into_iter()
+            .filter_map(|key| Some((key.0, &**self.spec_by_key(key)?)))
             .filter(|it| it.1.needs_sandbox());
         let incoming = self.volume_moves().flat_map(|volume_move| {
             let volumes = volume_move.volumes.keys();

@@ -33,6 +33,7 @@ mod shared_tables;
 mod spec_counts;
 mod splice;
 mod tasks;
+mod volume_lists;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -245,10 +246,13 @@ impl State {
             .collect();
         let mut specs = SpecCounts::default();
         tasks.iter().for_each(|task| specs.add(task));
+        for key in Vec::from_iter(specs.live()) {
+            specs.classify(self, key);
+        }
         let joined = self.networks().filter(|it| it.gateway(node).is_some());
         let joined: Vec<_> = joined.collect();
         let has_tunnel = joined.iter().any(|it| it.spec.is_encrypted());
-        let shared = self.cluster_settings();
+        let shared = self.cluster_settings(self.assigned_volumes());
         let rest = self.assignment_without_tables(node, &specs, &shared, has_tunnel)?;
         let pods = self.pod_context();
         let mut assignment = Assignment {
@@ -296,13 +300,13 @@ impl State {
         Some(assignment)
     }
 
-    fn cluster_settings(&self) -> ClusterSettings {
+    fn cluster_settings(&self, volumes: volume_lists::VolumeLists) -> ClusterSettings {
         let listeners = self.kubernetes_listeners().into_iter();
         ClusterSettings {
             managers: self.manager_addrs(),
             trust: self.cluster().map(|it| it.trust(self)).unwrap_or_default(),
             kubernetes_api: listeners.map(|it| it.1).collect(),
-            volumes: self.assigned_volumes(),
+            volumes,
             protection: self.protection_index(),
             entry_point: self.assigned_entry_point(),
         }

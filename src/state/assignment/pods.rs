@@ -1,19 +1,20 @@
 //! The part of an assignment with a pod's identity and the address of the Kubernetes API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::extension::{EphemeralContainer, PodField};
-use swarmr_spec::kubernetes::NETWORK;
+use swarmr_spec::kubernetes::{NETWORK, claim_volume};
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::service::Labels;
 use swarmr_spec::{NodeId, TaskId};
 
+use super::volume_lists::changed_claim_volumes;
 use crate::objects::account_token::{ACCOUNTS, AccountToken, DEFAULT_ACCOUNT};
-use crate::objects::document::{CLAIMS, PERSISTENT_VOLUMES};
+use crate::objects::document::PERSISTENT_VOLUMES;
 use crate::objects::volume::ClaimSources;
 use crate::{State, Task};
 
@@ -50,17 +51,13 @@ pub struct AssignedPod {
     pub volumes: ClaimSources,
 }
 
-/// The inputs of every [`AssignedPod`] that belong to neither its task nor its service.
+/// The inputs of every [`AssignedPod`] that all pods share.
 #[derive(Debug, PartialEq, Eq, Default)]
 pub(super) struct PodContext {
     node_names: BTreeMap<NodeId, String>,
     service_address: Option<Ipv4Addr>,
     listeners: Vec<(NodeId, SocketAddr)>,
     token_key: Option<SecretPayload>,
-    /// The log index of the last write of a service account, whose UID is in its tokens.
-    accounts_written: u64,
-    /// The log index of the last write of a claim or a PersistentVolume.
-    storage_written: u64,
     cluster_ca: Arc<str>,
 }
 
@@ -80,10 +77,6 @@ impl State {
             service_address: service.and_then(|it| it.address),
             listeners: self.kubernetes_listeners(),
             token_key: self.token_key().map(|key| SecretPayload::new(key.to_vec())),
-            accounts_written: self.documents_written(ACCOUNTS),
-            storage_written: self
-                .documents_written(CLAIMS)
-                .max(self.documents_written(PERSISTENT_VOLUMES)),
             cluster_ca: self.cluster_ca().into(),
         }
     }
@@ -92,6 +85,46 @@ impl State {
     pub(super) fn pod_tasks(&self) -> impl Iterator<Item = TaskId> {
         let tasks = self.workload_services().flat_map(|it| self.tasks_of(it.id));
         tasks.map(|task| task.id)
+    }
+
+    /// Returns the pods whose service account, claims or PersistentVolumes may differ from those in `old`.
+    pub(super) fn pods_with_changed_documents(&self, old: &Self) -> Vec<TaskId> {
+        let versions = |resource| {
+            self.changed_documents(old, resource)
+                .into_iter()
+                .flat_map(|(before, after)| before.into_iter().chain(after))
+        };
+        let mut volumes = changed_claim_volumes(old, self);
+        let claims = versions(PERSISTENT_VOLUMES)
+            .filter_map(|volume| self.document_by_uid(&volume.persistent_volume()?.claim_uid));
+        volumes.extend(claims.map(|claim| claim_volume(&claim.key.namespace, &claim.key.name)));
+        let mut services: BTreeSet<_> = volumes
+            .iter()
+            .flat_map(|name| self.possible_volume_users(name))
+            .map(|service| service.id)
+            .collect();
+        let mut accounts: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for account in versions(ACCOUNTS) {
+            accounts
+                .entry(&account.key.namespace)
+                .or_default()
+                .insert(&account.key.name);
+        }
+        for (namespace, names) in accounts {
+            for service in self.services_and_departed_in(namespace) {
+                let mut workloads = service.specs.values().filter_map(|spec| spec.workload());
+                if names.contains(DEFAULT_ACCOUNT)
+                    || workloads.any(|workload| names.contains(workload.service_account.as_str()))
+                {
+                    services.insert(service.id);
+                }
+            }
+        }
+        services
+            .into_iter()
+            .flat_map(|id| self.tasks_of(id))
+            .map(|task| task.id)
+            .collect()
     }
 
     pub(super) fn assigned_pod(&self, task: &Task, context: &PodContext) -> Option<AssignedPod> {

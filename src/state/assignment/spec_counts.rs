@@ -1,10 +1,12 @@
 //! Which specs the tasks of one node use. This determines the node's files, registry credentials
 //! and local networks without a visit to each task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::tasks::SpecKey;
+use crate::State;
 use crate::objects::task::{DesiredState, Task, TaskState};
+use crate::store::file_followers::follows_files;
 
 /// The number of tasks per spec. Specs without tasks have no entry.
 #[derive(Debug, Default)]
@@ -12,6 +14,10 @@ pub(super) struct SpecCounts {
     all: BTreeMap<SpecKey, usize>,
     live: BTreeMap<SpecKey, usize>,
     waiting: BTreeMap<SpecKey, usize>,
+    /// The live specs that keep needing some file.
+    reading: BTreeSet<SpecKey>,
+    /// The live specs whose services have credentials or pull secrets.
+    authenticated: BTreeSet<SpecKey>,
 }
 
 impl SpecCounts {
@@ -30,6 +36,37 @@ impl SpecCounts {
                 _ => drop(counts.remove(&key)),
             }
         }
+    }
+
+    /// Must be called after a spec's tasks were added or removed, or its service changed.
+    pub(super) fn classify(&mut self, state: &State, key: SpecKey) {
+        self.reading.remove(&key);
+        self.authenticated.remove(&key);
+        let Some(spec) = state
+            .spec_by_key(key)
+            .filter(|spec| self.live.contains_key(&key) && follows_files(spec))
+        else {
+            return;
+        };
+        if spec.files().next().is_some() || spec.value_refs().next().is_some() {
+            self.reading.insert(key);
+        }
+        let has_credentials = state.service(key.0).is_some_and(|service| {
+            let mut workloads = spec.workload().into_iter().chain(service.spec.workload());
+            !service.logins.is_empty()
+                || workloads.any(|workload| !workload.pull_secrets.is_empty())
+        });
+        if has_credentials {
+            self.authenticated.insert(key);
+        }
+    }
+
+    pub(super) fn reading(&self) -> impl Iterator<Item = SpecKey> {
+        self.reading.iter().copied()
+    }
+
+    pub(super) fn authenticated(&self) -> impl Iterator<Item = SpecKey> {
+        self.authenticated.iter().copied()
     }
 
     pub(super) fn is_empty(&self) -> bool {

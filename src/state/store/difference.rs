@@ -126,8 +126,9 @@ impl State {
 
 impl State {
     /// Returns whether the cluster's settings, its nodes, and all that runs or is stored on them are
-    /// certainly as in `other`. It takes constant time. Secrets, configs, documents, certificates,
-    /// credentials, alerts, webhooks and the time are not compared.
+    /// certainly as in the earlier state `other`. Secrets, configs, documents, certificates, credentials,
+    /// alerts, webhooks and the time are not compared, nor the age of healthy replicas while all nodes
+    /// are up.
     pub fn has_same_workloads(&self, other: &Self) -> bool {
         self.cluster().map(Arc::as_ptr) == other.cluster().map(Arc::as_ptr)
             && self.recovered_at == other.recovered_at
@@ -142,12 +143,17 @@ impl State {
             && self.volumes.ptr_eq(&other.volumes)
             && self.volume_moves.ptr_eq(&other.volume_moves)
             && self.destinations.ptr_eq(&other.destinations)
-            && self.protections.ptr_eq(&other.protections)
             && self.releases.ptr_eq(&other.releases)
             && self.drills.ptr_eq(&other.drills)
             && self.namespaces.ptr_eq(&other.namespaces)
             && self.selector_services.ptr_eq(&other.selector_services)
             && self.network_policies.ptr_eq(&other.network_policies)
+            && self.changed_protections(other).all(|(old, new)| {
+                self.down.is_empty()
+                    && old
+                        .zip(new)
+                        .is_some_and(|(old, new)| old.is_refreshed_by(new))
+            })
     }
 
     /// Like [`Self::has_same_workloads`], for the routes without their backends.

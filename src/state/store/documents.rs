@@ -52,6 +52,18 @@ impl Documents {
         table
     }
 
+    /// Returns a copy with only some resources, and without indexes.
+    pub(crate) fn only(&self, resources: &[&str]) -> Self {
+        let mut copy = Self::default();
+        for resource in resources {
+            if let Some(collection) = self.by_resource.get(*resource) {
+                copy.by_resource
+                    .insert(Arc::from(*resource), collection.clone());
+            }
+        }
+        copy
+    }
+
     /// Returns the log index of the last write in each scope.
     pub(crate) fn writes(&self) -> Vec<(DocumentScope, u64)> {
         let mut writes = Vec::new();

@@ -204,6 +204,23 @@ pub struct Failover {
 }
 
 impl VolumeProtection {
+    /// Returns whether `next` differs only by rounds that gave healthy replicas newer snapshots.
+    pub(crate) fn is_refreshed_by(&self, next: &Self) -> bool {
+        let mut expected = self.clone();
+        for (old, new) in expected.replicas.values_mut().zip(next.replicas.values()) {
+            if old.error.is_none()
+                && old.snapshot_at.is_some()
+                && old.snapshot_at <= new.snapshot_at
+            {
+                old.snapshot_at = new.snapshot_at;
+                old.reported_at = new.reported_at;
+                old.bytes_sent = new.bytes_sent;
+                old.pause = new.pause;
+            }
+        }
+        expected == *next
+    }
+
     /// Returns the volumes of its group, including itself, in order.
     pub fn group(&self) -> Vec<String> {
         let mut group = self.companions.clone();
@@ -247,7 +264,7 @@ impl State {
     }
 
     /// Returns the volumes that have a setting, a replica or a backup, by name.
-    pub fn protections(&self) -> impl Iterator<Item = &Arc<VolumeProtection>> {
+    pub fn protections(&self) -> impl ExactSizeIterator<Item = &Arc<VolumeProtection>> {
         self.protections.values()
     }
 }

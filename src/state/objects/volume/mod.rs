@@ -161,6 +161,14 @@ pub enum VolumeAction {
 }
 
 impl NodeDescription {
+    pub(crate) fn eq_apart_from_volumes(&self, other: &Self) -> bool {
+        let rest = |description: &Self| Self {
+            volumes: None,
+            ..description.clone()
+        };
+        self == other || rest(self) == rest(other)
+    }
+
     pub fn volume(&self, name: &str) -> Option<&NodeVolume> {
         let volumes = self.volumes.as_deref()?;
         // Agents sort the list, but nothing enforces that.

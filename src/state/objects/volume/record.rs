@@ -4,16 +4,20 @@
 //! node has written. A node therefore consults the record before it starts a task on a copy or
 //! overwrites one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_spec::{NodeId, Timestamp};
 
-use super::{BindCause, BindProgress, Binding, NamespaceIdentity};
+use super::{BindCause, BindProgress, Binding, NamespaceIdentity, Volume};
 use crate::objects::document::CLAIMS;
 use crate::objects::level::ClusterVersion;
-use crate::{ServiceFeature, State};
+use crate::{Document, Service, ServiceFeature, State};
+
+/// Copies by node and name, each with the service or claim that needs it.
+type CopyOwners = BTreeMap<(NodeId, String), Option<String>>;
 
 /// The content of the file beside a copy's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -226,11 +230,33 @@ impl State {
 
     /// Returns the copies of bound volumes and of claims, by node and in the order of their names.
     pub(crate) fn assigned_volumes(&self) -> BTreeMap<NodeId, Vec<AssignedVolume>> {
+        let services = self.services_with(ServiceFeature::NamedVolumes);
+        self.assigned_copies(
+            self.copy_owners(services, self.documents(CLAIMS, None)),
+            self.volumes(),
+        )
+    }
+
+    /// Like [`Self::assigned_volumes`], for some volumes.
+    pub(crate) fn assigned_volumes_named(
+        &self,
+        names: &BTreeSet<String>,
+    ) -> BTreeMap<NodeId, Vec<AssignedVolume>> {
+        self.assigned_copies(
+            self.owners_of(names),
+            names.iter().filter_map(|name| self.volume(name)),
+        )
+    }
+
+    fn assigned_copies<'a>(
+        &self,
+        mut copies: CopyOwners,
+        volumes: impl Iterator<Item = &'a Arc<Volume>>,
+    ) -> BTreeMap<NodeId, Vec<AssignedVolume>> {
         if self.level() < ClusterVersion::FOURTH {
             return BTreeMap::new();
         }
-        let mut copies = self.copy_owners();
-        for volume in self.volumes() {
+        for volume in volumes {
             let bound = volume.binding.as_ref().map(|binding| &binding.node);
             for node in volume.outdated.iter().chain(bound) {
                 copies.entry((*node, volume.name.clone())).or_default();
@@ -257,14 +283,33 @@ impl State {
 
     /// Returns the service or claim that needs the copy on `node`, such as `service db`.
     pub fn copy_owner(&self, name: &str, node: NodeId) -> Option<String> {
-        self.copy_owners().remove(&(node, name.to_owned()))?
+        self.owners_of(&[name.to_owned()].into())
+            .remove(&(node, name.to_owned()))?
+    }
+
+    fn owners_of(&self, names: &BTreeSet<String>) -> CopyOwners {
+        let users: BTreeSet<_> = names
+            .iter()
+            .flat_map(|name| self.possible_volume_users(name))
+            .map(|service| service.id)
+            .collect();
+        let mut owners = self.copy_owners(
+            users.into_iter().filter_map(|id| self.service(id)),
+            names.iter().filter_map(|name| self.claim_of(name)),
+        );
+        owners.retain(|(_, name), _| names.contains(name));
+        owners
     }
 
     /// Returns the copies that a service is bound to or a claim owns, each with that owner.
-    fn copy_owners(&self) -> BTreeMap<(NodeId, String), Option<String>> {
+    fn copy_owners<'a>(
+        &self,
+        services: impl Iterator<Item = &'a Arc<Service>>,
+        claims: impl Iterator<Item = &'a Arc<Document>>,
+    ) -> CopyOwners {
         let mut owners = BTreeMap::new();
         if !self.volumes.is_empty() {
-            for service in self.services_with(ServiceFeature::NamedVolumes) {
+            for service in services {
                 let uses = self.slot_volumes(service.id, &service.spec);
                 for used in uses.into_iter().flatten().filter(|it| it.nodes.is_none()) {
                     if let Some(node) = used.bound_node() {
@@ -274,7 +319,6 @@ impl State {
                 }
             }
         }
-        let claims = self.documents(CLAIMS, None);
         for claim in claims.filter(|it| it.content.storage.is_none()) {
             let name = claim_volume(&claim.key.namespace, &claim.key.name);
             let holders = self.volume_holders(&name);

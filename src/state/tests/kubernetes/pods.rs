@@ -231,6 +231,21 @@ fn a_pod_gets_a_token_for_each_audience() {
 }
 
 #[test]
+fn a_new_account_reaches_a_running_pod() {
+    let mut log = running(config_reading_deployment());
+    let mut cache = AssignmentCache::default();
+    let keys = [
+        token_key_document(),
+        DocumentKey::new("serviceaccounts", "team", "default"),
+    ];
+    let [before, after] = keys.map(|key| {
+        accepted(log.apply(write(vec![change(&log.state, key, &json!(1))], Vec::new())));
+        sent_pod(&log, &mut cache).token
+    });
+    assert_ne!(before, after);
+}
+
+#[test]
 fn the_token_key_and_a_new_root_reach_a_running_pod() {
     let mut log = running(config_reading_deployment());
     let mut cache = AssignmentCache::default();
