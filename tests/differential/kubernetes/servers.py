@@ -124,11 +124,25 @@ def reference_cluster(directory: Path) -> Iterator[Server]:
         yield replace(server, pids=[*server.pids, first.pid, second.pid])
 
 
+@dataclass(frozen=True)
+class Daemon:
+    program: Path
+    directory: Path
+    environment: dict[str, str]
+    process: Process
+
+    def run(self, *arguments: str) -> str:
+        command = [str(self.program), *arguments]
+        done = subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=60)
+        if done.returncode != 0:
+            raise RuntimeError(f"swarmr {arguments[0]} failed: {done.stderr}")
+        return done.stdout
+
+
 @contextmanager
-def swarmr(program: Path, directory: Path) -> Iterator[Server]:
-    """Runs one manager with the fake engine, and turns its Kubernetes API on. `directory` is created."""
+def daemon(program: Path, directory: Path) -> Iterator[Daemon]:
+    """Runs swarmr with the fake engine, outside any cluster. `directory` is created."""
     directory.mkdir(mode=0o700, parents=True)
-    port, node_port = free_ports(2)
     environment = {key: value for key, value in os.environ.items() if not key.startswith(("SWARMR_", "DOCKER_"))}
     environment |= {
         "HOME": str(directory),
@@ -137,20 +151,22 @@ def swarmr(program: Path, directory: Path) -> Iterator[Server]:
         "SWARMR_STATE_DIR": str(directory / "state"),
         "SWARMR_SOCKET": str(directory / "socket"),
     }
+    with running([str(program.resolve()), "daemon"], directory, environment) as process:
+        wait_until((directory / "socket").exists, [process], directory)
+        yield Daemon(program.resolve(), directory, environment, process)
 
-    def run(*arguments: str) -> None:
-        done = subprocess.run([program.resolve(), *arguments], env=environment, capture_output=True, timeout=60)
-        if done.returncode != 0:
-            raise RuntimeError(f"swarmr {arguments[0]} failed: {done.stderr.decode()}")
 
+@contextmanager
+def swarmr(program: Path, directory: Path) -> Iterator[Server]:
+    """Runs one manager with the fake engine, and turns its Kubernetes API on. `directory` is created."""
+    port, node_port = free_ports(2)
     start = time.monotonic()
-    with running([str(program.resolve()), "daemon"], directory, environment) as daemon:
-        wait_until((directory / "socket").exists, [daemon], directory)
-        run("init", f"--advertise-addr=127.0.0.1:{node_port}", f"--listen-addr=127.0.0.1:{node_port}")
-        run("kubeconfig", f"--port={port}")
+    with daemon(program, directory) as manager:
+        manager.run("init", f"--advertise-addr=127.0.0.1:{node_port}", f"--listen-addr=127.0.0.1:{node_port}")
+        manager.run("kubeconfig", f"--port={port}")
         # Reading the kubeconfig runs kubectl, which is not part of the server's start.
         paused = time.monotonic()
         client = Client(directory / "kubeconfig")
         start += time.monotonic() - paused
-        wait_until(lambda: serves(client), [daemon], directory)
-        yield Server(client, [daemon.pid], time.monotonic() - start)
+        wait_until(lambda: serves(client), [manager.process], directory)
+        yield Server(client, [manager.process.pid], time.monotonic() - start)

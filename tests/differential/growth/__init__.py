@@ -1,0 +1,1 @@
+"""Measures how a manager's costs grow with the number of objects."""
