@@ -129,6 +129,42 @@ fn rollback_restores_a_whole_stack_without_its_files() -> Result<()> {
 }
 
 #[test]
+fn deployments_remove_the_generations_that_nothing_can_return_to() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let mut web = quick("web:1");
+    web["secrets"] = json!(["key"]);
+    web["configs"] = json!(["site"]);
+    let file = json!({
+        "services": {"web": web},
+        "secrets": {"key": {"file": "content"}},
+        "configs": {"site": {"file": "content"}},
+    });
+    for release in 1..=14 {
+        fs::write(folder.path().join("content"), format!("value {release}"))?;
+        deploy(node, folder.path(), &file, &[])?.ok()?;
+        if release == 2 {
+            // Only an early revision of another service refers to this generation.
+            run(
+                node,
+                "service create -d --no-resolve-image --name other --secret shop_key.2 web:1",
+            );
+            run(node, "service update -d --secret-rm shop_key.2 other");
+            run(node, "service update -d --env-add A=1 other");
+        }
+    }
+    assert_eq!(run(node, "config ls -q").lines().count(), 11);
+    assert_eq!(run(node, "secret ls -q").lines().count(), 12);
+    run(node, "secret inspect shop_key.2");
+
+    deploy(node, folder.path(), &file, &[])?.ok()?;
+    assert!(history(node).starts_with("14|"));
+    run(node, "stack rollback --to 5 shop");
+    Ok(())
+}
+
+#[test]
 fn rollback_skips_failed_releases_and_undoes_unrecorded_changes() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

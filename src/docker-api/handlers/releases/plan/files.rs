@@ -16,6 +16,7 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::{FileId, FileKind};
 use swarmr_state::File;
 use swarmr_state::objects::files::{FileSpec as _, payload_digest};
+use swarmr_state::objects::release::KEPT_RELEASES;
 
 use super::Planner;
 use crate::handlers::files::FileResource;
@@ -162,6 +163,12 @@ impl Planner<'_> {
             return reference(file);
         }
         if !is_followed {
+            for file in generations.all.values().rev().skip(KEPT_RELEASES) {
+                if self.has_label(file.spec.labels()) {
+                    self.old_generations
+                        .insert(file.id.into(), file.spec.name().to_owned());
+                }
+            }
             return self.create_file(spec.renamed(&format!(
                 "{}.{}",
                 spec.name(),

@@ -17,6 +17,7 @@ use swarmr_api_types::release_plan::{PlannedAction, PlannedChange, ReleaseOption
 use swarmr_compose::compare::changed_fields;
 use swarmr_compose::references::resolve_all;
 use swarmr_http_server::error::ApiError;
+use swarmr_spec::file::FileId;
 use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::{Labels, STACK_LABEL};
@@ -52,6 +53,8 @@ pub(super) struct Planner<'a> {
     preview: ReleasePlan,
     effects: Vec<Op>,
     removals: Vec<StackObject>,
+    /// The names of old generations of the secrets and configs that get a new one.
+    old_generations: BTreeMap<FileId, String>,
 }
 
 impl<'a> Planner<'a> {
@@ -78,6 +81,7 @@ impl<'a> Planner<'a> {
             preview: ReleasePlan::default(),
             effects: Vec::new(),
             removals: Vec::new(),
+            old_generations: BTreeMap::new(),
         }
     }
 
@@ -107,6 +111,8 @@ impl<'a> Planner<'a> {
         if self.options.prune {
             self.prune_specs(&specs, "");
             self.prune_files(&specs, &secrets, &configs);
+        } else if !self.old_generations.is_empty() {
+            self.prune_generations(self.used_files(&specs, &secrets, &configs));
         }
         let source = decode_all(desired.source.as_slice())?.pop();
         Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(source.unwrap_or_default()))))

@@ -6,6 +6,7 @@ use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::references::{FileRef, files_of};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::file::FileId;
 use swarmr_state::objects::release_progress::{StackObject, are_exclusive};
 use swarmr_state::{Op, Service};
 
@@ -95,14 +96,13 @@ impl Planner<'_> {
         })
     }
 
-    /// Removes the stack's secrets and configs that are not in its files, and that no remaining service uses in
-    /// its current or its previous spec.
-    pub(super) fn prune_files(
-        &mut self,
+    /// Returns the names of the secrets and configs that stay in use if the stack is pruned to `specs`.
+    pub(super) fn used_files(
+        &self,
         specs: &ReleaseSpecs,
         secrets: &BTreeMap<String, FileRef>,
         configs: &BTreeMap<String, FileRef>,
-    ) {
+    ) -> BTreeSet<String> {
         let state = self.state;
         let mut used: BTreeSet<String> = secrets
             .values()
@@ -143,7 +143,19 @@ impl Planner<'_> {
             .chain(dns_secret)
             .chain(state.floating_ip_secret());
         used.extend(others.map(str::to_owned));
+        used
+    }
 
+    /// Removes the stack's secrets and configs that are not in its files, and that no remaining service uses in
+    /// its current or its previous spec.
+    pub(super) fn prune_files(
+        &mut self,
+        specs: &ReleaseSpecs,
+        secrets: &BTreeMap<String, FileRef>,
+        configs: &BTreeMap<String, FileRef>,
+    ) {
+        let state = self.state;
+        let used = self.used_files(specs, secrets, configs);
         let secrets = state.secrets().filter(|it| {
             self.has_label(&it.spec.labels) && state.webhooks_using(&it.spec.name).is_empty()
         });
@@ -157,6 +169,38 @@ impl Planner<'_> {
         for (kind, files) in [("secret", secrets), ("config", configs)] {
             for (name, object) in files.into_iter().filter(|(name, _)| !used.contains(*name)) {
                 self.remove(kind, name, object, false);
+            }
+        }
+    }
+
+    /// Removes the old generations that are not `used`, and to which no release or revision can return.
+    pub(super) fn prune_generations(&mut self, mut used: BTreeSet<String>) {
+        let state = self.state;
+        let releases = || {
+            state
+                .stack_histories()
+                .flat_map(|history| &history.releases)
+        };
+        let released = releases()
+            .flat_map(|release| &release.services)
+            .map(|service| &service.spec);
+        let revisions = state.services().flat_map(|service| service.all_specs());
+        used.extend(released.chain(revisions).flat_map(|spec| files_of(spec)));
+        let route_secrets = releases()
+            .flat_map(|release| &release.selector_services)
+            .chain(state.selector_services().map(|selector| &selector.spec))
+            .flat_map(|spec| &spec.routes)
+            .flat_map(|route| route.secrets());
+        used.extend(route_secrets.map(str::to_owned));
+        for (id, name) in std::mem::take(&mut self.old_generations) {
+            let (kind, object) = match id {
+                FileId::Secret(id) => ("secret", StackObject::Secret(id)),
+                FileId::Config(id) => ("config", StackObject::Config(id)),
+            };
+            let is_used = used.contains(&name) || !state.webhooks_using(&name).is_empty();
+            // The caller has not asked for the removal, so it must not get the release refused.
+            if !is_used && self.api.authorize(&object.removal()).is_ok() {
+                self.remove(kind, &name, object, false);
             }
         }
     }
