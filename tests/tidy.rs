@@ -65,7 +65,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ),
     (
         "kube-api",
-        "object error request queues api auth token_secrets store pods service_pods webhooks handlers maintenance server fuzzing",
+        "object error request queues parsed api auth token_secrets store pods service_pods webhooks handlers maintenance server fuzzing",
     ),
     (
         "cli",

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error;
+use crate::parsed::Parsed;
 use crate::queues::WriteQueues;
 
 /// How long a request waits for the built-in objects to be created.
@@ -47,9 +48,11 @@ pub(crate) enum Bootstrap {
 pub(crate) struct Webhooks {
     /// The log index at which a configuration was last written.
     written: u64,
-    pub(crate) mutating: Vec<Webhook>,
-    pub(crate) validating: Vec<Webhook>,
+    pub(crate) mutating: Vec<Arc<Webhook>>,
+    pub(crate) validating: Vec<Arc<Webhook>>,
 }
+
+type ParsedWebhooks = Parsed<Vec<Arc<Webhook>>>;
 
 pub(crate) struct Api {
     /// The context of the API's own writes, from which those of callers are derived.
@@ -62,8 +65,11 @@ pub(crate) struct Api {
     pub(crate) bootstrap: watch::Sender<Bootstrap>,
     /// With the log index at which its definitions were last written.
     registry: Mutex<Option<(u64, Arc<Registry>)>>,
+    definitions: Mutex<Parsed<Registry>>,
     rbac: Mutex<Option<Arc<Rbac>>>,
     webhooks: Mutex<Arc<Webhooks>>,
+    mutating: Mutex<ParsedWebhooks>,
+    validating: Mutex<ParsedWebhooks>,
     /// The most recently read first.
     listings: Mutex<VecDeque<(ListId, Listing)>>,
 }
@@ -83,6 +89,9 @@ impl Api {
             queues: WriteQueues::default(),
             bootstrap: watch::Sender::new(Bootstrap::Running),
             registry: Mutex::default(),
+            definitions: Mutex::default(),
+            mutating: Mutex::default(),
+            validating: Mutex::default(),
             rbac: Mutex::default(),
             webhooks: Mutex::default(),
             listings: Mutex::default(),
@@ -121,9 +130,13 @@ impl Api {
         match &*cache {
             Some((as_of, registry)) if *as_of == written => registry.clone(),
             _ => {
-                let definitions = state.documents(definitions, None).map(|it| it.json());
-                let registry = Arc::new(Registry::new(definitions));
-                cache.insert((written, registry)).1.clone()
+                let mut parsed = self.definitions.lock();
+                parsed.update(state, Kind::CustomResourceDefinition, |definition| {
+                    Registry::new(std::iter::once(definition.clone()))
+                });
+                let mut registry = Registry::default();
+                parsed.values().for_each(|part| registry.merge(part));
+                cache.insert((written, Arc::new(registry))).1.clone()
             }
         }
     }
@@ -137,20 +150,26 @@ impl Api {
     }
 
     pub(crate) fn webhooks(&self, state: &State) -> Arc<Webhooks> {
-        let mutating = Kind::MutatingWebhookConfiguration.key();
-        let validating = Kind::ValidatingWebhookConfiguration.key();
-        let written = state.documents_written(mutating);
-        let written = written.max(state.documents_written(validating));
-        let read = |resource| {
-            let configurations = state.documents(resource, None);
-            Vec::from_iter(configurations.flat_map(|it| Webhook::all_of(&it.json())))
+        let mutating = Kind::MutatingWebhookConfiguration;
+        let validating = Kind::ValidatingWebhookConfiguration;
+        let written = state.documents_written(mutating.key());
+        let written = written.max(state.documents_written(validating.key()));
+        let read = |kind, parsed: &Mutex<ParsedWebhooks>| {
+            let mut parsed = parsed.lock();
+            parsed.update(state, kind, |configuration| {
+                Webhook::all_of(configuration)
+                    .into_iter()
+                    .map(Arc::new)
+                    .collect()
+            });
+            Vec::from_iter(parsed.values().flatten().cloned())
         };
         let mut cache = self.webhooks.lock();
         if cache.written != written {
             *cache = Arc::new(Webhooks {
                 written,
-                mutating: read(mutating),
-                validating: read(validating),
+                mutating: read(mutating, &self.mutating),
+                validating: read(validating, &self.validating),
             });
         }
         cache.clone()

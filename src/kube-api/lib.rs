@@ -11,6 +11,7 @@ mod error;
 mod handlers;
 mod maintenance;
 mod object;
+mod parsed;
 mod pods;
 mod queues;
 mod request;

@@ -69,10 +69,8 @@ impl<'a> Admission<'a> {
     pub(crate) fn has_webhooks(&self) -> bool {
         let webhooks = self.api.webhooks(self.state);
         let mut all = webhooks.mutating.iter().chain(&webhooks.validating);
-        all.any(|it| {
-            self.version_for(it, &self.api.registry(self.state))
-                .is_some()
-        })
+        let registry = self.api.registry(self.state);
+        all.any(|webhook| self.version_for(webhook, &registry).is_some())
     }
 
     /// Calls the mutating webhooks in order. Returns whether any has changed the object.

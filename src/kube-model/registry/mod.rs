@@ -126,11 +126,11 @@ pub(crate) fn is_built_in_group(group: &str) -> bool {
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
     /// The served versions of custom resources.
-    served: Vec<Resource>,
+    served: Vec<Arc<Resource>>,
     /// The positions in `served` of each group.
     groups: BTreeMap<String, Vec<usize>>,
     /// The stored version of each custom resource, which need not be served.
-    stored: Vec<Resource>,
+    stored: Vec<Arc<Resource>>,
 }
 
 impl Registry {
@@ -140,24 +140,36 @@ impl Registry {
         for definition in definitions {
             let definition = k8s::CustomResourceDefinition::new(&definition);
             for version in definition.spec().versions() {
-                let resource = Resource::of_definition(definition, version);
+                let resource = Arc::new(Resource::of_definition(definition, version));
                 if version.storage() {
                     registry.stored.push(resource.clone());
                 }
                 if version.served() {
-                    let positions = registry.groups.entry(resource.group.clone()).or_default();
-                    positions.push(registry.served.len());
-                    registry.served.push(resource);
+                    registry.serve(resource);
                 }
             }
         }
         registry
     }
 
+    /// Adds the custom resources of another registry.
+    pub fn merge(&mut self, other: &Self) {
+        self.stored.extend_from_slice(&other.stored);
+        for resource in &other.served {
+            self.serve(resource.clone());
+        }
+    }
+
+    fn serve(&mut self, resource: Arc<Resource>) {
+        let positions = self.groups.entry(resource.group.clone()).or_default();
+        positions.push(self.served.len());
+        self.served.push(resource);
+    }
+
     /// Returns every served version of every resource.
     pub fn resources(&self) -> impl Iterator<Item = &Resource> {
         let built_in = BUILT_IN.iter().filter(|it| !it.verbs.is_empty());
-        built_in.chain(&self.served)
+        built_in.chain(self.served.iter().map(Arc::as_ref))
     }
 
     fn resources_in(&self, group: &str) -> Vec<&Resource> {
@@ -166,7 +178,7 @@ impl Registry {
             .filter(|resource| !resource.verbs.is_empty() && resource.group == group);
         let positions = self.groups.get(group).into_iter().flatten();
         built_in
-            .chain(positions.map(|position| &self.served[*position]))
+            .chain(positions.map(|position| &*self.served[*position]))
             .collect()
     }
 
@@ -184,6 +196,8 @@ impl Registry {
     /// Returns the stored version of the resource whose documents have this key.
     pub fn by_key(&self, key: &str) -> Option<&Resource> {
         let built_in = BUILT_IN.iter().filter(|it| !it.verbs.is_empty());
-        built_in.chain(&self.stored).find(|it| it.key() == key)
+        built_in
+            .chain(self.stored.iter().map(Arc::as_ref))
+            .find(|it| it.key() == key)
     }
 }
