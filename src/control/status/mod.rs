@@ -73,8 +73,17 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
     };
     let node_state = context.control.standing();
     let now = context.control.cluster_time(&state);
-    let mut report =
-        compute::run(|| build_report(scope, &state, &consensus, &node_state, now)).await;
+    let mut report = compute::run(|| {
+        build_report(
+            scope,
+            &state,
+            &consensus,
+            &node_state,
+            now,
+            describe_objects,
+        )
+    })
+    .await;
     report.at = now;
     if report.has_quorum && scope == Scope::Cluster {
         report.autopilot = context.control.autopilot(&state);
@@ -120,7 +129,14 @@ pub(crate) fn evaluate_cluster(
     node_state: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    build_report(Scope::Cluster, state, consensus, node_state, now)
+    build_report(
+        Scope::Cluster,
+        state,
+        consensus,
+        node_state,
+        now,
+        describe_objects,
+    )
 }
 
 fn build_report(
@@ -129,6 +145,7 @@ fn build_report(
     consensus: &Consensus,
     node_state: &LocalNodeState,
     now: Timestamp,
+    describe_objects: impl FnOnce(&State, &mut StatusReport),
 ) -> StatusReport {
     let LocalNodeState::Member {
         node,
@@ -163,24 +180,29 @@ fn build_report(
     }
     missing_managers(state, consensus, now, &mut report);
     missing_workers(state, now, &mut report);
-    for service in state.services().filter(|it| !it.spec.is_temporary()) {
-        describe_service(state, service, &mut report);
-        readiness::describe(state, service, &mut report);
-    }
-    backends::describe(state, &mut report);
-    routes::describe(state, &mut report);
-    volumes::describe_volumes(state, &mut report);
-    protection::describe_volumes(state, &mut report);
-    drills::describe(state, &mut report);
-    namespaces::describe_quotas(state, &mut report);
-    namespaces::describe_selectors(state, &mut report);
-    documents::describe(state, &mut report);
-    warnings::add_service_warnings(state, &mut report);
+    describe_objects(state, &mut report);
     if scope == Scope::Cluster {
         protection::describe_cluster_backups(state, &mut report);
         warnings::add_cluster_warnings(state, consensus, &mut report);
     }
     report
+}
+
+/// Adds the findings whose cost grows with the number of services, routes and volumes.
+fn describe_objects(state: &State, report: &mut StatusReport) {
+    for service in state.services().filter(|it| !it.spec.is_temporary()) {
+        describe_service(state, service, report);
+        readiness::describe(state, service, report);
+    }
+    backends::describe(state, report);
+    routes::describe(state, report);
+    volumes::describe_volumes(state, report);
+    protection::describe_volumes(state, report);
+    drills::describe(state, report);
+    namespaces::describe_quotas(state, report);
+    namespaces::describe_selectors(state, report);
+    documents::describe(state, report);
+    warnings::add_service_warnings(state, report);
 }
 
 fn non_member_report(node_state: &LocalNodeState) -> StatusReport {

@@ -7,6 +7,7 @@
 
 mod debounce;
 mod disks;
+mod objects;
 mod subject;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
 use self::debounce::Debouncer;
+use self::objects::ObjectFindings;
+use super::{Scope, build_report};
 use crate::compute;
 use crate::daemon::{Control, is_leader};
 
@@ -59,6 +62,7 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
 /// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
     let mut debouncer = Debouncer::default();
+    let mut objects = ObjectFindings::default();
     let mut full_disks = Vec::new();
     let mut count = 0_u32;
     let mut ticks = interval_at(tick::after(CHECK_INTERVAL), CHECK_INTERVAL);
@@ -72,6 +76,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         let standing = control.standing();
         if !is_leader(&consensus, &standing) {
             debouncer = Debouncer::default();
+            objects = ObjectFindings::default();
             count = 0;
             continue;
         }
@@ -84,8 +89,16 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         count = count.wrapping_add(1);
         let state = control.local_state();
         let now = control.cluster_time(&state);
-        let mut report =
-            compute::in_place(|| super::evaluate_cluster(&state, &consensus, &standing, now));
+        let mut report = compute::in_place(|| {
+            build_report(
+                Scope::Cluster,
+                &state,
+                &consensus,
+                &standing,
+                now,
+                |state, report| objects.add_to(state, report),
+            )
+        });
         if !report.has_quorum {
             // A proposal would only be committed after the outage has ended.
             continue;
