@@ -14,6 +14,9 @@ pub struct ReplicaRequest {
     pub epoch: u64,
     /// The snapshot must be taken after the source has learned of this `volume sync`.
     pub sync_request: u64,
+    /// The newest version of the `volume` crate's rounds that the holder understands.
+    #[serde(default)]
+    pub protocol_version: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

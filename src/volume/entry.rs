@@ -1,6 +1,7 @@
 //! Everything that is preserved of a file, apart from its content.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,17 @@ pub(crate) type Xattrs = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(crate) struct Time {
     pub(crate) seconds: i64,
     pub(crate) nanos: i64,
+}
+
+impl Time {
+    pub(crate) fn ago(duration: Duration) -> Self {
+        let time = (SystemTime::now() - duration).duration_since(UNIX_EPOCH);
+        let time = time.unwrap_or_default();
+        Self {
+            seconds: time.as_secs() as i64,
+            nanos: time.subsec_nanos().into(),
+        }
+    }
 }
 
 impl Entry {

@@ -35,6 +35,7 @@ pub fn message(bytes: &[u8]) -> Option<()> {
         | Message::Put { path, .. }
         | Message::Open { path, .. }
         | Message::Indexed(path, _) => assert_inside(&path),
+        Message::Rename { from, to } => [from, to].iter().for_each(assert_inside),
         _ => {}
     }
     Some(())

@@ -4,9 +4,11 @@
 //! FIFO. System calls that need a path get `/proc/self/fd/N`. That path refers to the inode itself,
 //! even if the inode is a symbolic link or a container renames files meanwhile.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
@@ -44,10 +46,26 @@ pub(crate) struct Inode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) device: u64,
-    inode: u64,
-    size: u64,
+    pub(crate) inode: u64,
+    pub(crate) size: u64,
     modified: Time,
     pub(crate) changed: Time,
+}
+
+impl Stamp {
+    pub(crate) fn of(stat: &fs::Metadata) -> Self {
+        Self {
+            device: stat.dev(),
+            inode: stat.ino(),
+            size: stat.size(),
+            modified: time(stat.mtime(), stat.mtime_nsec()),
+            changed: time(stat.ctime(), stat.ctime_nsec()),
+        }
+    }
+
+    pub(crate) const fn file_id(self) -> (u64, u64) {
+        (self.device, self.inode)
+    }
 }
 
 impl Inode {
@@ -72,6 +90,15 @@ impl Inode {
             Ok(handle) => Self::new(handle.into()).map(Some),
             Err(Errno::NOENT) => Ok(None),
             Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the stamp of an entry of this directory, without opening it.
+    pub(crate) fn child_stamp(&self, name: &[u8]) -> io::Result<Option<Stamp>> {
+        let path = Path::new(&self.proc_path()).join(OsStr::from_bytes(name));
+        match fs::symlink_metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            stat => Ok(Some(Stamp::of(&stat?))),
         }
     }
 
@@ -116,13 +143,7 @@ impl Inode {
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
-        Stamp {
-            device: self.stat.dev(),
-            inode: self.stat.ino(),
-            size: self.stat.size(),
-            modified: self.modified(),
-            changed: time(self.stat.ctime(), self.stat.ctime_nsec()),
-        }
+        Stamp::of(&self.stat)
     }
 
     pub(crate) fn modified(&self) -> Time {

@@ -15,6 +15,7 @@ pub mod fuzzing;
 mod group;
 mod inode;
 mod path;
+mod selection;
 mod sub_path;
 pub mod sync;
 mod walk;

@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 255;
 const SEPARATOR: u8 = 0;
 
 /// A path below the root of a tree, without `.` and `..`. The default is the root.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<u8>")]
 pub(crate) struct TreePath(Vec<u8>);
 

@@ -9,6 +9,7 @@ use crate::budget::Budget;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
 use crate::path::TreePath;
+use crate::selection::Selection;
 
 /// One directory entry that the walk visits.
 pub(crate) struct Visit<'a> {
@@ -16,6 +17,8 @@ pub(crate) struct Visit<'a> {
     pub(crate) inode: &'a Inode,
     /// The first path at which the walk found this inode, if this entry is a later hard link to it.
     pub(crate) link_to: Option<&'a TreePath>,
+    /// What the walk will visit below this entry.
+    pub(crate) selection: &'a Selection,
 }
 
 type Visitor<'a> = &'a mut dyn FnMut(Visit<'_>) -> Result<()>;
@@ -23,13 +26,26 @@ type Visitor<'a> = &'a mut dyn FnMut(Visit<'_>) -> Result<()>;
 /// Visits the root and everything below it in the order of [`TreePath`]. Skips entries that
 /// disappear during the walk.
 pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
+    walk_selection(root, &Selection::everything(), visitor)
+}
+
+/// Like [`walk`], for a part of the tree. It only sees the hard links within that part.
+pub(crate) fn walk_selection(
+    root: &Inode,
+    selection: &Selection,
+    visitor: Visitor<'_>,
+) -> Result<()> {
     let mut walk = Walk {
         visitor,
         hard_link_targets: HashMap::new(),
         budget: Budget::default(),
     };
     let path = TreePath::default();
-    walk.visit(&path, &root.duplicate().context("inspect", &path)?)
+    walk.visit(
+        &path,
+        &root.duplicate().context("inspect", &path)?,
+        selection,
+    )
 }
 
 struct Walk<'a> {
@@ -40,7 +56,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn visit(&mut self, path: &TreePath, inode: &Inode) -> Result<()> {
+    fn visit(&mut self, path: &TreePath, inode: &Inode, selection: &Selection) -> Result<()> {
         let stat = &inode.stat;
         let mut link_to = None;
         if !stat.is_dir() && stat.nlink() > 1 {
@@ -52,12 +68,15 @@ impl Walk<'_> {
             path,
             inode,
             link_to,
+            selection,
         })?;
         if stat.is_dir() {
-            for name in inode.names(path)? {
+            for name in selection.names_in(inode, path)? {
                 let path = path.join(&name)?;
-                if let Some(child) = inode.child(&name).context("open", &path)? {
-                    self.visit(&path, &child)?;
+                if let Some(child) = inode.child(&name).context("open", &path)?
+                    && let Some(below) = selection.child(&name)
+                {
+                    self.visit(&path, &child, below)?;
                 }
             }
         }

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use crate::budget::Budget;
 use crate::entry::{Entry, Kind, Metadata, Time};
 use crate::error::{Context as _, Error, Result};
-use crate::inode::Inode;
+use crate::inode::{Inode, Stamp};
 use crate::path::TreePath;
 
 /// The mode of a new directory, which only its owner can access until its real metadata is set.
@@ -100,6 +100,26 @@ impl Writer {
         }
         let (parent, name) = self.parent_of(path)?;
         self.remove_from(&parent, name, path)
+    }
+
+    /// Gives a regular file another name in its directory, if it has this stamp. Returns its new stamp.
+    pub(crate) fn rename(
+        &mut self,
+        from: &TreePath,
+        to: &TreePath,
+        stamp: Stamp,
+    ) -> Result<Option<Stamp>> {
+        let (directory, old_name) = from.split()?;
+        let is_sibling = directory == to.split()?.0;
+        let found = self.find(from)?;
+        let Some(file) =
+            found.filter(|file| is_sibling && file.stat.is_file() && file.stamp() == stamp)
+        else {
+            return Ok(None);
+        };
+        let (parent, name) = self.parent_of(to)?;
+        rustix::fs::renameat(&*parent, old_name, &*parent, name).context("rename", from)?;
+        Ok(Some(file.duplicate().context("inspect", to)?.stamp()))
     }
 
     /// Sets the metadata of the directories.

@@ -315,8 +315,14 @@ fn protection_formats_are_compatible_with_releases() {
         volumes: vec![volume()],
         epoch: 7,
         sync_request: 8,
+        protocol_version: 0,
     };
     check_sample(&mut group, "request", &request);
+    let request = ReplicaRequest {
+        protocol_version: 1,
+        ..request
+    };
+    check_sample(&mut group, "request-with-version", &request);
     let replicated = ReplicatedVolume {
         identity: Some(11),
         ..ReplicatedVolume::default()

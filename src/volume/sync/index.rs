@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use rustix::fs::OFlags;
+use rustix::fs::{Advice, OFlags};
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_128;
 
+use super::ranges::BlockRanges;
 use super::wire;
 use crate::budget::Budget;
 use crate::chunks::{is_sparse, next_extent, read_padded, trim_zeros};
@@ -17,7 +19,9 @@ use crate::inode::{Inode, Stamp};
 use crate::path::TreePath;
 use crate::walk::Visit;
 
-const BLOCK_BYTES_MIN: u64 = 16 << 10;
+const BLOCK_BYTES_MIN: u64 = 8 << 10;
+/// The smallest blocks that version 0 of the protocol allows.
+const BLOCK_BYTES_MIN_V0: u64 = 16 << 10;
 pub(super) const BLOCK_BYTES_MAX: u64 = 1 << 20;
 /// Target for the maximum number of blocks in a volume. Larger volumes get larger blocks, up to
 /// `BLOCK_BYTES_MAX`.
@@ -25,6 +29,8 @@ const BLOCKS_PER_VOLUME: u64 = 1 << 20;
 /// Number of bytes that are read at once. It is small enough for the data to stay in the CPU's
 /// cache while it is hashed.
 const CHUNK_BYTES: u64 = 256 << 10;
+/// How many scattered chunks are requested from the disk at a time.
+const PREFETCHED_CHUNKS: usize = 16;
 /// Maximum number of block hashes in one message, and in one step of computing an index's digest.
 pub(super) const BLOCKS_PER_MESSAGE: usize = 8 << 10;
 
@@ -41,11 +47,16 @@ pub(crate) struct Hashing {
 }
 
 impl Hashing {
-    pub(crate) fn new(seed: u64, volume_bytes: u64) -> Self {
+    pub(crate) fn new(seed: u64, volume_bytes: u64, protocol_version: u32) -> Self {
+        let min = if protocol_version == 0 {
+            BLOCK_BYTES_MIN_V0
+        } else {
+            BLOCK_BYTES_MIN
+        };
         let block_bytes = (volume_bytes / BLOCKS_PER_VOLUME).next_power_of_two();
         Self {
             seed,
-            block_bytes: block_bytes.clamp(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX),
+            block_bytes: block_bytes.clamp(min, BLOCK_BYTES_MAX),
         }
     }
 
@@ -97,49 +108,70 @@ impl BlockReader {
         }
     }
 
-    /// Hashes a regular file up to the size in its `stat`, and passes each chunk with data to `each`.
+    /// Hashes a regular file up to the size in its `stat`, or only `parts` of it, and passes each chunk
+    /// with data to `each`.
     pub(super) fn hash_file(
         &mut self,
-        (path, inode): (&TreePath, &Inode),
+        path: &TreePath,
+        inode: &Inode,
+        parts: Option<&BlockRanges>,
         each: &mut dyn FnMut(Chunk<'_>) -> Result<()>,
     ) -> Result<Blocks> {
         let size = inode.stat.len();
         let block = self.hashing.block_bytes;
+        let chunk_bytes = self.buffer.len();
+        let whole = BlockRanges::covering(Some(0..size), block);
         let file = inode.open(OFlags::RDONLY).context("open", path)?;
         let is_sparse = is_sparse(&file, size);
         let mut blocks = Blocks::new();
         let mut hashes = Vec::new();
         let mut budget = Budget::default();
-        let mut offset = 0;
-        let mut end = if is_sparse { 0 } else { size };
+        let mut data = 0..if is_sparse { 0 } else { size };
         loop {
-            if offset >= end {
-                let extent = next_extent(&file, offset, size).context("read", path)?;
-                let Some(extent) = extent else {
-                    return Ok(blocks);
-                };
-                offset = extent.start - extent.start % block;
-                end = extent.end.next_multiple_of(block).min(size);
+            let chunks = parts
+                .unwrap_or(&whole)
+                .within(data.clone())
+                .flat_map(|range| {
+                    let offsets = range.clone().step_by(chunk_bytes);
+                    offsets
+                        .map(move |offset| (offset, (range.end - offset).min(chunk_bytes as u64)))
+                });
+            let mut upcoming = chunks.clone();
+            for (count, (offset, length)) in chunks.enumerate() {
+                // The kernel's own readahead would read the gaps too.
+                if parts.is_some() && count % PREFETCHED_CHUNKS == 0 {
+                    for (offset, length) in upcoming.by_ref().take(PREFETCHED_CHUNKS) {
+                        let _ = rustix::fs::fadvise(
+                            &file,
+                            offset,
+                            NonZeroU64::new(length),
+                            Advice::WillNeed,
+                        );
+                    }
+                }
+                let bytes = &mut self.buffer[..length as usize];
+                read_padded(&file, offset, bytes).context("read", path)?;
+                hashes.clear();
+                hashes.extend(
+                    bytes
+                        .chunks(block as usize)
+                        .map(|bytes| self.hashing.block(bytes)),
+                );
+                budget.add(hashes.len() * size_of::<(u64, Hash)>())?;
+                let numbered = (offset / block..).zip(&hashes);
+                blocks.extend(numbered.filter_map(|(number, hash)| Some((number, (*hash)?))));
+                each(Chunk {
+                    offset,
+                    bytes,
+                    hashes: &hashes,
+                    is_sparse,
+                })?;
             }
-            let length = (end - offset).min(self.buffer.len() as u64);
-            let bytes = &mut self.buffer[..length as usize];
-            read_padded(&file, offset, bytes).context("read", path)?;
-            hashes.clear();
-            hashes.extend(
-                bytes
-                    .chunks(block as usize)
-                    .map(|it| self.hashing.block(it)),
-            );
-            budget.add(hashes.len() * size_of::<(u64, Hash)>())?;
-            let numbered = (offset / block..).zip(&hashes);
-            blocks.extend(numbered.filter_map(|(number, hash)| Some((number, (*hash)?))));
-            each(Chunk {
-                offset,
-                bytes,
-                hashes: &hashes,
-                is_sparse,
-            })?;
-            offset += length;
+            let Some(extent) = next_extent(&file, data.end, size).context("read", path)? else {
+                return Ok(blocks);
+            };
+            data =
+                extent.start - extent.start % block..extent.end.next_multiple_of(block).min(size);
         }
     }
 
@@ -150,7 +182,7 @@ impl BlockReader {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Record {
     pub(super) entry: Entry,
     pub(super) blocks: Blocks,
@@ -174,6 +206,11 @@ impl Record {
             stamp: Some(visit.inode.stamp()),
             is_reusable: is_reusable && visit.link_to.is_none(),
         })
+    }
+
+    /// Whether this describes a regular file with the stamp's inode, which may have changed since.
+    pub(super) fn is_of_file(&self, stamp: Stamp) -> bool {
+        self.file_size().is_some() && self.stamp.map(Stamp::file_id) == Some(stamp.file_id())
     }
 
     pub(super) const fn file_size(&self) -> Option<u64> {

@@ -5,14 +5,19 @@
 //! flushes it to disk. Between rounds, both sides keep an index with block hashes. The index is
 //! only a cache: a new `Source` or `Target` continues from whatever is on disk.
 
+mod extents;
+mod flush;
 mod index;
 mod mirror;
 mod patch;
+mod ranges;
+mod scrub;
 mod settle;
 mod source;
 mod target;
 pub(crate) mod wire;
 
-pub use mirror::{Mirror, has_reflinks, mirror};
+pub use mirror::{Mirror, MirrorOptions, Preparation, has_reflinks, mirror};
 pub use source::{Round, Source};
 pub use target::{Progress, Summary, Target};
+pub use wire::PROTOCOL_VERSION;

@@ -116,7 +116,7 @@ impl<'a> Patch<'a> {
         size: u64,
         metadata: &Metadata,
         accessed: Time,
-    ) -> Result<Record> {
+    ) -> Result<(Record, Inode)> {
         let size = self.check_offset(size)?;
         let block = self.block_bytes();
         let path = self.path;
@@ -133,11 +133,12 @@ impl<'a> Patch<'a> {
                 "the file system cannot store the exact modification time of {path}"
             )));
         }
-        Ok(Record {
+        let record = Record {
             entry: self.inode.entry(path)?,
             blocks: self.blocks.into_iter().collect(),
             stamp: Some(self.inode.stamp()),
             is_reusable: true,
-        })
+        };
+        Ok((record, self.inode))
     }
 }

@@ -6,8 +6,12 @@ use std::iter::Peekable;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::index::{BlockReader, Blocks, Chunk, Hash, Hashing, Index, Record};
+use super::mirror::{Mirror, Version};
+use super::ranges::{BlockRanges, differing_blocks};
+use super::scrub::Scrub;
 use super::settle::SettleCutoff;
 use super::wire::{Channel, Message, unexpected};
 use crate::budget::Budget;
@@ -20,11 +24,19 @@ use crate::walk::{Visit, data_bytes, walk};
 
 /// The granularity of holes.
 pub(super) const PAGE_BYTES: usize = 4 << 10;
+/// A snapshot is hashed anew once its volume has grown to need blocks of this many times the size.
+const REHASH_FACTOR: u64 = 4;
 
 /// The kind of a round.
 pub enum Round<'a> {
     /// The tree may change meanwhile, so the copy need not be consistent.
     Live,
+    /// The tree is the finished copy of `mirror`, which knows what has changed in it.
+    Snapshot {
+        mirror: &'a Mirror,
+        /// The target's [`PROTOCOL_VERSION`](super::PROTOCOL_VERSION).
+        protocol_version: u32,
+    },
     /// The tree must not change. The callback is the caller's own check: it runs after everything
     /// is sent, and fails the round by returning an error.
     Final(&'a mut dyn FnMut() -> std::result::Result<(), String>),
@@ -34,6 +46,7 @@ impl std::fmt::Debug for Round<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Live => "Live",
+            Self::Snapshot { .. } => "Snapshot",
             Self::Final(_) => "Final",
         })
     }
@@ -49,6 +62,11 @@ pub struct Source {
     /// The index of the tree as the last complete round sent it. `digest` is this index's digest.
     index: Index,
     digest: Option<Hash>,
+    /// The version of the snapshot that `index` describes.
+    version: Option<Version>,
+    /// The files of which only changes were read since they were last read in full.
+    partly_read: BTreeSet<TreePath>,
+    scrub: Scrub,
 }
 
 impl Source {
@@ -60,7 +78,24 @@ impl Source {
             total: 0,
             index: Index::default(),
             digest: None,
+            version: None,
+            partly_read: BTreeSet::new(),
+            scrub: Scrub::default(),
         }
+    }
+
+    /// Makes the next round read the files that are due, so that no hashes depend on a mirror's list of
+    /// changes for longer than `period`.
+    pub fn scrub(&mut self, period: Duration) {
+        let is_due = self.scrub.advance(period);
+        self.partly_read
+            .retain(|path| match self.index.records.get_mut(path) {
+                Some(record) if is_due(path) => {
+                    Arc::make_mut(record).stamp = None;
+                    false
+                }
+                record => record.is_some(),
+            });
     }
 
     /// Runs one round. Returns the number of bytes that were read from files.
@@ -98,13 +133,32 @@ impl Source {
             self.total = data_bytes(&root, &mut || channel.progress(0))?;
         }
         let total = self.total;
-        let hashing = *self
-            .hashing
-            .get_or_insert_with(|| Hashing::new(self.seed, total));
+        let (mirror, protocol_version) = match round {
+            Round::Snapshot {
+                mirror,
+                protocol_version,
+            } => (Some(mirror), protocol_version),
+            _ => (None, 0),
+        };
+        let fitting = Hashing::new(self.seed, total, protocol_version);
+        if let Some(Hashing { block_bytes, .. }) = self.hashing
+            && mirror.is_some()
+        {
+            let is_outgrown = block_bytes * REHASH_FACTOR <= fitting.block_bytes;
+            // The target may have been downgraded.
+            let is_refused = block_bytes < Hashing::new(self.seed, 0, protocol_version).block_bytes;
+            if is_outgrown || is_refused {
+                *self = Self {
+                    total,
+                    ..Self::new(self.seed)
+                };
+            }
+        }
+        let hashing = *self.hashing.get_or_insert(fitting);
         channel.send(&Message::Begin { hashing, total })?;
         channel.flush()?;
         let settled = match round {
-            Round::Live => SettleCutoff::after_flush(&root)?,
+            Round::Live | Round::Snapshot { .. } => SettleCutoff::now(&root),
             Round::Final(_) => None,
         };
         let Message::Digest(digest) = channel.receive()? else {
@@ -113,6 +167,12 @@ impl Source {
         let is_known = self.digest == Some(digest);
         channel.send(&Message::NeedIndex(!is_known))?;
         let received = (!is_known).then(|| receive_index(channel)).transpose()?;
+        if let Some(mirror) = mirror
+            && is_known
+            && protocol_version > 0
+        {
+            self.send_renames(mirror, channel)?;
+        }
         let remote = received.as_ref().unwrap_or(&self.index);
         let mut differ = Differ {
             output: Output {
@@ -122,6 +182,9 @@ impl Source {
             },
             reader: BlockReader::new(hashing),
             previous: &self.index,
+            mirror,
+            version: self.version,
+            partly_read: &mut self.partly_read,
             remote: remote.records.iter().peekable(),
             removed: None,
             replaced: BTreeSet::new(),
@@ -136,6 +199,7 @@ impl Source {
         let digest = index.digest(hashing)?;
         self.index = index;
         self.digest = Some(digest);
+        self.version = mirror.map(Mirror::version);
         self.total = compared;
         channel.send(&Message::End(digest))?;
         channel.flush()?;
@@ -148,6 +212,31 @@ impl Source {
             Message::Confirm => Ok(read),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Repeats the mirror's renames in the index and on the target, which must have that index.
+    fn send_renames<S: Read + Write>(
+        &mut self,
+        mirror: &Mirror,
+        channel: &mut Channel<S>,
+    ) -> Result<()> {
+        let records = &mut self.index.records;
+        for (from, to, stamp) in mirror.renamed_files() {
+            if !records.contains_key(to)
+                && records
+                    .get(from)
+                    .is_some_and(|record| record.is_of_file(stamp))
+                && let Some(record) = records.remove(from)
+            {
+                self.digest = None;
+                records.insert(to.clone(), record);
+                channel.send(&Message::Rename {
+                    from: from.clone(),
+                    to: to.clone(),
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the tree has not changed since this round read it. This detects writers that the
@@ -215,6 +304,10 @@ struct Differ<'a, S> {
     output: Output<'a, S>,
     reader: BlockReader,
     previous: &'a Index,
+    mirror: Option<&'a Mirror>,
+    /// The mirror's version that `previous` describes.
+    version: Option<Version>,
+    partly_read: &'a mut BTreeSet<TreePath>,
     remote: Peekable<btree_map::Iter<'a, TreePath, Arc<Record>>>,
     /// The last path that was removed, with everything below it.
     removed: Option<&'a TreePath>,
@@ -224,7 +317,7 @@ struct Differ<'a, S> {
     index: Index,
 }
 
-impl<S: Read + Write> Differ<'_, S> {
+impl<'a, S: Read + Write> Differ<'a, S> {
     fn visit(&mut self, visit: &Visit<'_>) -> Result<()> {
         self.remove_until(Some(visit.path))?;
         let remote = self.remote.next_if(|(path, _)| *path == visit.path);
@@ -257,9 +350,11 @@ impl<S: Read + Write> Differ<'_, S> {
     }
 
     fn send(&mut self, visit: &Visit<'_>, remote: Option<&Record>) -> Result<Record> {
-        let is_settled = self
-            .settled
-            .is_some_and(|it| it.covers(visit.inode.stamp()));
+        let is_settled = self.settled.is_some_and(|cutoff| match self.mirror {
+            // Nothing maps a snapshot.
+            Some(_) => cutoff.covers(visit.inode),
+            None => cutoff.settle(visit.inode),
+        });
         let mut record = Record::without_blocks(visit, is_settled)?;
         let is_same = remote.is_some_and(|remote| remote.entry == record.entry);
         let is_replaced = match &record.entry.kind {
@@ -287,6 +382,36 @@ impl<S: Read + Write> Differ<'_, S> {
         Ok(record)
     }
 
+    /// Returns the file's previous record, and the parts in which the file or the target may differ
+    /// from that. Returns `None` if the whole file is to be read.
+    fn changed_parts(
+        &self,
+        visit: &Visit<'_>,
+        remote: &Record,
+    ) -> Option<(&'a Record, BlockRanges)> {
+        let stamp = visit.inode.stamp();
+        let block = self.reader.hashing.block_bytes;
+        let previous = self
+            .previous
+            .records
+            .get(visit.path)
+            .filter(|record| record.is_of_file(stamp))?;
+        let mut ranges = self.mirror?.writes_after(self.version?, visit)?;
+        ranges.push(remote.file_size()?..stamp.size);
+        for number in differing_blocks(&previous.blocks, &remote.blocks) {
+            if number < stamp.size.div_ceil(block) {
+                ranges.push(number * block..(number + 1) * block);
+            }
+        }
+        let parts = BlockRanges::covering(ranges, block);
+        let bytes: u64 = parts
+            .within(0..stamp.size)
+            .map(|part| part.end - part.start)
+            .sum();
+        // One sequential read is cheaper than scattered ones of nearly the same size.
+        (bytes < stamp.size / 3 * 2).then_some((previous, parts))
+    }
+
     fn send_file(
         &mut self,
         visit: &Visit<'_>,
@@ -294,6 +419,14 @@ impl<S: Read + Write> Differ<'_, S> {
         size: u64,
         remote: Option<&Record>,
     ) -> Result<Blocks> {
+        let (previous, parts) = remote
+            .and_then(|remote| self.changed_parts(visit, remote))
+            .unzip();
+        let is_read = |number: u64| parts.as_ref().is_none_or(|parts| parts.has_block(number));
+        let remote_blocks = remote.iter().flat_map(|remote| &remote.blocks).copied();
+        let remote_blocks: Blocks = remote_blocks
+            .filter(|(number, _)| is_read(*number))
+            .collect();
         let mut delta = FileDelta {
             output: &mut self.output,
             block_bytes: self.reader.hashing.block_bytes,
@@ -301,13 +434,15 @@ impl<S: Read + Write> Differ<'_, S> {
                 path: visit.path.clone(),
                 is_new: remote.is_none(),
             }),
-            remote_blocks: remote.map_or(&[][..], |remote| &remote.blocks),
+            remote_blocks: &remote_blocks,
             remote_size: remote.and_then(Record::file_size).unwrap_or(0),
             read: 0,
         };
-        let blocks = self
-            .reader
-            .hash_file((visit.path, visit.inode), &mut |chunk| delta.chunk(&chunk))?;
+        let mut blocks =
+            self.reader
+                .hash_file(visit.path, visit.inode, parts.as_ref(), &mut |chunk| {
+                    delta.chunk(&chunk)
+                })?;
         delta.holes_until(size.div_ceil(delta.block_bytes))?;
         if delta.unsent_open.is_none() || remote.is_none_or(|it| it.entry != record.entry) {
             delta.open()?.send(&Message::Close {
@@ -315,6 +450,19 @@ impl<S: Read + Write> Differ<'_, S> {
                 metadata: record.entry.metadata.clone(),
                 accessed: visit.inode.accessed(),
             })?;
+        }
+        if let Some(previous) = previous {
+            blocks.extend(
+                previous
+                    .blocks
+                    .iter()
+                    .filter(|(number, _)| !is_read(*number)),
+            );
+            blocks.sort_by_key(|(number, _)| *number);
+            blocks.shrink_to_fit();
+            if previous.stamp != record.stamp {
+                self.partly_read.insert(visit.path.clone());
+            }
         }
         Ok(blocks)
     }

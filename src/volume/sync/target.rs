@@ -3,11 +3,15 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::OFlags;
 
+use super::flush::Unflushed;
 use super::index::{BLOCKS_PER_MESSAGE, BlockReader, Hash, Hashing, Index, Record};
+use super::mirror::Mirror;
 use super::patch::Patch;
+use super::scrub::Scrub;
 use super::wire::{Channel, Message, unexpected};
 use crate::error::{Context as _, Error, Result};
 use crate::inode::Inode;
@@ -39,6 +43,8 @@ pub struct Target {
     index: Index,
     /// The digest of the index, while that is known to describe the tree.
     digest: Option<Hash>,
+    unflushed: Unflushed,
+    scrub: Scrub,
 }
 
 /// A progress callback that is called before every change to the tree. It cancels the round by
@@ -50,6 +56,48 @@ impl Target {
     /// stamps are unchanged are not read again.
     pub const fn expect_changes(&mut self) {
         self.digest = None;
+    }
+
+    /// Takes the hashes of the files whose blocks `mirror` has just shared from the tree of `other`
+    /// into this one, so that they are not read again.
+    pub fn inherit_hashes(&mut self, other: &Self, mirror: &Mirror) {
+        self.use_hashing(other.hashing);
+        self.expect_changes();
+        for (path, source, target) in mirror.shared_files() {
+            if let Some(record) = other.index.records.get(path)
+                && record.is_reusable
+                && record.stamp == Some(source)
+            {
+                let record = Record {
+                    stamp: Some(target),
+                    ..Record::clone(record)
+                };
+                let previous = self.index.records.insert(path.clone(), Arc::new(record));
+                if previous.is_none_or(|previous| previous.stamp != Some(target)) {
+                    self.unflushed.add(path);
+                }
+            }
+        }
+    }
+
+    /// Makes the next round read the files that are due, so that each is read once in `period`. The
+    /// round repairs what the disk has damaged.
+    pub fn scrub(&mut self, period: Duration) {
+        self.expect_changes();
+        let is_due = self.scrub.advance(period);
+        for (path, record) in &mut self.index.records {
+            if is_due(path) {
+                Arc::make_mut(record).is_reusable = false;
+            }
+        }
+    }
+
+    fn use_hashing(&mut self, hashing: Option<Hashing>) {
+        if self.hashing != hashing {
+            self.hashing = hashing;
+            self.index = Index::default();
+            self.digest = None;
+        }
     }
 
     /// Runs one round. On success the tree equals what the source read, and is on disk.
@@ -64,10 +112,7 @@ impl Target {
         let Message::Begin { hashing, total } = channel.receive()? else {
             return Err(unexpected());
         };
-        if self.hashing != Some(hashing.checked()?) {
-            *self = Self::default();
-            self.hashing = Some(hashing);
-        }
+        self.use_hashing(Some(hashing.checked()?));
         let mut round = Receiver {
             input: Input {
                 channel,
@@ -76,6 +121,8 @@ impl Target {
             },
             reader: BlockReader::new(hashing),
             index: &mut self.index,
+            // After a failed round, the next one flushes everything.
+            unflushed: std::mem::replace(&mut self.unflushed, Unflushed::unknown()),
             summary: Summary::default(),
         };
         let digest = match self.digest.take() {
@@ -94,11 +141,12 @@ impl Target {
                 "the copy's content hash differs from the source's".to_owned(),
             ));
         }
-        if let Err(error) = rustix::fs::syncfs(&root) {
+        if let Err(error) = round.unflushed.flush(&root) {
             // After a failed flush, the page cache may differ from the disk, so discard the index.
-            *self = Self::default();
-            return Err(error).context("flush", "the volume to disk");
+            self.use_hashing(None);
+            return Err(error);
         }
+        self.unflushed = Unflushed::default();
         let channel = &mut round.input.channel;
         if channel.receive()? != Message::Confirm {
             return Err(unexpected());
@@ -134,6 +182,7 @@ struct Receiver<'a, 'b, S> {
     input: Input<'b, S>,
     reader: BlockReader,
     index: &'a mut Index,
+    unflushed: Unflushed,
     summary: Summary,
 }
 
@@ -167,10 +216,16 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
                 Some(record) => record,
                 None => {
                     let mut record = Record::without_blocks(&visit, true)?;
+                    let known = self.index.records.get(visit.path);
+                    if known.is_none_or(|known| known.stamp != record.stamp) {
+                        self.unflushed.add(visit.path);
+                    }
                     if record.file_size().is_some() {
-                        let file = (visit.path, visit.inode);
                         record.blocks =
-                            self.reader.hash_file(file, &mut |_| channel.progress(0))?;
+                            self.reader
+                                .hash_file(visit.path, visit.inode, None, &mut |_| {
+                                    channel.progress(0)
+                                })?;
                     }
                     Arc::new(record)
                 }
@@ -205,7 +260,11 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
         let mut writer = Writer::new(root)?;
         loop {
             match self.input.next()? {
-                Message::Remove(path) => writer.remove(&path)?,
+                Message::Remove(path) => {
+                    self.unflushed.add(&path);
+                    writer.remove(&path)?;
+                }
+                Message::Rename { from, to } => self.rename(&mut writer, &from, to)?,
                 Message::Put {
                     path,
                     entry,
@@ -224,6 +283,15 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
         }
     }
 
+    fn rename(&mut self, writer: &mut Writer, from: &TreePath, to: TreePath) -> Result<()> {
+        let known = self.index.records.remove(from);
+        let mut record = Arc::unwrap_or_clone(known.ok_or_else(unexpected)?);
+        let renamed = writer.rename(from, &to, record.stamp.ok_or_else(unexpected)?)?;
+        record.stamp = Some(renamed.ok_or_else(|| changed_here(from))?);
+        self.unflushed.add(&to);
+        self.index.insert(to, Arc::new(record))
+    }
+
     fn receive_file(&mut self, writer: &mut Writer, path: TreePath, is_new: bool) -> Result<()> {
         let known = self.index.records.remove(&path);
         let mut patch = if is_new {
@@ -233,12 +301,12 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
             let unchanged = found.zip(known);
             let (found, known) = unchanged
                 .filter(|(found, known)| known.stamp == Some(found.stamp()))
-                .ok_or_else(|| Error::Mismatch(format!("{path} changed on the target node")))?;
+                .ok_or_else(|| changed_here(&path))?;
             let file = found.open(OFlags::RDWR).and_then(Inode::new);
             let file = file.context("open", &path)?;
             Patch::new(&path, file, &known.blocks, &mut self.reader)
         };
-        let record = loop {
+        let (record, file) = loop {
             match self.input.next()? {
                 Message::Data { offset, length } => {
                     patch.write(offset, self.input.channel.receive_bytes(length)?)?;
@@ -253,6 +321,12 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
                 _ => return Err(unexpected()),
             }
         };
+        self.unflushed.add(&path);
+        self.unflushed.keep_open(file);
         self.index.insert(path, Arc::new(record))
     }
+}
+
+fn changed_here(path: &TreePath) -> Error {
+    Error::Mismatch(format!("{path} changed on the target node"))
 }

@@ -12,6 +12,8 @@ use crate::entry::{Entry, Metadata, Time};
 use crate::error::{Error, Result};
 use crate::path::TreePath;
 
+/// What a target of this release understands. Version 1 adds blocks of 8 KiB and `Rename`.
+pub const PROTOCOL_VERSION: u32 = 1;
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
 const CONFIG: Configuration<LittleEndian, Varint, Limit<MESSAGE_BYTES_MAX>> =
     bincode::config::standard().with_limit();
@@ -76,6 +78,11 @@ pub(crate) enum Message {
     Error {
         message: String,
         is_permanent: bool,
+    },
+    /// Gives a regular file another name in its directory. It precedes the other changes.
+    Rename {
+        from: TreePath,
+        to: TreePath,
     },
 }
 

@@ -33,7 +33,7 @@ struct Transfer {
 }
 
 /// A stream that breaks after the target has read some bytes.
-struct FailingStream(UnixStream, u64);
+pub(crate) struct FailingStream(pub(crate) UnixStream, pub(crate) u64);
 
 impl Read for FailingStream {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
@@ -313,7 +313,7 @@ pub(crate) fn change(root: &Path, rng: &mut StdRng) -> io::Result<()> {
 
 #[test]
 fn random_changes_between_rounds_carry_over() {
-    // tmpfs, because every round flushes the file system.
+    // tmpfs, because every round flushes.
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
     for seed in 0..60 {
         let mut transfer = Transfer::new();

@@ -3,6 +3,9 @@
 
 mod archives;
 mod copies;
+mod disk;
 mod mirrors;
 mod mounting;
+mod replicas;
 mod tree;
+mod watches;

@@ -1,58 +1,20 @@
 //! Local copies, by blocks and, on loop-mounted XFS and Btrfs, by reflinks.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufRead as _, BufReader};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use rustix::mount::{UnmountFlags, unmount};
-use swarmr_volume::sync::Mirror;
+use swarmr_volume::sync::{Mirror, MirrorOptions};
 use swarmr_volume::{Error, has_reflinks, mirror};
 
 use crate::copies::{SETTLE, change};
+use crate::disk::Disk;
 use crate::tree::{MIB, Pair, allocated, assert_equal, listing, populate, random, write_at};
-
-/// A new file system. It is unmounted already, so it goes away with this process.
-struct Disk(File);
-
-impl Disk {
-    fn new(file_system: &str) -> Self {
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let image = directory.path().join("image");
-        let mount_point = directory.path().join("mount");
-        File::create(&image).unwrap().set_len(320 * MIB).unwrap();
-        fs::create_dir(&mount_point).unwrap();
-        let run = |command: &mut Command| {
-            let output = command.output().unwrap();
-            assert!(output.status.success(), "{command:?}: {output:?}");
-        };
-        run(Command::new(format!("mkfs.{file_system}")).arg(&image));
-        run(Command::new("mount")
-            .args(["-o", "loop"])
-            .arg(&image)
-            .arg(&mount_point));
-        let root = File::open(&mount_point).unwrap();
-        unmount(&mount_point, UnmountFlags::DETACH).unwrap();
-        Self(root)
-    }
-
-    fn directory(&self, name: &str) -> PathBuf {
-        let path = PathBuf::from(format!("/proc/self/fd/{}/{name}", self.0.as_raw_fd()));
-        fs::create_dir(&path).unwrap();
-        path
-    }
-
-    fn free_bytes(&self) -> u64 {
-        rustix::fs::syncfs(&self.0).unwrap();
-        let disk = rustix::fs::fstatvfs(&self.0).unwrap();
-        disk.f_bavail * disk.f_frsize
-    }
-}
 
 /// Returns the inode number and the change time.
 fn stamp(path: &Path) -> [i64; 3] {
@@ -68,6 +30,11 @@ fn transferred_bytes() -> u64 {
         .take(2)
         .map(|line| line[7..].parse::<u64>());
     values.map(Result::unwrap).sum()
+}
+
+fn prepare(mirror: &mut Mirror, from: &Path, to: &Path) {
+    let options = MirrorOptions::default();
+    mirror.prepare(from, to, options, &mut || Ok(())).unwrap();
 }
 
 #[track_caller]
@@ -112,7 +79,7 @@ fn check_random_changes(from: &Path, to: &Path, steps: u32) {
                 });
             }
             1 => mirror = Mirror::new(step.into()),
-            2..5 => mirror.prepare(from, to, &mut || Ok(())).unwrap(),
+            2..5 => prepare(&mut mirror, from, to),
             _ => finish(&mut mirror, from, to),
         }
     }
@@ -135,12 +102,12 @@ fn check_reflinks(file_system: &str) {
     write_at(&file, 60 * MIB, &random(16 * MIB));
     let free = disk.free_bytes();
     let mut mirror = Mirror::new(1);
-    mirror.prepare(&from, &to, &mut || Ok(())).unwrap();
+    prepare(&mut mirror, &from, &to);
     assert!(free.saturating_sub(disk.free_bytes()) < 4 * MIB);
     for page in 0..300 {
         write_at(&file, 64 * MIB + page * 8192, &random(4096));
     }
-    mirror.prepare(&from, &to, &mut || Ok(())).unwrap();
+    prepare(&mut mirror, &from, &to);
     write_at(&file, 75 * MIB, b"late");
     let before = transferred_bytes();
     mirror.finish(&from, &to, &mut || Ok(())).unwrap();
@@ -186,11 +153,9 @@ for word in (b'first', b'later'):
     let to = disk.directory("to");
     fs::write(from.join("same"), random(8 * MIB)).unwrap();
     fs::write(from.join("mapped"), random(MIB)).unwrap();
-    // The other process cannot use this one's descriptors by the same path.
-    let own = format!("/proc/{}/", std::process::id());
-    let mapped = from.join("mapped").display().to_string();
     let mut mapper = Command::new("python3")
-        .args(["-c", MAPPER, &mapped.replace("/proc/self/", &own)])
+        .args(["-c", MAPPER])
+        .arg(from.join("mapped"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -199,7 +164,7 @@ for word in (b'first', b'later'):
     output.read_line(&mut String::new()).unwrap();
     thread::sleep(SETTLE);
     let mut mirror = Mirror::new(1);
-    mirror.prepare(&from, &to, &mut || Ok(())).unwrap();
+    prepare(&mut mirror, &from, &to);
     assert!(mapper.wait().unwrap().success());
     let before = transferred_bytes();
     mirror.finish(&from, &to, &mut || Ok(())).unwrap();

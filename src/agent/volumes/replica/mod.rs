@@ -43,6 +43,8 @@ pub(super) use store::DIRECTORY;
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The time in which the scrub reads each file of a replica once.
+const SCRUB_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Why the holder of a replica cannot update, promote or retire it.
 #[derive(Debug, thiserror::Error)]

@@ -431,6 +431,7 @@ impl Puller {
             volumes: self.key.volumes.clone(),
             epoch: self.key.epoch,
             sync_request: replication.sync_request,
+            protocol_version: swarmr_volume::sync::PROTOCOL_VERSION,
         };
         let mut stream = within_reply_timeout(async {
             let mut stream = connection.open_duplex().await.map_err(io::Error::other)?;

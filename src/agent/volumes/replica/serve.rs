@@ -16,7 +16,7 @@ use swarmr_volume::sync::{Round, Source};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Conflict, DesiredReplicas, Volumes};
+use super::{Conflict, DesiredReplicas, SCRUB_PERIOD, Volumes};
 use crate::volumes::send::REQUEST_TIMEOUT;
 use crate::volumes::snapshot::{Snapshot, SnapshotError, SnapshotUse};
 use crate::volumes::{Claim, Purpose, blocking};
@@ -113,6 +113,7 @@ impl Volumes {
             volumes,
             epoch,
             sync_request,
+            protocol_version,
         })) = received
         else {
             return;
@@ -143,7 +144,7 @@ impl Volumes {
         tokio::select! {
             () = withdrawn => {}
             () = interrupted => {}
-            sent = self.send_snapshot(&key, &replication, stream) => if let Err(error) = sent {
+            sent = self.send_snapshot(&key, &replication, protocol_version, stream) => if let Err(error) = sent {
                 tracing::warn!(volumes = ?key.volumes, %holder, %error, "cannot send a replica");
             }
         }
@@ -153,6 +154,7 @@ impl Volumes {
         self: &Arc<Self>,
         key: &SenderKey,
         replication: &AssignedReplication,
+        protocol_version: u32,
         mut stream: Duplex,
     ) -> swarmr_volume::Result<()> {
         use swarmr_volume::Error::Stream;
@@ -179,12 +181,16 @@ impl Volumes {
             let mut round = round;
             let mut stream = waiter.stream(stream);
             for name in names {
-                let root = round.snapshot.root(&name);
-                let root = root.ok_or_else(|| Stream(io::ErrorKind::NotFound.into()))?;
+                let tree = round.snapshot.root(&name).zip(round.snapshot.mirror(&name));
+                let (root, mirror) = tree.ok_or_else(|| Stream(io::ErrorKind::NotFound.into()))?;
                 let source = round.sender.sources.entry(name);
                 let source = source.or_insert_with(|| Source::new(rand::random()));
-                // Nothing changes a snapshot, but only a live round keeps the hashes of its files.
-                source.send(root, Round::Live, &mut stream)?;
+                source.scrub(SCRUB_PERIOD);
+                let kind = Round::Snapshot {
+                    mirror,
+                    protocol_version,
+                };
+                source.send(root, kind, &mut stream)?;
             }
             Ok(())
         })

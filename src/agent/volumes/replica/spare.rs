@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use swarmr_volume::sync::{Mirror, Target};
 use swarmr_volume::{Error, Result};
 
+use super::SCRUB_PERIOD;
 use super::store::SpareTree;
 use crate::node::disk::Disk;
 use crate::volumes::blocking::Waiter;
@@ -54,6 +55,8 @@ impl Spare {
             return Ok(());
         };
         copy_locally(&mut self.mirror, base, &tree.path, waiter)?;
+        let [spare, newest] = &mut self.targets;
+        spare.inherit_hashes(newest, &self.mirror);
         self.is_seeded = true;
         Ok(())
     }
@@ -69,6 +72,7 @@ impl Spare {
         let mut guard = WriteGuard::new(&tree.path, waiter);
         let target = &mut self.targets[0];
         target.expect_changes();
+        target.scrub(SCRUB_PERIOD);
         let summary = target.receive(&tree.path, stream, &mut |_| guard.check())?;
         Ok(summary.bytes)
     }

@@ -476,7 +476,7 @@ async fn only_changed_blocks_travel_and_a_failed_round_keeps_the_replica() {
     let table = table.unwrap();
     for block in 0..3 {
         table.write_all_at(b"changed", block << 14).unwrap();
-        assert_eq!(pair.sync().await, Ok(16 << 10), "block {block}");
+        assert_eq!(pair.sync().await, Ok(8 << 10), "block {block}");
     }
     let expected = fs::read(pair.data.join("table")).unwrap();
     let recorded = pair.replication.recorded_snapshot;

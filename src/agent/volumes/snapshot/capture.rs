@@ -3,6 +3,7 @@
 //! Everything slow happens before it. It runs in its own task, so the containers resume even if the
 //! caller goes away, and a timer ends it even if the copy is stuck in a system call.
 
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ const RESUMED_MEMORY: Duration = Duration::from_secs(600);
 struct Containers {
     frozen_directly: Vec<FreezableContainer>,
     paused_by_engine: Vec<VolumeUser>,
+    /// Whether this process cannot see which files one of them has open.
+    has_hidden_files: bool,
 }
 
 struct FreezableContainer {
@@ -42,7 +45,7 @@ impl Volumes {
     /// Completes the prepared trees while `users` are paused.
     pub(super) async fn capture(
         self: Arc<Self>,
-        work: Work,
+        mut work: Work,
         users: Vec<VolumeUser>,
         max_pause: Duration,
     ) -> Result<(Work, Capture), SnapshotError> {
@@ -56,6 +59,9 @@ impl Volumes {
         let has_reflinks = work.has_reflinks;
         let _awake = self.keep_awake(&users).await?;
         let containers = self.find_freezers(&users).await?;
+        if containers.has_hidden_files {
+            work.preparations.clear();
+        }
         let mut pause = self.pauser.begin_snapshot().await;
         let armed = self.arm(&mut pause, &containers, max_pause).await;
         self.snapshots.resumed.send_modify(|resumed| {
@@ -117,7 +123,11 @@ impl Volumes {
         let mut containers = Containers::default();
         for user in users {
             let view = self.runtime.inspect(&user.id).await?;
+            let maps = view.as_ref().map(|view| format!("/proc/{}/maps", view.pid));
             let path = view.and_then(|view| Kernel::default().freezer(&view.id, view.pid));
+            // Without a cgroup of that name, the process ID is of another namespace.
+            containers.has_hidden_files |=
+                path.is_none() || maps.is_none_or(|maps| File::open(maps).is_err());
             match path.map(Freezer).filter(Freezer::is_writable) {
                 Some(freezer) => containers.frozen_directly.push(FreezableContainer {
                     name: user.name.clone(),

@@ -25,6 +25,7 @@ use swarmr_runtime::EngineVolume;
 use swarmr_spec::Timestamp;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::protection::SnapshotGroup;
+use swarmr_volume::sync::{Mirror, Preparation};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -90,7 +91,7 @@ struct Connections {
 pub(super) struct Snapshot {
     capture: Capture,
     paths: Vec<Paths>,
-    _trees: Vec<OwnedRwLockReadGuard<Tree>>,
+    trees: Vec<OwnedRwLockReadGuard<Tree>>,
     _claims: Vec<Claim>,
 }
 
@@ -128,6 +129,11 @@ struct Work {
     paths: Vec<Paths>,
     claims: Vec<Claim>,
     has_reflinks: bool,
+    preparations: Vec<Preparation>,
+    /// Whether the pause may skip the entries for which no change was reported.
+    trusts_events: bool,
+    /// Whether nothing that the pause skipped had changed.
+    is_verified: bool,
 }
 
 impl Snapshot {
@@ -143,6 +149,10 @@ impl Snapshot {
     /// Returns the directory with the volume's files. Its name is `_data`.
     pub(super) fn root(&self, volume: &str) -> Option<&Path> {
         Some(&self.paths[self.position(volume)?].root)
+    }
+
+    pub(super) fn mirror(&self, volume: &str) -> Option<&Mirror> {
+        Some(&self.trees[self.position(volume)?].mirror)
     }
 
     pub(super) fn volume(&self, volume: &str) -> Option<&EngineVolume> {
@@ -236,7 +246,7 @@ impl Volumes {
             return Ok(Snapshot {
                 capture,
                 paths: sources.paths,
-                _trees: shared,
+                trees: shared,
                 _claims: sources.claims,
             });
         }
@@ -259,6 +269,9 @@ impl Volumes {
             paths: sources.paths,
             claims: sources.claims,
             has_reflinks: false,
+            preparations: Vec::new(),
+            trusts_events: true,
+            is_verified: false,
         };
         match capture.filter(is_recent) {
             Some(capture) => Ok(work.into_snapshot(capture)),
@@ -272,6 +285,20 @@ impl Volumes {
         work: Work,
     ) -> Result<Snapshot, SnapshotError> {
         self.run_snapshot_commands(group).await?;
+        let (mut work, mut capture) = self.copy_group(group, work).await?;
+        if !work.is_verified {
+            work.trusts_events = false;
+            (work, capture) = self.copy_group(group, work).await?;
+        }
+        tracing::debug!(volumes = ?group.volumes, pause = ?capture.pause, "took a snapshot");
+        Ok(work.into_snapshot(capture))
+    }
+
+    async fn copy_group(
+        self: &Arc<Self>,
+        group: &SnapshotGroup,
+        work: Work,
+    ) -> Result<(Work, Capture), SnapshotError> {
         let work = work.run(Work::prepare).await?;
         let users = self.group_users(group).await?;
         let max_pause = group.max_pause.to_std();
@@ -287,9 +314,7 @@ impl Volumes {
         if let Some(new) = running.into_iter().find(|user| !users.contains(user)) {
             return Err(SnapshotError::NotPaused(new.name));
         }
-        let work = work.run(Work::check_content).await?;
-        tracing::debug!(volumes = ?group.volumes, pause = ?capture.pause, "took a snapshot");
-        Ok(work.into_snapshot(capture))
+        Ok((work.run(Work::verify).await?, capture))
     }
 
     /// Claims the volumes, and checks that this node has their current data.
@@ -425,13 +450,29 @@ impl Work {
     fn prepare(&mut self, proceed: Proceed<'_>) -> Result<(), SnapshotError> {
         tree::check_volumes_have_content(&self.paths)?;
         for (tree, paths) in self.trees.iter_mut().zip(&self.paths) {
-            tree.prepare(paths, proceed)?;
+            self.preparations.push(tree.prepare(paths, proceed)?);
+        }
+        if self.trusts_events {
+            for (tree, paths) in self.trees.iter_mut().zip(&self.paths) {
+                tree.catch_up(paths, proceed)?;
+            }
         }
         self.has_reflinks = self.paths.iter().all(Paths::has_reflinks);
         Ok(())
     }
 
-    fn check_content(&mut self, _: Proceed<'_>) -> Result<(), SnapshotError> {
+    fn verify(&mut self, proceed: Proceed<'_>) -> Result<(), SnapshotError> {
+        let trees = self.trees.iter_mut().zip(&self.paths);
+        for ((tree, paths), preparation) in trees.zip(self.preparations.drain(..)) {
+            match tree.verify(paths, preparation, proceed) {
+                Err(error) if self.trusts_events => {
+                    tracing::info!(%error, "repeating a snapshot with a walk of all files");
+                    return Ok(());
+                }
+                verified => verified?,
+            }
+        }
+        self.is_verified = true;
         tree::check_snapshots_have_content(&self.paths)
     }
 
@@ -441,7 +482,7 @@ impl Work {
             tree.downgrade()
         });
         Snapshot {
-            _trees: trees.collect(),
+            trees: trees.collect(),
             capture,
             paths: self.paths,
             _claims: self.claims,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
-use swarmr_volume::sync::Mirror;
+use swarmr_volume::sync::{Mirror, MirrorOptions, Preparation};
 use swarmr_volume::{disk_usage, has_reflinks, is_empty};
 
 use super::{Capture, SnapshotError, SnapshotUse};
@@ -29,7 +29,7 @@ pub(super) type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
 #[derive(Debug)]
 pub(super) struct Tree {
-    mirror: Mirror,
+    pub(super) mirror: Mirror,
     /// Set while the tree is a complete snapshot.
     pub(super) capture: Option<Capture>,
 }
@@ -68,7 +68,7 @@ impl Tree {
         &mut self,
         paths: &Paths,
         proceed: Proceed<'_>,
-    ) -> Result<(), SnapshotError> {
+    ) -> Result<Preparation, SnapshotError> {
         self.capture = None;
         // Not recursively, because that would bring back a volume that was just removed.
         for directory in [&paths.directory, &paths.root] {
@@ -77,8 +77,14 @@ impl Tree {
                 created => created.map_err(file_error(directory))?,
             }
         }
+        let options = MirrorOptions {
+            is_lasting: paths.usage == SnapshotUse::Replication,
+            ..MirrorOptions::default()
+        };
         let prepared = paths.reserve_space(proceed).and_then(|_reservation| {
-            let copied = self.mirror.prepare(&paths.data, &paths.root, proceed);
+            let copied = self
+                .mirror
+                .prepare(&paths.data, &paths.root, options, proceed);
             copied.map_err(|error| paths.copy_error(error))
         });
         if prepared.as_ref().is_err_and(SnapshotError::is_disk_full) {
@@ -86,6 +92,15 @@ impl Tree {
             self.discard(&paths.directory);
         }
         prepared
+    }
+
+    pub(super) fn catch_up(
+        &mut self,
+        paths: &Paths,
+        proceed: Proceed<'_>,
+    ) -> Result<(), SnapshotError> {
+        let copied = self.mirror.catch_up(&paths.data, &paths.root, proceed);
+        copied.map_err(|error| paths.copy_error(error))
     }
 
     pub(super) fn finish(
@@ -109,6 +124,16 @@ impl Tree {
             }),
             checked => checked.map_err(|error| paths.copy_error(error)),
         }
+    }
+
+    pub(super) fn verify(
+        &mut self,
+        paths: &Paths,
+        preparation: Preparation,
+        proceed: Proceed<'_>,
+    ) -> Result<(), SnapshotError> {
+        let verified = self.mirror.verify(&paths.data, preparation, proceed);
+        verified.map_err(|error| paths.copy_error(error))
     }
 
     pub(super) fn discard(&mut self, directory: &Path) {

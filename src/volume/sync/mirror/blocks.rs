@@ -6,10 +6,12 @@ use std::os::unix::fs::FileExt as _;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::{Content, FileCopy};
+use super::Content;
+use super::round::FileCopy;
 use crate::chunks::trim_zeros;
 use crate::error::{Context as _, Result};
 use crate::sync::index::{BlockReader, Chunk, Hash};
+use crate::sync::ranges::append;
 use crate::sync::source::PAGE_BYTES;
 
 impl FileCopy<'_> {
@@ -22,7 +24,7 @@ impl FileCopy<'_> {
         let source = self.source;
         let present = match known {
             Content::Blocks(blocks) => blocks,
-            _ => reader.hash_file((path, self.target), &mut |_| (self.proceed)())?,
+            _ => reader.hash_file(path, self.target, None, &mut |_| (self.proceed)())?,
         };
         self.resize()?;
         let block_bytes = reader.hashing.block_bytes;
@@ -31,7 +33,7 @@ impl FileCopy<'_> {
             block_bytes,
             present: &present,
         };
-        let blocks = reader.hash_file((path, source), &mut |chunk| delta.apply(&chunk))?;
+        let blocks = reader.hash_file(path, source, None, &mut |chunk| delta.apply(&chunk))?;
         delta.clear_until(source.stat.len().div_ceil(block_bytes))?;
         Ok(Content::Blocks(blocks))
     }
@@ -50,6 +52,7 @@ impl BlockDelta<'_, '_> {
         let first = chunk.offset / self.block_bytes;
         self.clear_until(first)?;
         let blocks = chunk.bytes.chunks(self.block_bytes as usize);
+        let mut changed = Vec::new();
         for (number, (bytes, hash)) in (first..).zip(blocks.zip(chunk.hashes)) {
             let offset = number * self.block_bytes;
             let present = self.take_hash(number);
@@ -57,7 +60,7 @@ impl BlockDelta<'_, '_> {
                 // Zeros are written too, because applications write them to reserve disk space.
                 let is_appended = offset + bytes.len() as u64 > self.copy.target.stat.len();
                 if *hash != present || is_appended {
-                    self.write(offset, bytes)?;
+                    append(&mut changed, offset..offset + bytes.len() as u64);
                 }
             } else if *hash != present {
                 if present.is_some() {
@@ -65,10 +68,14 @@ impl BlockDelta<'_, '_> {
                 }
                 for (offset, page) in (offset..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
                     if !trim_zeros(page).is_empty() {
-                        self.write(offset, page)?;
+                        append(&mut changed, offset..offset + page.len() as u64);
                     }
                 }
             }
+        }
+        for range in changed {
+            let within = (range.start - chunk.offset) as usize..(range.end - chunk.offset) as usize;
+            self.write(range.start, &chunk.bytes[within])?;
         }
         Ok(())
     }
@@ -102,14 +109,14 @@ impl BlockDelta<'_, '_> {
                 self.write(offset, &vec![0; length as usize])
             }
             punched => {
-                self.copy.changed_bytes += self.block_bytes;
+                self.copy.note_write(offset..offset + self.block_bytes);
                 punched.context("write", self.copy.path)
             }
         }
     }
 
     fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
-        self.copy.changed_bytes += bytes.len() as u64;
+        self.copy.note_write(offset..offset + bytes.len() as u64);
         let written = self.copy.target.file().write_all_at(bytes, offset);
         written.context("write", self.copy.path)
     }

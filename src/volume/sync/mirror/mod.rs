@@ -4,38 +4,45 @@
 //! `blocks`. An entry that is already equal is not touched, so it keeps its stamp.
 
 mod blocks;
-mod extents;
+mod history;
+mod logs;
+mod open_files;
 mod reflink;
+mod round;
+mod watch;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::ops::Range;
 use std::path::Path;
-use std::time::Instant;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use std::{io, mem, thread};
 
-use rustix::fs::OFlags;
-
-use self::extents::Extent;
-use super::index::{BlockReader, Blocks, Hashing};
-use super::settle::{SETTLE_TIME, SettleCutoff};
-use crate::budget::Budget;
-use crate::entry::Entry;
+use self::history::History;
+use self::logs::Logs;
+use self::round::Pass;
+use self::watch::Watch;
+use super::extents::Extent;
+use super::index::{Blocks, Hashing};
+use super::settle::{SETTLE_TIME, tracks_changes};
+use crate::entry::Time;
 use crate::error::{Context as _, Error, Result};
 use crate::inode::{Inode, Stamp};
 use crate::path::TreePath;
-use crate::walk::{Visit, data_bytes, walk};
-use crate::writer::Writer;
+use crate::selection::Selection;
+use crate::walk::{Visit, data_bytes, walk_selection};
 
+pub(super) use history::Version;
 pub use reflink::has_reflinks;
 
-const LIVE_ROUNDS_MAX: usize = 5;
-/// A live round that copies less than this is the last one. Sharing a scattered block takes about
-/// a hundred times as long as copying it.
-const SMALL_ROUND_SHARED_BYTES: u64 = 256 << 10;
-const SMALL_ROUND_COPIED_BYTES: u64 = 32 << 20;
-/// What a changed entry adds to the size of a round, in addition to its content.
-const ENTRY_BYTES: u64 = 16 << 10;
+const LIVE_ROUNDS_MAX: usize = 6;
+/// A live round that costs less than copying this many bytes is the last one.
+const SMALL_ROUND_COST: u64 = 32 << 20;
+/// A transfer that has missed more finished copies than this reads the changed files in full.
+const VERSIONS_KEPT: usize = 5;
+/// Change times lag behind the clock by less than this.
+const CLOCK_TICK: Duration = Duration::from_millis(20);
 
 /// A callback that is called between small steps of a copy, and cancels it by returning an error.
 type Proceed<'a> = &'a mut dyn FnMut() -> io::Result<()>;
@@ -54,9 +61,49 @@ pub struct Mirror {
     seed: u64,
     /// Chosen in the first round.
     method: Option<Method>,
-    settled: Option<SettleCutoff>,
     records: BTreeMap<TreePath, Record>,
     rounds: u64,
+    /// The last rounds that finished a copy, oldest first.
+    finished: [u64; VERSIONS_KEPT],
+    /// The number of entries that the last round found.
+    visited: usize,
+    /// When the last round began, if it visited only what the watch had selected.
+    partial_round_at: Option<Time>,
+    watch: Weak<Watch>,
+    logs: Logs,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct MirrorOptions {
+    /// Whether the copy stays while the source is in use, so that it should not share write-ahead logs.
+    pub is_lasting: bool,
+    /// A tree with this many entries is watched, so that [`Mirror::finish`] need not walk it.
+    pub watched_entries_min: usize,
+}
+
+impl Default for MirrorOptions {
+    fn default() -> Self {
+        Self {
+            is_lasting: false,
+            watched_entries_min: 4096,
+        }
+    }
+}
+
+/// Keeps the source of a mirror watched, from [`Mirror::prepare`] to [`Mirror::verify`]. Once it is
+/// dropped, [`Mirror::finish`] walks the whole tree.
+#[derive(Debug)]
+pub struct Preparation {
+    watch: Option<Arc<Watch>>,
+}
+
+impl Drop for Preparation {
+    fn drop(&mut self) {
+        // The watch's thread may keep it alive for a moment.
+        if let Some(watch) = &self.watch {
+            watch.stop();
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -72,7 +119,14 @@ struct Record {
     target: Stamp,
     /// Whether every later change to the source is certain to change its stamp.
     is_settled: bool,
+    is_directory: bool,
+    /// Whether the source has other names.
+    is_linked: bool,
+    /// Whether the last round compared the extents, and did not rely on stamps.
+    was_shared: bool,
     content: Content,
+    /// Only the first name of a regular file has one.
+    history: Option<History>,
     /// The last round that found the entry.
     round: u64,
 }
@@ -91,110 +145,338 @@ enum Content {
 
 impl Mirror {
     /// `seed` seeds the block hashes and must be random.
-    pub const fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self {
             seed,
             method: None,
-            settled: None,
             records: BTreeMap::new(),
             rounds: 0,
+            finished: [0; VERSIONS_KEPT],
+            visited: 0,
+            partial_round_at: None,
+            watch: Weak::new(),
+            logs: Logs::default(),
         }
     }
 
     /// Like [`mirror`], but skips the files that an earlier copy in either direction left equal. A
     /// write to `to` within a clock tick of the copy may go unnoticed by the next one.
     pub fn copy(&mut self, from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<()> {
-        self.settled = SettleCutoff::after_flush(&Inode::root(from)?)?;
-        self.finish(from, to, proceed)
+        let result = self.run_round(from, to, Writers::Running, proceed);
+        // Nothing asks for the history of such a copy.
+        self.finished.fill(self.rounds);
+        self.forget_extents();
+        result.map(drop)
     }
 
     /// Copies a tree that may change meanwhile, in rounds, to leave little for [`Self::finish`].
-    pub fn prepare(&mut self, from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<()> {
-        let mut flushed_at: Option<Instant> = None;
-        let mut previous = u64::MAX;
-        for _ in 0..LIVE_ROUNDS_MAX {
-            // Another flush would settle no more files until then.
-            if flushed_at.is_none_or(|at| at.elapsed() > SETTLE_TIME) {
-                flushed_at = Some(Instant::now());
-                self.settled = SettleCutoff::after_flush(&Inode::root(from)?)?;
+    pub fn prepare(
+        &mut self,
+        from: &Path,
+        to: &Path,
+        options: MirrorOptions,
+        proceed: Proceed<'_>,
+    ) -> Result<Preparation> {
+        self.forget_extents();
+        self.watch = Weak::new();
+        let root = Inode::root(from)?;
+        let may_watch = tracks_changes(&root);
+        let start_watch = |mirror: &mut Self| {
+            let is_large = mirror.records.len() >= options.watched_entries_min;
+            let watch = (may_watch && is_large).then(|| Watch::start(&root))??;
+            mirror.watch = Arc::downgrade(&watch);
+            Some(watch)
+        };
+        let mut preparation = Preparation {
+            watch: start_watch(self),
+        };
+        let mut cost = self.run_round(from, to, Writers::Running, proceed)?;
+        let has_other_logs = options.is_lasting
+            && self.method.is_some_and(|method| method.has_reflinks)
+            && self
+                .logs
+                .update(&self.records, &root, self.finished[VERSIONS_KEPT - 1]);
+        if has_other_logs || preparation.watch.is_none() {
+            // Either needs another round that visits everything.
+            self.watch = Weak::new();
+            preparation.watch = start_watch(self);
+            if has_other_logs || preparation.watch.is_some() {
+                cost = u64::MAX;
             }
-            let bytes = self.run_round(from, to, proceed)?;
-            let small = match self.method {
-                Some(method) if method.has_reflinks => SMALL_ROUND_SHARED_BYTES,
-                _ => SMALL_ROUND_COPIED_BYTES,
-            };
-            if bytes < small || bytes > previous / 4 * 3 {
-                break;
-            }
-            previous = bytes;
         }
-        Ok(())
+        self.converge(from, to, cost, proceed)?;
+        if self.logs.are_unsettled(&self.records) {
+            thread::sleep(SETTLE_TIME);
+            self.converge(from, to, u64::MAX, proceed)?;
+        }
+        Ok(preparation)
     }
 
-    /// Makes `to` equal to `from`, which must not change meanwhile. It never waits for a flush of
-    /// the whole file system.
+    /// Lets [`Self::finish`] rely on the watch, if there is one, and should be called just before.
+    ///
+    /// Writes through mappings and asynchronous writes cause no events. They need an open file, so
+    /// the files that are open now or are opened later count as changed. The caller must be allowed
+    /// to inspect the writers in `/proc`.
+    pub fn catch_up(&mut self, from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<()> {
+        let Some(watch) = self.watch.upgrade() else {
+            return Ok(());
+        };
+        self.run_round(from, to, Writers::Running, proceed)?;
+        watch.track_opens();
+        let Ok(writable) = open_files::writable_inodes() else {
+            self.watch = Weak::new();
+            return Ok(());
+        };
+        self.select(&watch, |record| writable.contains(&record.source.inode));
+        self.converge(from, to, u64::MAX, proceed)
+    }
+
+    /// Makes `to` equal to `from`, which must not change meanwhile. After [`Self::catch_up`], the copy
+    /// counts only once [`Self::verify`] has succeeded.
     pub fn finish(&mut self, from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<()> {
-        let result = self.run_round(from, to, proceed);
-        // A file system may relocate extents without changing a stamp, so they are not kept for long.
-        for record in self.records.values_mut() {
-            if matches!(record.content, Content::Extents { .. }) {
-                record.content = Content::Unknown;
-            }
+        if !self
+            .watch
+            .upgrade()
+            .is_some_and(|watch| watch.tracks_opens())
+        {
+            self.watch = Weak::new();
+        }
+        let result = self.run_round(from, to, Writers::Paused, proceed);
+        self.finished.rotate_left(1);
+        self.finished[VERSIONS_KEPT - 1] = self.rounds;
+        // Otherwise `verify` does this, because it goes through all records.
+        if self.partial_round_at.is_none() {
+            self.forget_extents();
         }
         result.map(drop)
     }
 
     /// Fails with [`Error::Mismatch`] if an entry of `from` has changed since the last round read it.
     pub fn check_unchanged(&self, from: &Path, proceed: Proceed<'_>) -> Result<()> {
-        let changed = |path: &TreePath| Error::Mismatch(format!("{path} changed during the copy"));
-        let mut records = self.records.iter();
-        walk(&Inode::root(from)?, &mut |visit| match records.next() {
-            Some((path, record)) if path == visit.path && record.source == visit.inode.stamp() => {
-                proceed().map_err(Error::Stream)
+        let root = Inode::root(from)?;
+        let selection = match self.watch.upgrade() {
+            Some(watch) if self.partial_round_at.is_some() && watch.tracks_opens() => {
+                watch.next_selection(&root)
             }
-            _ => Err(changed(visit.path)),
-        })?;
-        records
-            .next()
-            .map_or(Ok(()), |(path, _)| Err(changed(path)))
+            _ => Selection::everything(),
+        };
+        let mut found = 0;
+        walk_selection(
+            &root,
+            &selection,
+            &mut |visit| match self.records.get(visit.path) {
+                Some(record) if record.source == visit.inode.stamp() => {
+                    found += usize::from(record.round == self.rounds);
+                    proceed().map_err(Error::Stream)
+                }
+                _ => Err(changed(visit.path)),
+            },
+        )?;
+        if found != self.visited {
+            return Err(changed(&TreePath::default()));
+        }
+        Ok(())
     }
 
-    /// Returns the size of the changes in bytes.
-    fn run_round(&mut self, from: &Path, to: &Path, proceed: Proceed<'_>) -> Result<u64> {
-        let mut proceed = || proceed().map_err(Error::Stream);
+    /// Checks the entries that [`Self::finish`] skipped, while `from` may change again. Each must have
+    /// its old stamp, or a later change that was reported. Otherwise this fails with
+    /// [`Error::Mismatch`], and the copy must be repeated without [`Self::catch_up`].
+    pub fn verify(
+        &mut self,
+        from: &Path,
+        preparation: Preparation,
+        proceed: Proceed<'_>,
+    ) -> Result<()> {
+        let (Some(finished_at), Some(watch)) = (self.partial_round_at, &preparation.watch) else {
+            return Ok(());
+        };
+        self.forget_extents();
+        // The directories above the current entry, as far as they still exist.
+        let mut directories = vec![Inode::root(from)?];
+        for (path, record) in &self.records {
+            proceed().map_err(Error::Stream)?;
+            let Some((depth, name)) = path.names().enumerate().last() else {
+                continue;
+            };
+            directories.truncate(depth + 1);
+            let Some(parent) = directories.get(depth) else {
+                continue;
+            };
+            let stamp = parent.child_stamp(name).context("inspect", path)?;
+            if record.round != self.rounds && stamp != Some(record.source) {
+                let was_missed = stamp.is_some_and(|stamp| {
+                    stamp.file_id() == record.source.file_id() && stamp.changed < finished_at
+                });
+                if was_missed || !watch.has_selected(path) {
+                    return Err(changed(path));
+                }
+            }
+            if record.is_directory {
+                let child = parent.child(name).context("open", path)?;
+                directories.extend(child.filter(|child| child.stat.is_dir()));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) const fn version(&self) -> Version {
+        Version {
+            seed: self.seed,
+            round: self.rounds,
+        }
+    }
+
+    /// Returns the ranges in which a file of the copy may differ from an earlier version, if that is known.
+    pub(super) fn writes_after(
+        &self,
+        version: Version,
+        file: &Visit<'_>,
+    ) -> Option<Vec<Range<u64>>> {
+        let record = self.records.get(file.path)?;
+        let is_current = version.seed == self.seed && record.target == file.inode.stamp();
+        record
+            .history
+            .as_ref()
+            .filter(|_| is_current)?
+            .writes_after(version.round)
+    }
+
+    /// Returns the previous path, the path and the stamp of each file of the copy that was ever renamed.
+    pub(super) fn renamed_files(&self) -> impl Iterator<Item = (&TreePath, &TreePath, Stamp)> {
+        self.records.iter().filter_map(|(path, record)| {
+            Some((
+                record.history.as_ref()?.renamed_from.as_ref()?,
+                path,
+                record.target,
+            ))
+        })
+    }
+
+    /// Returns the files that the last round has left with the same blocks, with the stamps of the source
+    /// and the copy.
+    pub(super) fn shared_files(&self) -> impl Iterator<Item = (&TreePath, Stamp, Stamp)> {
+        self.records
+            .iter()
+            .filter(|(_, record)| record.was_shared && record.round == self.rounds)
+            .map(|(path, record)| (path, record.source, record.target))
+    }
+
+    /// Runs live rounds until one is small or no longer shrinks. `cost` is that of the previous one.
+    fn converge(
+        &mut self,
+        from: &Path,
+        to: &Path,
+        mut cost: u64,
+        proceed: Proceed<'_>,
+    ) -> Result<()> {
+        for _ in 1..LIVE_ROUNDS_MAX {
+            if cost < SMALL_ROUND_COST {
+                break;
+            }
+            let previous = mem::replace(
+                &mut cost,
+                self.run_round(from, to, Writers::Running, proceed)?,
+            );
+            if cost > previous / 4 * 3 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the round's cost.
+    fn run_round(
+        &mut self,
+        from: &Path,
+        to: &Path,
+        writers: Writers,
+        proceed: Proceed<'_>,
+    ) -> Result<u64> {
+        // A failed round has used up its events, so it ends the watch.
+        let watch = mem::take(&mut self.watch).upgrade();
+        self.partial_round_at = None;
+        let began = Time::ago(CLOCK_TICK);
         let source = Inode::root(from)?;
-        let target = Inode::root(to)?;
         let method = match self.method {
             Some(method) => method,
-            None => *self.method.insert(Method {
-                hashing: Hashing::new(self.seed, data_bytes(&source, &mut proceed)?),
-                has_reflinks: has_reflinks(to),
-            }),
+            None => {
+                let bytes = data_bytes(&source, &mut || proceed().map_err(Error::Stream))?;
+                *self.method.insert(Method {
+                    hashing: Hashing::new(self.seed, bytes, 0),
+                    has_reflinks: has_reflinks(to),
+                })
+            }
         };
-        self.rounds += 1;
-        let mut round = Round {
-            number: self.rounds,
-            settled: self.settled,
-            has_reflinks: method.has_reflinks,
-            records: &mut self.records,
-            reader: BlockReader::new(method.hashing),
-            writer: Writer::new(&target)?,
-            directories: Vec::new(),
-            linked_targets: HashSet::new(),
-            budget: Budget::default(),
-            changed_bytes: 0,
-            proceed: &mut proceed,
+        let selection = watch
+            .as_ref()
+            .map_or_else(Selection::everything, |watch| watch.next_selection(&source));
+        let mut pass = Pass {
+            source: &source,
+            target: &Inode::root(to)?,
+            method,
+            selection: &selection,
+            watch: watch.as_deref(),
+            is_live: matches!(writers, Writers::Running),
         };
-        walk(&source, &mut |visit| round.visit(&visit))?;
-        let changed_bytes = round.changed_bytes;
-        round.writer.finish()?;
-        let number = self.rounds;
-        self.records.retain(|_, record| record.round == number);
-        Ok(changed_bytes)
+        let mut outcome = pass.run(self, proceed)?;
+        let with_links;
+        if let Some(watch) = &watch {
+            // A new hard link causes no event for the file's old name.
+            let linked = &outcome.newly_linked;
+            if !linked.is_empty()
+                && self.select(watch, |record| {
+                    !record.is_linked && linked.contains(&record.source.inode)
+                })
+                && !pass.is_live
+            {
+                with_links = watch.next_selection(&source);
+                pass.selection = &with_links;
+                outcome = pass.run(self, proceed)?;
+            }
+            self.watch = Arc::downgrade(watch);
+        }
+        self.visited = outcome.visited;
+        self.partial_round_at = (!pass.selection.is_recursive).then_some(began);
+        Ok(outcome.cost)
+    }
+
+    /// Makes the next round visit the entries that match, and returns whether there are any.
+    fn select(&self, watch: &Watch, matches: impl Fn(&Record) -> bool) -> bool {
+        let mut has_any = false;
+        for (path, _) in self.records.iter().filter(|(_, record)| matches(record)) {
+            watch.select(path);
+            has_any = true;
+        }
+        has_any
+    }
+
+    /// A file system may relocate extents without changing a stamp, so they are not kept for long.
+    fn forget_extents(&mut self) {
+        for record in self.records.values_mut() {
+            if matches!(record.content, Content::Extents { .. }) {
+                record.content = Content::Unknown;
+            }
+        }
     }
 }
 
+#[derive(Clone, Copy)]
+enum Writers {
+    Running,
+    Paused,
+}
+
+fn changed(path: &TreePath) -> Error {
+    Error::Mismatch(format!("{path} changed during the copy"))
+}
+
 impl Record {
+    /// Returns how many bytes later rounds have written to the copy, if that is known.
+    fn written_after(&self, round: u64) -> Option<u64> {
+        let writes = self.history.as_ref()?.writes_after(round)?;
+        Some(writes.iter().map(|range| range.end - range.start).sum())
+    }
+
     /// Whether these two files are certain to be equal.
     fn proves_equal(&self, source: Stamp, target: Stamp) -> bool {
         let is_same = self.source == source && self.target == target;
@@ -213,6 +495,10 @@ impl Record {
 }
 
 impl Content {
+    const fn is_copied(&self) -> bool {
+        matches!(self, Self::Blocks(_))
+    }
+
     fn heap_bytes(&self) -> usize {
         match self {
             Self::Unknown => 0,
@@ -220,207 +506,4 @@ impl Content {
             Self::Extents { extents, .. } => size_of_val(extents.as_slice()),
         }
     }
-}
-
-/// One walk of the source, which updates the target entry by entry.
-struct Round<'a> {
-    number: u64,
-    settled: Option<SettleCutoff>,
-    has_reflinks: bool,
-    records: &'a mut BTreeMap<TreePath, Record>,
-    reader: BlockReader,
-    writer: Writer,
-    /// The target's directories from its root down to the entry that was visited last.
-    directories: Vec<Inode>,
-    /// The target's inodes with several names that are the copy of an entry already.
-    linked_targets: HashSet<u64>,
-    budget: Budget,
-    changed_bytes: u64,
-    proceed: &'a mut dyn FnMut() -> Result<()>,
-}
-
-/// A regular file whose content is being made equal to the source's.
-struct FileCopy<'a> {
-    path: &'a TreePath,
-    source: &'a Inode,
-    /// Open for reading and writing.
-    target: &'a Inode,
-    /// The size of the changes so far.
-    changed_bytes: u64,
-    proceed: &'a mut dyn FnMut() -> Result<()>,
-}
-
-impl Round<'_> {
-    fn visit(&mut self, visit: &Visit<'_>) -> Result<()> {
-        (self.proceed)()?;
-        let path = visit.path;
-        let source = visit.inode.stamp();
-        self.directories.truncate(path.names().count());
-        let existing = self.find(path)?;
-        // The record is out of the map while the entry changes, so a failure leaves none.
-        let known = self.records.remove(path);
-        let (target, content) = match visit.link_to {
-            Some(first) => (self.link(path, first, existing)?, Content::Unknown),
-            None if visit.inode.stat.is_dir() => {
-                (self.copy_directory(visit, existing)?, Content::Unknown)
-            }
-            None => {
-                // Changing an inode that is the copy of another entry would change that one too.
-                let existing = existing
-                    .filter(|it| it.stat.nlink() == 1 || self.linked_targets.insert(it.stat.ino()));
-                self.copy_leaf(visit, existing, known)?
-            }
-        };
-        self.budget.add_entry(path.bytes() + content.heap_bytes())?;
-        let record = Record {
-            source,
-            target: target.stamp(),
-            is_settled: visit.link_to.is_none() && self.settled.is_some_and(|it| it.covers(source)),
-            content,
-            round: self.number,
-        };
-        self.records.insert(path.clone(), record);
-        if visit.inode.stat.is_dir() {
-            self.directories.push(target);
-        }
-        Ok(())
-    }
-
-    /// Opens the target's entry for the path that is being visited.
-    fn find(&self, path: &TreePath) -> Result<Option<Inode>> {
-        match (self.directories.last(), path.names().last()) {
-            (Some(parent), Some(name)) => parent.child(name).context("open", path),
-            _ => self.writer.find(path),
-        }
-    }
-
-    /// Replaces the target's entry, and opens the new one.
-    fn put(&mut self, path: &TreePath, entry: &Entry, like: &Inode) -> Result<Inode> {
-        self.writer.put(path, entry, like.accessed())?;
-        self.changed_bytes += ENTRY_BYTES;
-        self.find(path)?.ok_or_else(|| disappeared(path))
-    }
-
-    fn link(
-        &mut self,
-        path: &TreePath,
-        first: &TreePath,
-        existing: Option<Inode>,
-    ) -> Result<Inode> {
-        let original = self.writer.find(first)?.ok_or_else(|| disappeared(first))?;
-        if let Some(existing) = existing.filter(|it| it.stat.ino() == original.stat.ino()) {
-            return Ok(existing);
-        }
-        let link = self.put(path, &Entry::hard_link(first), &original)?;
-        self.linked_targets.insert(link.stat.ino());
-        // A new name changes the inode's stamp, but not its content.
-        if let Some(record) = self.records.get_mut(first)
-            && record.target == original.stamp()
-        {
-            record.target = link.stamp();
-        }
-        Ok(link)
-    }
-
-    /// Copies a directory's metadata, and removes the entries that only the target has.
-    fn copy_directory(&mut self, visit: &Visit<'_>, existing: Option<Inode>) -> Result<Inode> {
-        let path = visit.path;
-        let directory = self.copy_entry(visit, existing)?;
-        let present = directory.names(path)?;
-        if present.is_empty() {
-            return Ok(directory);
-        }
-        let wanted = visit.inode.names(path)?;
-        for name in present {
-            if wanted.binary_search(&name).is_err() {
-                (self.proceed)()?;
-                self.writer.remove(&path.join(&name)?)?;
-                self.changed_bytes += ENTRY_BYTES;
-            }
-        }
-        Ok(directory)
-    }
-
-    /// Copies an entry that has no content.
-    fn copy_entry(&mut self, visit: &Visit<'_>, existing: Option<Inode>) -> Result<Inode> {
-        let entry = visit.inode.entry(visit.path)?;
-        match existing {
-            Some(existing) if existing.entry(visit.path)? == entry => Ok(existing),
-            _ => self.put(visit.path, &entry, visit.inode),
-        }
-    }
-
-    /// Copies an entry that is neither a directory nor a later hard link.
-    fn copy_leaf(
-        &mut self,
-        visit: &Visit<'_>,
-        existing: Option<Inode>,
-        known: Option<Record>,
-    ) -> Result<(Inode, Content)> {
-        let source = visit.inode;
-        if !source.stat.is_file() {
-            return Ok((self.copy_entry(visit, existing)?, Content::Unknown));
-        }
-        let Some(existing) = existing.filter(|it| it.stat.is_file()) else {
-            let created = self.writer.create_file(visit.path)?;
-            return self.copy_file(visit, created, Content::Unknown);
-        };
-        let is_equal = known
-            .as_ref()
-            .is_some_and(|it| it.proves_equal(source.stamp(), existing.stamp()));
-        let content = known.map_or(Content::Unknown, |it| it.into_content_of(existing.stamp()));
-        if is_equal {
-            return Ok((existing, content));
-        }
-        let opened = existing.open(OFlags::RDWR).and_then(Inode::new);
-        self.copy_file(visit, opened.context("open", visit.path)?, content)
-    }
-
-    fn copy_file(
-        &mut self,
-        visit: &Visit<'_>,
-        mut target: Inode,
-        known: Content,
-    ) -> Result<(Inode, Content)> {
-        let path = visit.path;
-        let source = visit.inode;
-        let entry = source.entry(path)?;
-        let mut copy = FileCopy {
-            path,
-            source,
-            target: &target,
-            changed_bytes: 0,
-            proceed: &mut *self.proceed,
-        };
-        // Extents of different devices cannot be compared.
-        let content = if self.has_reflinks && source.stat.dev() == target.stat.dev() {
-            copy.share_extents(known)?
-        } else {
-            copy.copy_blocks(known, &mut self.reader)?
-        };
-        let changed_bytes = copy.changed_bytes;
-        // `target.stat` is still the one from before the copy.
-        if changed_bytes > 0 || target.entry(path)? != entry {
-            target.set_metadata(path, &entry.metadata, source.accessed())?;
-            self.changed_bytes += changed_bytes + ENTRY_BYTES;
-        }
-        Ok((target, content))
-    }
-}
-
-impl FileCopy<'_> {
-    fn resize(&self) -> Result<()> {
-        let size = self.source.stat.len();
-        if self.target.stat.len() == size {
-            return Ok(());
-        }
-        self.target
-            .file()
-            .set_len(size)
-            .context("resize", self.path)
-    }
-}
-
-fn disappeared(path: &TreePath) -> Error {
-    Error::Mismatch(format!("the copy of {path} disappeared"))
 }

@@ -11,12 +11,14 @@ use std::path::Path;
 use rustix::fs::{FallocateFlags, IFlags, Mode, OFlags};
 use rustix::io::Errno;
 
-use super::extents::{self, Extent};
-use super::{Content, FileCopy};
+use super::Content;
+use super::round::FileCopy;
 use crate::error::{Context as _, Result};
+use crate::sync::extents::{self, Extent};
+use crate::sync::ranges::append;
+use crate::sync::settle::{BTRFS, XFS};
 
-/// The magic numbers of XFS and Btrfs.
-const FILE_SYSTEMS: [u32; 2] = [0x5846_5342, 0x9123_683e];
+const FILE_SYSTEMS: [u32; 2] = [XFS, BTRFS];
 /// Maximum size of one step, during which the source's writers wait.
 const STEP_BYTES: u64 = 4 << 20;
 /// A multiple of every block size.
@@ -52,7 +54,7 @@ impl FileCopy<'_> {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             rustix::fs::fallocate(self.target, flags, hole.start, hole.end - hole.start)
                 .context("write", path)?;
-            self.changed_bytes += hole.end - hole.start;
+            self.note_write(hole);
         }
         let mut extents = difference.equal;
         for range in difference.changed {
@@ -91,7 +93,7 @@ impl FileCopy<'_> {
 
     /// The kernel copies what it cannot share.
     fn share(&mut self, source: &File, range: Range<u64>) -> Result<()> {
-        self.changed_bytes += range.end - range.start;
+        self.note_write(range.clone());
         let mut source_offset = range.start;
         let mut target_offset = range.start;
         while source_offset < range.end {
@@ -187,12 +189,5 @@ impl Segment {
                 address: None,
             },
         }
-    }
-}
-
-fn append(ranges: &mut Vec<Range<u64>>, range: Range<u64>) {
-    match ranges.last_mut() {
-        Some(last) if last.end == range.start => last.end = range.end,
-        _ => ranges.push(range),
     }
 }

@@ -88,6 +88,11 @@ pub(super) fn list(file: &File, range: Range<u64>) -> io::Result<Vec<Extent>> {
     })
 }
 
+/// Writes the file's dirty pages. Unlike `fdatasync`, it flushes neither the journal nor the disk's cache.
+pub(super) fn write_back(file: &File) -> io::Result<()> {
+    list_part(file, 0..1).map(drop)
+}
+
 fn list_part(file: &File, range: Range<u64>) -> io::Result<Vec<Extent>> {
     let mut request = Request {
         header: Header::default(),
