@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarmr_api_types::status::StatusReport;
+use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::ServiceId;
 use swarmr_state::State;
 use swarmr_state::assignment::AssignedRoute;
@@ -24,9 +24,6 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     let limit = report.problems.len() + MAX_PROBLEMS;
     for routes in routes.chunk_by(|one, other| one.service == other.service) {
         let [first, ..] = routes else { continue };
-        if report.problems.len() >= limit {
-            break;
-        }
         if !state.has_destination(first) {
             describe_missing_backends(state, first, report);
         } else if let Some(what) = routes.iter().find_map(|it| auth_problem(state, it)) {
@@ -36,6 +33,15 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         } else if let Some(failing) = failing.get(&first.service) {
             describe_errors(routes, failing, report);
         }
+    }
+    // Their alerts stay, because an alert that is not found counts as resolved.
+    let more = report.problems.len().saturating_sub(limit);
+    if more > 0 {
+        report.problems.truncate(limit);
+        report.problems.push(StatusProblem {
+            what: format!("the routes of {more} more services fail"),
+            next: "see swarmr route ls".to_owned(),
+        });
     }
 }
 

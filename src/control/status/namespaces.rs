@@ -42,7 +42,8 @@ pub(super) fn describe_selectors(state: &State, report: &mut StatusReport) {
         let is_empty = !members.iter().any(|member| member.serving);
         is_empty.then_some((&selector.spec, members.len()))
     });
-    for (spec, members) in empty.take(MAX_PROBLEMS) {
+    let limit = report.warnings.len() + MAX_PROBLEMS;
+    for (spec, members) in empty {
         let name = &spec.name;
         let what = format!("selector service {name} has no ready member");
         let next = match members {
@@ -50,5 +51,12 @@ pub(super) fn describe_selectors(state: &State, report: &mut StatusReport) {
             _ => format!("swarmr selector inspect {name} lists the tasks that are not ready"),
         };
         report.warning(SELECTOR_EMPTY, name, &what, &next);
+    }
+    let more = report.warnings.len().saturating_sub(limit);
+    if more > 0 {
+        report.warnings.truncate(limit);
+        report.warnings.push(format!(
+            "{more} more selector services have no ready member"
+        ));
     }
 }

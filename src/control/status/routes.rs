@@ -51,8 +51,13 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
             let warning = format!("{more} more certificates {summary}: see swarmr route ls");
             report.warnings.push(warning);
         }
-        for (host, what, next) in found.into_iter().take(MAX_PROBLEMS) {
-            report.problem(kind, (&host, None), what, next);
+        for (position, (host, what, next)) in found.into_iter().enumerate() {
+            if position < MAX_PROBLEMS {
+                report.problem(kind, (&host, None), what, next);
+            } else if state.alert(&(kind.id.to_owned(), host.clone())).is_some() {
+                // Leaving it out would resolve it.
+                report.alert(kind, (&host, None), &what, &next);
+            }
         }
     }
 }
@@ -87,11 +92,11 @@ fn suggested_fix(state: &State, host: &str, source: &CertificateSource) -> Strin
 mod tests {
     use swarmr_spec::Role;
     use swarmr_state::Op;
-    use swarmr_state::testing::add_node;
+    use swarmr_state::testing::{add_node, begun_by};
 
     use super::*;
     use crate::certificates::testing::{
-        DAY, apply, at, cluster, create_secret, fail, issue, pem_for, set_routes,
+        DAY, apply, at, cluster, create_secret, create_service, fail, issue, pem_for, set_routes,
     };
 
     fn report(state: &State, seconds: i64) -> StatusReport {
@@ -163,6 +168,26 @@ mod tests {
         assert_eq!(
             alert.what,
             "node n2: its proxy cannot serve routes: port 80 is in use"
+        );
+    }
+
+    #[test]
+    fn routes_without_backends_have_alerts_beyond_those_that_are_listed() {
+        let mut state = State::default();
+        let mut init = begun_by(add_node(1, Role::Manager));
+        init.subnet_prefix = 26;
+        apply(&mut state, Op::InitCluster(Box::new(init)));
+        for number in 0..23 {
+            let route = format!("h{number}.test=80");
+            let op = create_service(&state, &format!("web{number}"), &[&route]);
+            apply(&mut state, op);
+        }
+        let mut report = StatusReport::default();
+        super::super::backends::describe(&state, &mut report);
+        assert_eq!((report.alerts.len(), report.problems.len()), (23, 21));
+        assert_eq!(
+            report.problems[20].what,
+            "the routes of 3 more services fail"
         );
     }
 
