@@ -165,6 +165,28 @@ fn deployments_remove_the_generations_that_nothing_can_return_to() -> Result<()>
 }
 
 #[test]
+fn rollback_fails_if_the_newest_release_only_pruned_files() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    for (tag, flags) in [(1, &[][..]), (2, &[]), (3, &[]), (3, &["--prune"])] {
+        let mut web = quick(&format!("web:{tag}"));
+        web["configs"] = json!(["site"]);
+        let file = json!({"services": {"web": web}, "configs": {"site": {"file": "content"}}});
+        fs::write(folder.path().join("content"), format!("value {tag}"))?;
+        deploy(node, folder.path(), &file, flags)?.ok()?;
+    }
+    let refused = node.swarmr(&["stack", "rollback", "shop"])?;
+    assert!(
+        !refused.succeeded() && refused.stderr.contains("with --to"),
+        "{refused}"
+    );
+    run(node, "stack rollback --to 2 shop");
+    assert!(services(node).contains("web:2"));
+    Ok(())
+}
+
+#[test]
 fn rollback_skips_failed_releases_and_undoes_unrecorded_changes() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -170,6 +170,17 @@ fn rollback_target<'a>(
     {
         return Ok(newest);
     }
+    if let Some(previous) = releases.last()
+        && has_succeeded(newest)
+        && has_succeeded(previous)
+        && !Planner::new(api, state, stack, &request.options).differs_from(previous)
+    {
+        return Err(not_found(format!(
+            "release {} of stack {stack} has the same services as release {}, so a rollback would change nothing; \
+             choose a release from \"swarmr stack history {stack}\" with --to",
+            newest.number, previous.number
+        )));
+    }
     releases.into_iter().rfind(|it| has_succeeded(it)).ok_or_else(|| {
         not_found(format!(
             "stack {stack} has no earlier release that succeeded; choose one from \"swarmr stack history {stack}\" with --to"
