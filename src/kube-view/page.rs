@@ -24,14 +24,18 @@ pub struct PageRange {
 pub struct Page {
     pub objects: Vec<Value>,
     pub has_more: bool,
-    /// An upper bound of the number of objects on later pages, if it is known without rendering them.
+    /// An upper bound of the number of objects on later pages, if there are any and the list has no filter.
     pub remaining: Option<usize>,
 }
 
 /// The sorted sources of a list's objects. The first page fills it, and the others can reuse it. It
 /// is valid for one state, resource and namespace.
 #[derive(Debug, Default)]
-pub struct Listing(Option<Vec<(Key, Source)>>);
+pub struct Listing {
+    sources: Option<Vec<(Key, Source)>>,
+    /// The names of the objects, to count them where a source yields any number.
+    names: Option<Vec<Key>>,
+}
 
 /// What yields objects of a list. Their names begin with its name.
 #[derive(Debug, Clone, Copy)]
@@ -59,7 +63,7 @@ pub fn page(
     let sources: &[(Key, Source)] = match &named {
         Some(sources) => sources,
         None => listing
-            .0
+            .sources
             .get_or_insert_with(|| all_sources(state, resource, namespace)),
     };
     let mut render = renderer(state, resource, filter);
@@ -84,15 +88,24 @@ pub fn page(
     let limit = range.limit.unwrap_or(usize::MAX);
     let objects: Vec<Value> = matching.by_ref().take(limit).collect();
     let has_more = matching.next().is_some();
-    let is_countable =
-        filter.is_empty() && !matches!(resource.kind, Kind::Event | Kind::EndpointSlice);
     let last = objects
         .last()
-        .filter(|_| has_more && is_countable)
+        .filter(|_| has_more && filter.is_empty())
         .map(key_of);
+    let count_after = |last: Key| {
+        if !matches!(resource.kind, Kind::Event | Kind::EndpointSlice) {
+            return sources.len() - sources.partition_point(|source| source.0 <= last);
+        }
+        let names = listing.names.get_or_insert_with(|| {
+            crate::list(state, resource, namespace, filter)
+                .iter()
+                .map(key_of)
+                .collect()
+        });
+        names.len() - names.partition_point(|name| *name <= last)
+    };
     Page {
-        remaining: last
-            .map(|last| sources.len() - sources.partition_point(|source| source.0 <= last)),
+        remaining: last.map(count_after),
         objects,
         has_more,
     }

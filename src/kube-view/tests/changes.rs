@@ -313,6 +313,7 @@ fn assert_pages(state: &State, kind: Kind, scope: Option<&str>, objects: &[Value
         assert_eq!(page.objects, std::slice::from_ref(object));
         assert_eq!(page.has_more, later > 0);
         assert!(page.remaining.is_none_or(|remaining| remaining >= later));
+        assert_eq!(page.remaining.is_some(), later > 0);
         range.after = key_of(object);
     }
 }
