@@ -229,6 +229,14 @@ fn rollbacks_run_no_older_migration_unless_asked() -> Result<()> {
             assert!(attempts.insert(text(&newest_task()?, "/ID")));
             assert_runs(node, 1)?;
         }
+        // A check between the failure and the rollback raises an alert, which the next one resolves.
+        eventually("the migration has no alert", WAIT_LIMIT, || {
+            let mut status = node.api().get("/swarmr/v1/status")?;
+            let alerts = status["alerts"].take().to_string();
+            assert!(!status.to_string().contains("shop_migrate"), "{status}");
+            ensure!(!alerts.contains("shop_migrate"), "{alerts}");
+            Ok(())
+        })?;
         assert!(!run(node, "status").contains("shop_migrate"));
 
         deploy(node, &form(application("once", "web", 3)))?.ok()?;
