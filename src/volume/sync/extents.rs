@@ -18,8 +18,9 @@ const EXTENTS_PER_CALL: usize = 256;
 /// Limits the memory for one range, to about 500 MiB.
 const EXTENTS_MAX: usize = 16 << 20;
 /// Listing takes a few microseconds for each extent, and a database can have one for each page. A
-/// large file is therefore listed in parts, whose size is a multiple of this, by several threads.
+/// file that is larger than this is therefore listed in equal parts by several threads.
 const PART_BYTES: u64 = 64 << 20;
+const PART_ALIGNMENT: u64 = 1 << 20;
 const THREADS_MAX: usize = 4;
 
 /// Consecutive bytes of a file that are not a hole.
@@ -70,7 +71,7 @@ pub(super) fn list(file: &File, range: Range<u64>) -> io::Result<Vec<Extent>> {
     let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let part_bytes = length
         .div_ceil(cores.min(THREADS_MAX) as u64)
-        .next_multiple_of(PART_BYTES);
+        .next_multiple_of(PART_ALIGNMENT);
     thread::scope(|scope| {
         let mut threads = Vec::new();
         for number in 0..length.div_ceil(part_bytes) {

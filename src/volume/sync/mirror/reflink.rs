@@ -38,7 +38,7 @@ pub fn has_reflinks(directory: &Path) -> bool {
 }
 
 impl FileCopy<'_> {
-    pub(super) fn share_extents(&mut self, known: Content) -> Result<Content> {
+    pub(super) fn share_extents(&mut self, known: Content, is_live: bool) -> Result<Content> {
         let path = self.path;
         let size = self.source.stat.len();
         let source = self.source.open(OFlags::RDONLY).context("open", path)?;
@@ -55,6 +55,13 @@ impl FileCopy<'_> {
             rustix::fs::fallocate(self.target, flags, hole.start, hole.end - hole.start)
                 .context("write", path)?;
             self.note_write(hole);
+        }
+        if !is_live {
+            // The copy's new extents would only serve a later round, and the writers are waiting.
+            for range in difference.changed {
+                self.share(&source, range)?;
+            }
+            return Ok(Content::Unknown);
         }
         let mut extents = difference.equal;
         for range in difference.changed {

@@ -377,7 +377,10 @@ impl Round<'_> {
             proceed: &mut *self.proceed,
         };
         let (content, byte_cost) = if shares {
-            (copy.share_extents(known)?, SHARED_BYTE_COST)
+            (
+                copy.share_extents(known, self.pass.is_live)?,
+                SHARED_BYTE_COST,
+            )
         } else {
             (copy.copy_blocks(known, &mut self.reader)?, 1)
         };
