@@ -6,6 +6,7 @@
 //! would need here.
 
 mod images;
+mod pace;
 mod promote;
 mod pull;
 mod retention;
