@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::cluster::form_with_one_manager;
-use testhosts::{FileSystem, Host, Hosts, Output};
+use testhosts::{FileSystem, Host, Hosts, Output, eventually};
 
 use crate::{Options, Rows, join, millis};
 
 /// The name of the replicated volume, and of its service.
 pub(crate) const REPLICATED: &str = "data";
 const FREEZER_POLL: Duration = Duration::from_millis(2);
+/// An interval that never passes.
+const ON_REQUEST: Duration = Duration::from_secs(24 * 3600);
+const UPDATE_LIMIT: Duration = Duration::from_secs(300);
 const MIB: f64 = 1_048_576.0;
 
 /// Services start on `source`. `holder` is the manager, and gets the replica.
@@ -86,11 +89,29 @@ impl<'a> Cluster<'a> {
     /// Makes the first replica. Later updates happen only on request.
     pub(crate) fn replicate(&self, options: &Options) -> Result<Update> {
         self.swarmr(&["node", "activate", self.holder.name()])?;
-        let policy = format!("every=24h,copies=1,max-pause={}", options.max_pause);
         self.watch_pauses(|| {
-            self.swarmr(&["volume", "update", REPLICATED, "--replicate", &policy])?;
+            self.set_interval(ON_REQUEST, options)?;
             self.sync()
         })
+    }
+
+    /// Lets one periodic update happen. It starts at once if the last one began an interval ago.
+    pub(crate) fn periodic_update(&self, options: &Options) -> Result<Update> {
+        let previous = self.newest_generation()?;
+        self.watch_pauses(|| {
+            self.set_interval(options.interval, options)?;
+            eventually("the replica is updated", UPDATE_LIMIT, || {
+                ensure!(self.newest_generation()? != previous, "no new generation");
+                Ok(())
+            })?;
+            self.set_interval(ON_REQUEST, options)
+        })
+    }
+
+    fn set_interval(&self, every: Duration, options: &Options) -> Result<String> {
+        let seconds = every.as_secs();
+        let policy = format!("every={seconds}s,copies=1,max-pause={}", options.max_pause);
+        self.swarmr(&["volume", "update", REPLICATED, "--replicate", &policy])
     }
 
     pub(crate) fn update_replica(&self) -> Result<Update> {
@@ -104,7 +125,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn watch_pauses(&self, work: impl FnOnce() -> Result<String> + Send) -> Result<Update> {
-        let freezer = self.open_freezer()?;
+        let freezer = File::open(self.freezer(REPLICATED)?)?;
         let began = Instant::now();
         let mut pause = Duration::ZERO;
         thread::scope(|scope| {
@@ -127,12 +148,20 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    fn open_freezer(&self) -> Result<File> {
-        let container = self.container()?;
+    /// Returns the file that freezes a service's container.
+    pub(crate) fn freezer(&self, service: &str) -> Result<PathBuf> {
+        let container = self.source.service_containers(service)?.pop();
+        let container = container.context("the service does not run")?;
         let cgroup = format!("{}-{}/{container}", self.hosts.name(), self.source.name());
-        File::open(format!("/sys/fs/cgroup/{cgroup}/cgroup.freeze"))
-            .or_else(|_| File::open(format!("/sys/fs/cgroup/freezer/{cgroup}/freezer.state")))
-            .with_context(|| format!("open the state of cgroup {cgroup}"))
+        let paths = [
+            format!("/sys/fs/cgroup/{cgroup}/cgroup.freeze"),
+            format!("/sys/fs/cgroup/freezer/{cgroup}/freezer.state"),
+        ];
+        let found = paths
+            .into_iter()
+            .map(PathBuf::from)
+            .find(|path| path.exists());
+        found.with_context(|| format!("cgroup {cgroup} has no freezer"))
     }
 
     /// Returns the running container that mounts the replicated volume.
@@ -150,14 +179,15 @@ impl<'a> Cluster<'a> {
 
     /// Returns the directory of the newest replica, as this process sees it.
     pub(crate) fn replica(&self) -> Result<PathBuf> {
-        let script = format!(
-            "ls -dv {}/swarmr-replicas/generations/* | tail -n 1",
-            self.holder.volumes_directory().display()
-        );
-        let generation = self.holder.sh(&script)?.ok()?;
-        ensure!(!generation.is_empty(), "the holder has no replica");
-        self.holder
-            .path(&format!("{generation}/volumes/{REPLICATED}"))
+        Ok(self.newest_generation()?.join("volumes").join(REPLICATED))
+    }
+
+    fn newest_generation(&self) -> Result<PathBuf> {
+        let volumes = self.holder.volumes_directory();
+        let directory = format!("{}/swarmr-replicas/generations", volumes.display());
+        let entries = fs::read_dir(self.holder.path(&directory)?)?.flatten();
+        let newest = entries.max_by_key(|entry| (entry.file_name().len(), entry.file_name()));
+        Ok(newest.context("the holder has no replica")?.path())
     }
 
     /// Writes out the source's dirty pages.

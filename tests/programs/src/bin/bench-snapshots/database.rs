@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_POSTGRES, Postgres, eventually, quantile};
 
 use crate::cluster::{Cluster, REPLICATED, Round, print_rounds};
+use crate::floor::{self, FLOOR};
 use crate::pgbench::{self, CLIENTS, Turn};
 use crate::tree::{PAGE_BYTES, pages};
 use crate::{Options, Rows, join, millis};
@@ -15,8 +16,6 @@ const WAIT_LIMIT: Duration = Duration::from_secs(120);
 const QUERY_POLL: Duration = Duration::from_millis(25);
 /// The database that has no snapshots.
 const CONTROL: &str = "control";
-/// The database whose snapshots `cp` takes.
-const FLOOR: &str = "floor";
 /// The size of pgbench's tables and indexes for each unit of its scale.
 const MIB_PER_SCALE: u64 = 15;
 /// The part of a turn that passes before its snapshot.
@@ -61,6 +60,11 @@ pub(crate) fn measure(cluster: &Cluster<'_>, options: &Options, rows: &Rows) -> 
     let warm_up_seconds = options.interval.as_secs_f64() * (1.0 - LEAD);
     let args = format!("--time {warm_up_seconds:.0}");
     let mut peak = pgbench::run(cluster, &databases.control, &args)?.rate;
+    if let Some(server) = &databases.floor {
+        // This fragments its tables, as the warm-up does those of the replicated database.
+        floor::share_tables(cluster)?;
+        pgbench::run(cluster, server, &args)?;
+    }
     for &(name, load) in &options.loads {
         let rows = rows.section(name);
         match load {
@@ -93,10 +97,6 @@ fn start<'a>(cluster: &Cluster<'a>, name: &str, options: &Options) -> Result<Pos
 impl Databases<'_> {
     /// Writes what follows the snapshot in a turn, so that the first update carries a whole interval.
     fn warm_up(&self, args: &str) -> Result<()> {
-        if let Some(floor) = &self.floor {
-            self.clone_tables()?;
-            pgbench::run(self.cluster, floor, args)?;
-        }
         self.cluster.update_replica()?;
         pgbench::run(self.cluster, &self.replicated, args).map(drop)
     }
@@ -107,6 +107,7 @@ impl Databases<'_> {
         let seconds = self.options.interval.as_secs();
         let (mut control, mut floor, mut replicated) = (Vec::new(), Vec::new(), Vec::new());
         let mut rounds = Vec::new();
+        let mut floor_pauses = Vec::new();
         let mut old_pages = pages(&cluster.replica()?)?;
         let mut order = [CONTROL, REPLICATED, FLOOR];
         for _ in 0..self.options.rounds {
@@ -119,8 +120,9 @@ impl Databases<'_> {
                 } else if name == REPLICATED {
                     let protected = transactions(&self.replicated)?;
                     let before = cluster.counters()?;
-                    let (turn, update) =
-                        self.turn(name, &self.replicated, &args, || cluster.update_replica())?;
+                    let (turn, update) = self.turn(name, &self.replicated, &args, || {
+                        cluster.periodic_update(self.options)
+                    })?;
                     ensure!(
                         !update.pause.is_zero(),
                         "the database was never seen frozen"
@@ -139,7 +141,10 @@ impl Databases<'_> {
                         changed_bytes,
                     });
                 } else if let Some(server) = &self.floor {
-                    floor.push(self.turn(name, server, &args, || self.clone_tables())?.0);
+                    floor::share_tables(cluster)?;
+                    let (turn, pause) = self.turn(name, server, &args, || floor::pause(cluster))?;
+                    floor.push(turn);
+                    floor_pauses.push(millis(pause));
                 }
             }
             // A steady drift of the machine's speed cancels out over two rounds.
@@ -148,6 +153,7 @@ impl Databases<'_> {
         print_turns(rows, &replicated, &control);
         if !floor.is_empty() {
             print_turns(&rows.section(FLOOR), &floor, &control);
+            rows.section(FLOOR).print("pause", "ms", floor_pauses);
         }
         print_rounds(rows, &rounds);
         Ok(mean_rate(&control))
@@ -174,16 +180,6 @@ impl Databases<'_> {
             eprintln!("{name}: {:.0} per second: {:?}", turn.rate, turn.timeline);
             Ok((turn, result))
         })
-    }
-
-    /// Shares the blocks of the tables and indexes, without a pause or a transfer.
-    fn clone_tables(&self) -> Result<()> {
-        let source = self.cluster.source;
-        let script = format!(
-            "cd {}/{FLOOR} && rm -rf clone && cp -a --reflink=auto _data/db/base clone",
-            source.volumes_directory().display()
-        );
-        source.sh(&script)?.ok().map(drop)
     }
 
     /// Promotes the last replica, which was taken under load, and checks its content.

@@ -3,6 +3,7 @@
 mod cluster;
 mod database;
 mod files;
+mod floor;
 mod pgbench;
 mod tree;
 
@@ -128,8 +129,8 @@ fn options() -> Result<Option<Options>> {
         "--mib, --file-mib, --files and --rounds must be at least 1"
     );
     ensure!(
-        (2..=240).contains(&options.interval.as_secs()),
-        "--seconds must be from 2 to 240"
+        (10..=240).contains(&options.interval.as_secs()),
+        "--seconds must be from 10 to 240"
     );
     Ok(Some(options))
 }

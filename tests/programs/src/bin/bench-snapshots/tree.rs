@@ -53,7 +53,10 @@ fn entries(root: &Path) -> Result<HashSet<u64>> {
     Ok(entries)
 }
 
-fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &Metadata) -> Result<()>) -> Result<()> {
+pub(crate) fn walk(
+    directory: &Path,
+    visit: &mut dyn FnMut(&Path, &Metadata) -> Result<()>,
+) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| format!("list {}", directory.display()))? {
         let entry = entry?;
         let (path, metadata) = (entry.path(), entry.metadata()?);
