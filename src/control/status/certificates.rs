@@ -5,10 +5,7 @@ use swarmr_spec::Timestamp;
 use swarmr_state::{ClusterVersion, State};
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
-use super::name;
-
-/// Maximum number of nodes that are listed individually.
-const MAX_LISTED: usize = 20;
+use super::{name, summarize_excess};
 
 pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
     let failing = state.nodes().filter_map(|node| {
@@ -16,12 +13,19 @@ pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
         let is_reported = !certificate.trouble.is_empty() && !node.is_down();
         is_reported.then_some((node, certificate))
     });
-    for (node, certificate) in failing.take(MAX_LISTED) {
+    let first = report.problems.len();
+    for (node, certificate) in failing {
         let name = name(node);
         let StatusProblem { what, next } =
             trouble(name, certificate.expires_at, now, &certificate.trouble);
         report.problem(CERTIFICATE, (name, None), what, next);
     }
+    summarize_excess(
+        report,
+        first,
+        "nodes cannot renew their certificates",
+        "see the leader's log: journalctl -u swarmr",
+    );
     describe_rotation(state, report);
     for node in state.nodes().filter(|node| state.is_cut_off(node)) {
         let name = name(node);
@@ -75,7 +79,8 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
     ));
     let abort_hint = "to keep the old root: swarmr ca --abort";
     let down = waiting.iter().filter(|node| node.is_down());
-    for node in down.take(MAX_LISTED) {
+    let first = report.problems.len();
+    for node in down {
         let name = name(node);
         report.problem(
             ROOT_HELD_UP,
@@ -91,7 +96,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
     let older = waiting
         .iter()
         .filter(|node| !node.is_down() && node.description.level() < ClusterVersion::SECOND);
-    for node in older.take(MAX_LISTED) {
+    for node in older {
         let name = name(node);
         report.problem(
             ROOT_HELD_UP,
@@ -103,4 +108,5 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
             format!("upgrade swarmr on {name}; {abort_hint}"),
         );
     }
+    summarize_excess(report, first, "nodes block the rotation", abort_hint);
 }

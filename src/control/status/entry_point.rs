@@ -11,7 +11,7 @@ use super::alerts::{
     FLOATING_IP_DUPLICATE, FLOATING_IP_FAILING, FLOATING_IP_UNHELD, KEEPALIVED_MISSING,
     PROXY_FAILING,
 };
-use super::{MAX_PROBLEMS, name};
+use super::{name, summarize_excess};
 
 const UPGRADE: &str = "upgrade swarmr on that node";
 
@@ -30,7 +30,8 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
             unequipped.extend(lacking.map(|it| (it.node.id, it.node)));
         }
     }
-    for node in unequipped.into_values().take(MAX_PROBLEMS) {
+    let first = report.problems.len();
+    for node in unequipped.into_values() {
         let (why, next) = if is_too_old(node) {
             ("its swarmr is too old", UPGRADE)
         } else {
@@ -44,6 +45,12 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
         let next = format!("{next}, or give it the label {CANDIDATE_LABEL}=false");
         report.problem(KEEPALIVED_MISSING, (name, None), what, next);
     }
+    summarize_excess(
+        report,
+        first,
+        "nodes cannot hold a floating IP address",
+        "install keepalived and the current swarmr on them",
+    );
     for node in state.nodes().filter(|it| !it.is_down()) {
         let name = name(node);
         if let Some(error) = &node.description.condition.floating_ips.error {
@@ -132,7 +139,7 @@ mod tests {
 
     const ADDRESS: [u8; 4] = [203, 0, 113, 9];
 
-    fn report(nodes: [FloatingIpReport; 2]) -> StatusReport {
+    fn report(nodes: impl IntoIterator<Item = FloatingIpReport>) -> StatusReport {
         let mut state = State::default();
         for (id, reported) in (1..).zip(nodes) {
             let mut node = add_node(id.into(), Role::Manager);
@@ -143,6 +150,7 @@ mod tests {
             }];
             let op = if id == 1 {
                 let mut init = begun_by(node);
+                init.subnet_prefix = 26;
                 init.spec.swarmr.get_or_insert_default().entry_point = Some(EntryPoint {
                     floating_ips: vec![ADDRESS.into()],
                     command: Some("/bin/move".to_owned()),
@@ -185,6 +193,17 @@ mod tests {
         let two = report([holding(), holding()]);
         assert_eq!(alerts(&two), ["floating-ip-duplicate 203.0.113.9"]);
         assert!(two.problems[0].next.ends_with("-p 112 -j ACCEPT"));
+    }
+
+    #[test]
+    fn nodes_without_keepalived_have_alerts_beyond_those_that_are_listed() {
+        let lacking = (0..23).map(|_| FloatingIpReport {
+            lacks_keepalived: true,
+            ..FloatingIpReport::default()
+        });
+        let report = report(lacking.chain([holding()]));
+        assert_eq!((report.alerts.len(), report.problems.len()), (23, 21));
+        assert!(report.problems[20].what.starts_with("3 more nodes"));
     }
 
     #[test]

@@ -205,6 +205,20 @@ fn describe_objects(state: &State, report: &mut StatusReport) {
     warnings::add_service_warnings(state, report);
 }
 
+/// Replaces the excess of the problems from position `first` on by a line "N more `what`". Their
+/// alerts stay, because an alert that is not found counts as resolved.
+fn summarize_excess(report: &mut StatusReport, first: usize, what: &str, next: &str) {
+    let limit = first + MAX_PROBLEMS;
+    let more = report.problems.len().saturating_sub(limit);
+    if more > 0 {
+        report.problems.truncate(limit);
+        report.problems.push(StatusProblem {
+            what: format!("{more} more {what}"),
+            next: next.to_owned(),
+        });
+    }
+}
+
 fn non_member_report(node_state: &LocalNodeState) -> StatusReport {
     let (role, what, next) = match node_state {
         LocalNodeState::Pending => (
