@@ -121,7 +121,7 @@ kinds! {
     ROUTE_ERRORS     "route-errors"     Warning  60     60
         "On at least one node, 10% or more of the responses of a service's route have a 5xx status."
     ROUTE_WITHOUT_BACKENDS "route-without-backends" Warning 60 30
-        "A service has a route but no ready task, so requests to the route fail."
+        "A service has a route but no ready task, or an Ingress lacks its Service or port, so requests fail."
     CERTIFICATE_FAILING "certificate-failing" Warning 60 0
         "The certificate of a route cannot be issued or renewed. The alert includes the reason."
     CERTIFICATE_EXPIRING "certificate-expiring" Warning 30 0

@@ -37,6 +37,7 @@ pub use cluster::binding::{
 };
 pub use cluster::protection::{outdated_protection, protection_of};
 pub use cluster::storage::{NODE_ANNOTATION, storage_of};
+pub use network::ingress::broken_ingresses;
 pub use network::refresh::{outdated_services, outdated_services_since};
 pub use network::service::pending;
 pub use workload::claims::{SCALED_WITH, missing_claims, outdated_claims, surplus_claims};

@@ -9,6 +9,7 @@ mod documents;
 mod drills;
 mod engines;
 mod entry_point;
+mod ingresses;
 mod loops;
 mod namespaces;
 mod nodes;
@@ -22,6 +23,7 @@ mod warnings;
 use std::time::Duration;
 
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
+use swarmr_kube_lower::broken_ingresses;
 use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_spec::{NodeId, Role, Timestamp};
 use swarmr_state::{Node, State};
@@ -80,7 +82,11 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
             &consensus,
             &node_state,
             now,
-            describe_objects,
+            |state, report| {
+                describe_objects(state, report);
+                let cluster = context.control.local_state();
+                ingresses::describe(&broken_ingresses(state, &cluster), report);
+            },
         )
     })
     .await;
@@ -135,7 +141,10 @@ pub(crate) fn evaluate_cluster(
         consensus,
         node_state,
         now,
-        describe_objects,
+        |state, report| {
+            describe_objects(state, report);
+            ingresses::describe(&broken_ingresses(state, state), report);
+        },
     )
 }
 

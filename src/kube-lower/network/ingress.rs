@@ -6,11 +6,11 @@ use serde_json::Value;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
-use swarmr_state::ClusterVersion;
+use swarmr_state::{ClusterVersion, DocumentKey, State};
 
 use super::annotations::Settings;
 use super::certificates;
-use super::routes::Routes;
+use super::routes::{Routes, missing_backend};
 use super::scope::Scope;
 use super::service::update_routes;
 use crate::fields;
@@ -31,13 +31,37 @@ fn is_own_class(class: &Value) -> bool {
 
 /// Returns whether the built-in proxy serves an Ingress.
 pub(crate) fn is_served(lowering: &mut Lowering<'_>, ingress: &Value) -> bool {
+    has_own_class(ingress, |name| lowering.find(Kind::IngressClass, "", name))
+}
+
+fn has_own_class(ingress: &Value, find_class: impl FnOnce(&str) -> Option<Value>) -> bool {
     match class_name(ingress) {
         "" => true,
-        name => match lowering.find(Kind::IngressClass, "", name) {
+        name => match find_class(name) {
             Some(class) => is_own_class(&class),
             None => name == CLASS,
         },
     }
+}
+
+/// Returns the built-in proxy's Ingresses in `state` that lack a Service or its port, with a description.
+/// The classes come from `cluster`, because a restricted state has none. It parses every Ingress.
+pub fn broken_ingresses(state: &State, cluster: &State) -> Vec<(DocumentKey, String)> {
+    let find_class = |name: &str| {
+        let key = DocumentKey::new(Kind::IngressClass.key(), "", name);
+        cluster.document(&key).map(|class| class.json())
+    };
+    let mut broken = Vec::new();
+    for document in state.documents(Kind::Ingress.key(), None) {
+        let ingress = document.json();
+        if let Some(problem) = missing_backend(state, &ingress)
+            && has_own_class(&ingress, find_class)
+        {
+            let what = format!("Ingress {} {problem}", document.key.path());
+            broken.push((document.key.clone(), what));
+        }
+    }
+    broken
 }
 
 /// Gives a new Ingress without a class to another controller, if that has the newest default class.

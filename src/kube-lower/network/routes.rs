@@ -12,7 +12,7 @@ use swarmr_spec::routing::{
 };
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec, service_of_dns_name};
 use swarmr_spec::validate::validate_selector_service;
-use swarmr_state::ClusterVersion;
+use swarmr_state::{ClusterVersion, DocumentKey, State};
 
 use super::annotations::Settings;
 use super::rewrite::{Deviation, matches_only_below};
@@ -51,6 +51,26 @@ struct Entry {
 }
 
 impl Entry {
+    /// Returns the port that the Service declares for it, and the number to which requests go.
+    fn port_in<'a>(
+        &self,
+        service: k8s::Service<'a>,
+    ) -> (Option<k8s::ServicePort<'a>>, Option<u16>) {
+        let spec = service.spec();
+        let is_wanted = |it: &k8s::ServicePort<'_>| match &self.port {
+            PortRef::Number(number) => port(it.port()) == *number,
+            PortRef::Name(name) => it.name() == name,
+        };
+        let mut tcp = spec.ports().filter(|it| it.protocol() == "TCP");
+        let found = tcp.find(is_wanted);
+        let number = if spec.type_() == "ExternalName" {
+            external_port(found, &self.port)
+        } else {
+            found.map(|it| port(it.port()))
+        };
+        (found, number)
+    }
+
     /// Returns the route to a port. A redirect has none, and no options that concern forwarding.
     fn route_to(&self, port: u16) -> HttpRoute {
         let route = self.route.clone();
@@ -217,17 +237,7 @@ impl Routes {
         let spec = k8s::Service::new(service).spec();
         let mut routes = Vec::new();
         for entry in self.served().filter(|it| it.service == name) {
-            let is_wanted = |it: &k8s::ServicePort<'_>| match &entry.port {
-                PortRef::Number(number) => port(it.port()) == *number,
-                PortRef::Name(name) => it.name() == name,
-            };
-            let mut tcp = spec.ports().filter(|it| it.protocol() == "TCP");
-            let found = tcp.find(is_wanted);
-            let number = if spec.type_() == "ExternalName" {
-                external_port(found, &entry.port)
-            } else {
-                found.map(|it| port(it.port()))
-            };
+            let (found, number) = entry.port_in(k8s::Service::new(service));
             let Some(number) = number else {
                 lowering.notice(format!(
                     "Ingress {} does not serve {}, because Service {name} lacks that TCP port",
@@ -257,6 +267,31 @@ impl Routes {
         routes.sort_by_key(HttpRoute::address);
         routes
     }
+}
+
+/// Describes the first path of an Ingress that has no route, because its Service or port is missing.
+pub(super) fn missing_backend(state: &State, ingress: &Value) -> Option<String> {
+    let typed = k8s::Ingress::new(ingress);
+    let mut entries = rewritten_paths(typed, state.level());
+    entries.extend(fallbacks(typed));
+    let mut addresses = BTreeSet::new();
+    entries.retain(|entry| addresses.insert(entry.route.address()));
+    entries.iter().find_map(|entry| {
+        let name = &entry.service;
+        let key = DocumentKey::new(Kind::Service.key(), namespace_of(ingress), name);
+        let why = match state.document(&key).map(|document| document.json()) {
+            None => "does not exist".to_owned(),
+            Some(service) if entry.port_in(k8s::Service::new(&service)).1.is_some() => return None,
+            Some(_) => match &entry.port {
+                PortRef::Number(number) => format!("has no TCP port {number}"),
+                PortRef::Name(port_name) => format!("has no TCP port {port_name}"),
+            },
+        };
+        let address = entry.route.address();
+        Some(format!(
+            "does not serve {address}, because Service {name} {why}"
+        ))
+    })
 }
 
 /// Returns the port at an external name. Such a Service need not declare the ports that are given by number.

@@ -262,6 +262,27 @@ fn an_ingress_and_its_service_work_in_any_order() {
 }
 
 #[test]
+fn an_ingress_is_broken_while_its_service_or_port_is_missing() {
+    let broken = |cluster: &Cluster| -> String {
+        let found = crate::broken_ingresses(&cluster.state, &cluster.state);
+        found.into_iter().map(|(_, what)| what).collect()
+    };
+    let mut cluster = Cluster::new();
+    cluster.create(Kind::Service, service("web", json!({})));
+    let unreachable = json!({"spec": {"defaultBackend": backend("none")}});
+    cluster.create(Kind::Ingress, ingress("site", "/", "web", unreachable));
+    let foreign = json!({"spec": {"ingressClassName": "other"}});
+    cluster.create(Kind::Ingress, ingress("foreign", "/a", "none", foreign));
+    assert_eq!(broken(&cluster), "");
+
+    let renamed = json!({"spec": {"ports": [{"name": "other", "port": 80}]}});
+    cluster.patch(Kind::Service, "web", renamed);
+    assert_has(&broken(&cluster), &["shop/site", "has no TCP port http"]);
+    cluster.delete(Kind::Service, "web");
+    assert_has(&broken(&cluster), &["shop.test", "web does not exist"]);
+}
+
+#[test]
 fn the_ingresses_of_a_host_share_its_certificate_and_not_its_paths() {
     let mut cluster = Cluster::new();
     for name in ["web", "api"] {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use swarmr_spec::NetworkId;
 use swarmr_spec::kubernetes::NETWORK;
-use swarmr_spec::namespace::NamespaceRoles;
+use swarmr_spec::namespace::{NamespaceRoles, short_name};
 use swarmr_spec::protection::{DestinationSpec, Location};
 use swarmr_spec::secret::SecretPayload;
 
+use crate::objects::alert::INGRESS_PREFIX;
 use crate::objects::cluster::Cluster;
 use crate::objects::condition::{Condition, EngineOutage};
 use crate::objects::files::{FileSpec, Files};
@@ -114,6 +115,7 @@ impl State {
                 || view.network_names.contains_key(about)
                 || view.volumes.contains_key(about)
                 || view.protections.contains_key(about)
+                || short_name(self.namespace_of(about), about).starts_with(INGRESS_PREFIX)
                 || view.drills.contains_key(about)
                 || view.selector_services.contains_key(about);
             (is_object && owns(about)) || serves(about) || is_granted(about)

@@ -12,6 +12,9 @@ use swarmr_spec::Timestamp;
 
 use crate::State;
 
+/// Precedes the name of an Ingress in [`Alert::about`], after the prefix of its namespace.
+pub const INGRESS_PREFIX: &str = "ingress/";
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alert {
     /// The kind of alert, such as `node-down`. Stable across releases.

@@ -25,6 +25,7 @@ use swarmr_state::objects::alert::Alert;
 
 use self::debounce::Debouncer;
 use self::objects::ObjectFindings;
+use super::ingresses::IngressFindings;
 use super::{Scope, build_report};
 use crate::compute;
 use crate::daemon::{Control, is_leader};
@@ -63,6 +64,7 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
 pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
     let mut debouncer = Debouncer::default();
     let mut objects = ObjectFindings::default();
+    let mut ingresses = IngressFindings::default();
     let mut full_disks = Vec::new();
     let mut count = 0_u32;
     let mut ticks = interval_at(tick::after(CHECK_INTERVAL), CHECK_INTERVAL);
@@ -77,6 +79,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         if !is_leader(&consensus, &standing) {
             debouncer = Debouncer::default();
             objects = ObjectFindings::default();
+            ingresses = IngressFindings::default();
             count = 0;
             continue;
         }
@@ -96,7 +99,10 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
                 &consensus,
                 &standing,
                 now,
-                |state, report| objects.add_to(state, report),
+                |state, report| {
+                    objects.add_to(state, report);
+                    ingresses.add_to(state, report);
+                },
             )
         });
         if !report.has_quorum {

@@ -5,8 +5,8 @@ use swarmr_spec::Timestamp;
 use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
-use crate::status::name;
 use crate::status::protection::DESTINATION_PREFIX;
+use crate::status::{ingresses, name};
 
 const NODE_ALERT_KINDS: &[&Kind] = &[
     MANAGER_SILENT,
@@ -89,6 +89,10 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
         CERTIFICATE_EXPIRED,
     ]) {
         return !state.routes_for_host(about).is_empty() || state.ui_host() == Some(about);
+    } else if is_among(&[ROUTE_WITHOUT_BACKENDS])
+        && let Some(key) = ingresses::subject(state, about)
+    {
+        state.document(&key).map(|ingress| ingress.meta)
     } else if is_among(&[ROUTE_ERRORS, ROUTE_WITHOUT_BACKENDS]) {
         let service = state.find_service_named(about).map(|it| it.meta);
         service.or_else(|| state.selector_service(about).map(|it| it.meta))
