@@ -165,6 +165,46 @@ fn deployments_remove_the_generations_that_nothing_can_return_to() -> Result<()>
 }
 
 #[test]
+fn old_generations_give_way_in_a_full_quota() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    run(node, "namespace create team --quota secrets=3,configs=3");
+    let mut web = quick("web:1");
+    web["secrets"] = json!(["key"]);
+    web["configs"] = json!(["site"]);
+    let file = json!({
+        "services": {"web": web},
+        "secrets": {"key": {"file": "content"}},
+        "configs": {"site": {"file": "content"}},
+    });
+    let content = folder.path().join("content");
+    for release in 1..=4 {
+        fs::write(&content, format!("value {release}"))?;
+        deploy(node, folder.path(), &file, &["-n", "team"])?.ok()?;
+        if release == 1 {
+            fs::write(&content, "rotated")?;
+            let path = content.display();
+            run(node, &format!("secret update team_shop_key {path}"));
+        }
+    }
+    // The rotated value is in no file.
+    run(node, "secret inspect team_shop_key team_shop_key.3");
+    run(node, "config inspect team_shop_site.2");
+
+    fs::write(&content, "value 5")?;
+    deploy(node, folder.path(), &file, &["-n", "team", "--prune"])?.ok()?;
+
+    // What is in use stays, and a refused release removes nothing.
+    run(node, "namespace update team --quota secrets=1");
+    fs::write(&content, "value 6")?;
+    let refused = deploy(node, folder.path(), &file, &["-n", "team"])?;
+    assert!(refused.stderr.contains("quota secrets"), "{refused}");
+    run(node, "-n team stack rollback shop");
+    Ok(())
+}
+
+#[test]
 fn rollback_fails_if_the_newest_release_only_pruned_files() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -315,6 +315,8 @@ impl State {
             | Op::UpdateSecret { .. }
             | Op::CreateConfig { .. }
             | Op::UpdateConfig { .. }
+            | Op::RemoveSecret { .. }
+            | Op::RemoveConfig { .. }
             | Op::WriteSelectorService { .. }
             | Op::RemoveSelectorService { .. }
             | Op::WriteNetworkPolicy { .. }

@@ -70,7 +70,18 @@ impl Planner<'_> {
             }
             let effects = self.effects.len();
             let reference = match self.generations(&stored, &name, &used) {
-                Some(generations) => self.plan_file(spec, &generations, followed.contains(&name)),
+                Some(generations) => {
+                    let planned = self.plan_file(spec, &generations, followed.contains(&name));
+                    // The highest number stays, or other content would get its name.
+                    let last = generations.all.keys().next_back().copied();
+                    let highest = last.max(StackFile::generation(&planned.name, &name));
+                    for (number, file) in generations.all {
+                        if Some(number) < highest && self.is_disposable(file) {
+                            self.evictable.insert(file.id.into());
+                        }
+                    }
+                    planned
+                }
                 None => self.create_file(spec),
             };
             if self.effects.len() > effects {
@@ -81,6 +92,13 @@ impl Planner<'_> {
             references.insert(name, reference);
         }
         Ok(references)
+    }
+
+    /// Returns whether an unused generation may go without `--prune`. A rotated secret may be in no file,
+    /// while the data in a backup or a deleted volume still needs it.
+    fn is_disposable<S: FileResource>(&self, file: &File<S>) -> bool {
+        let is_rotated = S::FILE_KIND == FileKind::Secret && file.number > 1;
+        self.has_label(file.spec.labels()) && !is_rotated
     }
 
     fn generations<'f, S: FileResource>(
@@ -164,7 +182,7 @@ impl Planner<'_> {
         }
         if !is_followed {
             for file in generations.all.values().rev().skip(KEPT_RELEASES) {
-                if self.has_label(file.spec.labels()) {
+                if self.is_disposable(file) {
                     self.old_generations
                         .insert(file.id.into(), file.spec.name().to_owned());
                 }

@@ -5,6 +5,7 @@ mod files;
 mod migrations;
 mod network_moves;
 mod prune;
+mod quota;
 mod rotation;
 mod services;
 
@@ -55,6 +56,8 @@ pub(super) struct Planner<'a> {
     removals: Vec<StackObject>,
     /// The names of old generations of the secrets and configs that get a new one.
     old_generations: BTreeMap<FileId, String>,
+    /// The generations that may give way to new objects in a full quota, unless they are in use.
+    evictable: BTreeSet<FileId>,
 }
 
 impl<'a> Planner<'a> {
@@ -82,6 +85,7 @@ impl<'a> Planner<'a> {
             effects: Vec::new(),
             removals: Vec::new(),
             old_generations: BTreeMap::new(),
+            evictable: BTreeSet::new(),
         }
     }
 
@@ -114,6 +118,7 @@ impl<'a> Planner<'a> {
         } else if !self.old_generations.is_empty() {
             self.prune_generations(self.used_files(&specs, &secrets, &configs));
         }
+        self.fit_file_quotas(&specs, &secrets, &configs);
         let source = decode_all(desired.source.as_slice())?.pop();
         Ok(self.finish(ReleaseOrigin::Deploy(Arc::new(source.unwrap_or_default()))))
     }
@@ -284,6 +289,8 @@ impl<'a> Planner<'a> {
         self.effects.sort_by_key(|op| match op {
             Op::DeleteTask { .. } => 0,
             Op::RemoveService { .. }
+            | Op::RemoveSecret { .. }
+            | Op::RemoveConfig { .. }
             | Op::RemoveSelectorService { .. }
             | Op::RemoveNetworkPolicy { .. } => 1,
             Op::CreateService { .. }
