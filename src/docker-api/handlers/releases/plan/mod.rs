@@ -112,6 +112,7 @@ impl<'a> Planner<'a> {
             route.rename_secrets(|name| secrets.get(name).map(|file| file.name.clone()));
         }
         self.plan_specs(&mut specs, &desired.registry_auth)?;
+        self.retire_shipped_configs(&configs);
         if self.options.prune {
             self.prune_specs(&specs, "");
             self.prune_files(&specs, &secrets, &configs);

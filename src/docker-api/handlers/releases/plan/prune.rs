@@ -173,6 +173,30 @@ impl Planner<'_> {
         }
     }
 
+    /// Treats the configs of files that are no longer shipped as old generations. Bundlers put a hash into
+    /// a file's name, so each build would leave some behind.
+    pub(super) fn retire_shipped_configs(&mut self, configs: &BTreeMap<String, FileRef>) {
+        // A deployment without changes must not become a release.
+        if !self
+            .effects
+            .iter()
+            .any(|op| matches!(op, Op::CreateConfig { .. }))
+        {
+            return;
+        }
+        let state = self.state;
+        for config in state.configs() {
+            let name = &config.spec.name;
+            if self.has_label(&config.spec.labels)
+                && shipped_entry(name).is_some_and(|entry| !configs.contains_key(entry))
+            {
+                let id = FileId::Config(config.id);
+                self.old_generations.insert(id, name.clone());
+                self.evictable.insert(id);
+            }
+        }
+    }
+
     /// Removes the old generations that are not `used`, and to which no release or revision can return.
     pub(super) fn prune_generations(&mut self, mut used: BTreeSet<String>) {
         let state = self.state;
@@ -213,4 +237,14 @@ impl Planner<'_> {
             self.removals.push(object);
         }
     }
+}
+
+/// Returns a name without its generation, if it ends with a hash like that of a shipped file's path.
+fn shipped_entry(name: &str) -> Option<&str> {
+    let entry = match name.rsplit_once('.') {
+        Some((stem, number)) if number.parse::<u64>().is_ok() => stem,
+        _ => name,
+    };
+    let (_, hash) = entry.rsplit_once('-')?;
+    (hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(entry)
 }
