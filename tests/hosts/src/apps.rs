@@ -76,12 +76,15 @@ impl<'a> Apps<'a> {
     }
 
     /// Returns whether every host has a container whose application responds to `GET /` with `body`.
+    /// Containers that [`accepting`](Self::accepting) has seen are not asked, which would cost CPU time.
     #[must_use]
     pub fn all_serve(&self, body: &str) -> bool {
         let to = SocketAddr::from((Ipv4Addr::LOCALHOST, self.port));
         let is_serving = |host: &Host| {
             let own_network = host.pid().ok().and_then(network_of);
-            containers(host).iter().any(|container| {
+            let mut unseen = containers(host);
+            unseen.retain(|container| !self.seen.contains_key(container));
+            unseen.iter().any(|container| {
                 let pid = process_in_own_network(container, own_network.as_deref());
                 let request = |pid| inside(pid, || get(to, "/", Duration::from_secs(1))).ok();
                 pid.and_then(request).is_some_and(|it| it.text() == body)
@@ -90,8 +93,10 @@ impl<'a> Apps<'a> {
         self.hosts.iter().copied().all(is_serving)
     }
 
-    /// Polls every 2 ms until exactly `count` containers exist and all accept connections, and
-    /// returns that time.
+    /// Polls until exactly `count` containers exist and all accept connections, and returns that time.
+    ///
+    /// Each poll starts a thread for every container that is starting, and so slows the starts down.
+    /// The interval is therefore 0.5 % of the time so far, and at least 2 ms.
     pub fn wait(&mut self, count: usize, deadline: Duration) -> Result<Instant> {
         let begin = Instant::now();
         loop {
@@ -106,7 +111,7 @@ impl<'a> Apps<'a> {
                     self.seen.len()
                 );
             }
-            thread::sleep(Duration::from_millis(2));
+            thread::sleep(Duration::from_millis(2).max(begin.elapsed() / 200));
         }
     }
 }

@@ -16,11 +16,13 @@ use testhosts::{
     require_program, unpack_package,
 };
 
+/// The classic builder is the client's faster one for this change.
+const DOCKER: &str = "env DOCKER_BUILDKIT=0 docker --host unix:///run/docker.sock";
 const HOSTS: u8 = 3;
 const PORT: u16 = 80;
 const REGISTRY_PORT: u16 = 5000;
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 struct Options {
     json: bool,
@@ -69,6 +71,8 @@ struct Floor {
     without_load: Duration,
     /// They first load its new layer.
     with_load: Duration,
+    /// Like `without_load`, with the builder that swarmr uses instead of the classic one.
+    with_buildkit: Duration,
 }
 
 fn main() -> ExitCode {
@@ -105,7 +109,10 @@ fn run(options: &Options) -> Result<()> {
     report.compare_with("ship_engine", "s", equal_settings.clone(), peer);
     let with_load = floors.iter().map(|floor| floor.with_load.as_secs_f64());
     let peer = ("engines with load", with_load.collect());
-    report.compare_with("ship_load", "s", equal_settings, peer);
+    report.compare_with("ship_load", "s", equal_settings.clone(), peer);
+    let with_buildkit = floors.iter().map(|floor| floor.with_buildkit.as_secs_f64());
+    let peer = ("engines with BuildKit", with_buildkit.collect());
+    report.compare_with("ship_buildkit", "s", equal_settings, peer);
     print!("{}", report.text(options.json));
     Ok(())
 }
@@ -119,14 +126,15 @@ fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<Floor>> {
     })?;
     let source = hosts[0].folder().join("app");
     write_dockerfile(&source)?;
-    let context = source.display().to_string();
+    let command = format!("exec {DOCKER} build -t app {}", source.display());
     let mut floors = Vec::new();
     for version in 0..=changes {
         let page = format!("version {version}");
         fs::write(source.join("index.html"), &page)?;
         let begin = Instant::now();
-        hosts[0].docker(&["build", "-t", "app", &context])?.ok()?;
+        hosts[0].sh(&command)?.ok()?;
         let build = begin.elapsed();
+        let buildkit = time_buildkit(&hosts[0], &source)?;
         let archive = save_without_base(&hosts[0])?;
         let load_and_start = |host: &Host| {
             if host.name() != hosts[0].name() {
@@ -139,14 +147,36 @@ fn floor(hosts: &Hosts, changes: usize) -> Result<Vec<Floor>> {
             hosts.each(load_and_start)?;
             continue;
         }
+        let with_load = build + time_to_serve(hosts, &page, load_and_start)?;
+        let start = time_to_serve(hosts, &page, start_container)?;
         let floor = Floor {
-            with_load: build + time_to_serve(hosts, &page, load_and_start)?,
-            without_load: build + time_to_serve(hosts, &page, start_container)?,
+            without_load: build + start,
+            with_load,
+            with_buildkit: buildkit + start,
         };
-        eprintln!("  {floor:.2?}, of which the build took {build:.2?}");
+        eprintln!("  {floor:.2?}, of which the build took {build:.2?} or {buildkit:.2?}");
         floors.push(floor);
     }
     Ok(floors)
+}
+
+/// Builds through the engine's API, because buildx takes several times as long as the build itself.
+fn time_buildkit(host: &Host, source: &Path) -> Result<Duration> {
+    let archive = host.folder().join("context.tar");
+    let pack = format!("tar -cf {} -C {} .", archive.display(), source.display());
+    host.sh(&pack)?.ok()?;
+    let context = fs::read(&archive)?;
+    let engine = host.engine()?.within(WAIT_LIMIT);
+    let path = "/build?version=2&t=app-buildkit";
+    let begin = Instant::now();
+    let reply = engine.send("POST", path, "application/x-tar", &context)?;
+    let time = begin.elapsed();
+    let output = reply.text();
+    ensure!(
+        output.contains("moby.image.id"),
+        "BuildKit failed: {output}"
+    );
+    Ok(time)
 }
 
 /// Returns an archive of the image that omits its base layer.
@@ -173,7 +203,8 @@ fn time_to_serve(
     page: &str,
     start: impl Fn(&Host) -> Result<String> + Sync,
 ) -> Result<Duration> {
-    let apps = Apps::new(hosts.iter(), PORT);
+    let mut apps = Apps::new(hosts.iter(), PORT);
+    apps.accepting();
     let begin = Instant::now();
     let containers = hosts.each(start)?;
     while !apps.all_serve(page) {
@@ -280,6 +311,8 @@ impl Testbed {
     fn ship(&self, row: Row, page: &str) -> Result<Duration> {
         self.write_stack(row)?;
         let mut apps = Apps::new(self.hosts.iter(), PORT);
+        // From here on, the old containers get no requests.
+        apps.accepting();
         let begin = Instant::now();
         fs::write(self.source.join("index.html"), page)?;
         let time = thread::scope(|scope| -> Result<Duration> {
@@ -344,7 +377,7 @@ impl Testbed {
     fn command(&self, host: &Host, arguments: &str) -> Result<String> {
         let program = match self.system {
             System::Swarmr => "swarmr",
-            System::Swarm => "docker --host unix:///run/docker.sock",
+            System::Swarm => DOCKER,
         };
         let directory = if self.source.is_dir() {
             self.source.as_path()
