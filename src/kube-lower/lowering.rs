@@ -99,10 +99,31 @@ impl<'a> Lowering<'a> {
         namespace: &str,
         filter: impl Fn(&Document) -> bool,
     ) -> Vec<Value> {
+        let mut stored = self.stored_documents(kind.key(), namespace);
+        stored.retain(|document| filter(document));
+        self.objects_among(kind, namespace, stored)
+    }
+
+    /// Like [`Self::objects`], with only the stored ones that [`State::documents_naming`] finds.
+    pub(crate) fn objects_naming(&mut self, kind: Kind, namespace: &str, name: &str) -> Vec<Value> {
+        let state = self.state;
+        let only = (!namespace.is_empty()).then_some(namespace);
+        let stored = state.documents_naming(kind.key(), only, name);
+        self.objects_among(kind, namespace, stored)
+    }
+
+    /// Like [`Self::objects`], with only these of the stored ones.
+    pub(crate) fn objects_among(
+        &mut self,
+        kind: Kind,
+        namespace: &str,
+        stored: Vec<&Arc<Document>>,
+    ) -> Vec<Value> {
+        self.guard(kind.key(), namespace);
         let has_own = kind == self.resource.kind && namespace == self.namespace;
-        let stored = self.stored_documents(kind.key(), namespace).into_iter();
-        let others = stored.filter(|it| !has_own || it.key.name != self.name);
-        let others = others.filter(|document| filter(document));
+        let others = stored
+            .into_iter()
+            .filter(|document| !has_own || document.key.name != self.name);
         let mut objects = Vec::from_iter(others.map(|it| it.json()));
         objects.extend(self.object.filter(|_| has_own).cloned());
         objects.sort_by(|a, b| name_of(a).cmp(name_of(b)));

@@ -116,15 +116,15 @@ fn is_deletion_restored(state: &State, claim: &Document) -> bool {
 /// deleted by force.
 fn record_retention(pass: &mut Pass<'_>) {
     let state = pass.state;
-    let mut classes = state.documents(Kind::StorageClass.key(), None);
+    let classes = state.documents_naming(Kind::StorageClass.key(), None, "Retain");
     let mut volumes = state.documents(Kind::PersistentVolume.key(), None);
     if !volumes.any(|it| {
         it.persistent_volume()
             .is_some_and(|it| it.provisioned().is_some())
-    }) && !classes.any(|class| {
-        class.mentions("Retain")
-            && k8s::StorageClass::new(&class.json()).reclaim_policy() == Some("Retain")
-    }) {
+    }) && !classes
+        .iter()
+        .any(|class| k8s::StorageClass::new(&class.json()).reclaim_policy() == Some("Retain"))
+    {
         return;
     }
     let claims = state.documents(Kind::PersistentVolumeClaim.key(), None);

@@ -115,8 +115,7 @@ pub(super) fn of_service(lowering: &mut Lowering<'_>, service: &Value) -> Vec<Ma
 fn slices(lowering: &mut Lowering<'_>, service: &Value) -> Vec<Value> {
     let namespace = namespace_of(service);
     let name = name_of(service);
-    let mut slices =
-        lowering.objects_where(Kind::EndpointSlice, namespace, |slice| slice.mentions(name));
+    let mut slices = lowering.objects_naming(Kind::EndpointSlice, namespace, name);
     slices.retain(|it| service_name(it) == name);
     // Such a slice is an edited or restored copy of a computed one, and its addresses go stale.
     let is_copy = |it: &mut Value| {

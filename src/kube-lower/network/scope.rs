@@ -1,7 +1,7 @@
 //! Narrows the computation of routes to the Services and Ingresses that a change can affect.
 //!
-//! Ingresses interact only through their hosts. They are found by a search of their text, which is much
-//! cheaper than parsing them, and can only find too many.
+//! Ingresses interact only through their hosts. They are found by the names in their text, which
+//! can only find too many.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ impl Scope {
     /// Returns the Services whose routes can depend on these Ingresses.
     pub(super) fn affected_by(state: &State, namespace: &str, ingresses: &[Value]) -> Self {
         let sharing = domains(ingresses).and_then(|domains| {
-            let texts = domains.iter().map(|domain| format!("{domain}\""));
-            search(state, namespace, texts.collect())
+            let names: BTreeSet<String> = domains.into_iter().map(str::to_owned).collect();
+            ingresses_naming(state, namespace, &names)
         });
         sharing.map_or(Self::All, |sharing| {
             Self::Services(sharing.iter().chain(ingresses).flat_map(backends).collect())
@@ -53,9 +53,10 @@ impl Scope {
     /// Returns the Ingresses that determine the Services' routes, as they are after the write.
     pub(super) fn ingresses(&self, lowering: &mut Lowering<'_>, namespace: &str) -> Vec<Value> {
         match self.host_texts(lowering, namespace) {
-            Some(texts) => lowering.objects_where(Kind::Ingress, namespace, |document| {
-                texts.iter().any(|text| document.mentions(text))
-            }),
+            Some(texts) => {
+                let stored = search(lowering.state, namespace, &texts);
+                lowering.objects_among(Kind::Ingress, namespace, stored)
+            }
             None => lowering.objects(Kind::Ingress, namespace),
         }
     }
@@ -71,11 +72,11 @@ impl Scope {
         }
         let mut texts = BTreeSet::new();
         for domain in domains(&ingresses)? {
-            texts.insert(format!("{domain}\""));
+            texts.insert(domain.to_owned());
             texts.extend(
                 domain
                     .split_once('.')
-                    .map(|(_, parent)| format!("*.{parent}\"")),
+                    .map(|(_, parent)| format!("*.{parent}")),
             );
         }
         (texts.len() <= SEARCHES_MAX).then_some(texts)
@@ -88,21 +89,24 @@ pub(super) fn ingresses_naming(
     namespace: &str,
     names: &BTreeSet<String>,
 ) -> Option<Vec<Value>> {
-    search(
-        state,
-        namespace,
-        names.iter().map(|name| format!("\"{name}\"")).collect(),
-    )
+    (names.len() <= SEARCHES_MAX).then(|| {
+        let found = search(state, namespace, names);
+        found.iter().map(|document| document.json()).collect()
+    })
 }
 
-fn search(state: &State, namespace: &str, texts: Vec<String>) -> Option<Vec<Value>> {
-    (texts.len() <= SEARCHES_MAX).then(|| {
-        state
-            .documents(Kind::Ingress.key(), Some(namespace))
-            .filter(|document| texts.iter().any(|text| document.mentions(text)))
-            .map(|document| document.json())
-            .collect()
-    })
+fn search<'a>(
+    state: &'a State,
+    namespace: &str,
+    names: &BTreeSet<String>,
+) -> Vec<&'a Arc<Document>> {
+    let mut found: Vec<&Arc<Document>> = Vec::new();
+    for name in names {
+        found.extend(state.documents_naming(Kind::Ingress.key(), Some(namespace), name));
+    }
+    found.sort_by(|a, b| a.key.cmp(&b.key));
+    found.dedup_by(|a, b| a.key == b.key);
+    found
 }
 
 /// Returns the hosts of Ingresses without `*.` and `www.`, or `None` if one serves any host.

@@ -440,11 +440,10 @@ pub(super) fn yield_to_routes(
 /// Returns the writes that create the balancers whose ports have become free, oldest Service first.
 pub fn pending(state: &State, seed: u128) -> Vec<Lowered> {
     let mut waiting = Vec::new();
-    for document in state.documents(Kind::Service.key(), None) {
+    for document in state.documents_naming(Kind::Service.key(), None, "LoadBalancer") {
         let namespace = &document.key.namespace;
         let name = &document.key.name;
-        if document.mentions("\"LoadBalancer\"")
-            && !document.content.deleting
+        if !document.content.deleting
             && owned(state, &load_balancer_name(namespace, name)).is_none()
             && let Some(main) = owned(state, &qualify(namespace, name))
         {

@@ -52,10 +52,10 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
 }
 
 pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &mut ServiceSpec) {
-    let mut autoscalers = lowering.objects_where(
+    let mut autoscalers = lowering.objects_naming(
         Kind::HorizontalPodAutoscaler,
         subject.namespace(),
-        |autoscaler| autoscaler.mentions(subject.name()),
+        subject.name(),
     );
     autoscalers.retain(|it| targets(it, subject.kind, subject.name()));
     spec.swarmr.get_or_insert_default().autoscale = None;

@@ -109,12 +109,14 @@ fn live_sets(
     filter: impl Fn(&Document) -> bool,
 ) -> impl Iterator<Item = (Value, &Service)> {
     let sets = state.documents(WorkloadKind::StatefulSet.resource(), None);
-    sets.filter(move |set| !set.content.deleting && filter(set))
-        .filter_map(|document| {
-            let service = service_of(state, document)?;
-            let has_claims = !service.spec.workload()?.claims.is_empty();
-            has_claims.then(|| (document.json(), &**service))
-        })
+    sets.filter(move |set| filter(set))
+        .filter_map(|set| live_set(state, set))
+}
+
+fn live_set<'a>(state: &'a State, set: &Document) -> Option<(Value, &'a Service)> {
+    let service = service_of(state, set)?;
+    let has_claims = !service.spec.workload()?.claims.is_empty();
+    (has_claims && !set.content.deleting).then(|| (set.json(), &**service))
 }
 
 /// Returns the claims that the pods of StatefulSets need, and that do not exist.
@@ -243,7 +245,8 @@ fn is_shared(state: &State, claim: &Document, own: &Service) -> bool {
 /// Returns the claims of pods that are gone after a scale-down, if the retention policy deletes them.
 pub fn surplus_claims(state: &State) -> Vec<DocumentKey> {
     let mut surplus = Vec::new();
-    for (set, service) in live_sets(state, |set| set.mentions("\"Delete\"")) {
+    let sets = state.documents_naming(WorkloadKind::StatefulSet.resource(), None, "Delete");
+    for (set, service) in sets.into_iter().filter_map(|set| live_set(state, set)) {
         let set = k8s::StatefulSet::new(&set);
         if !deletes_when_scaled(set) {
             continue;

@@ -209,8 +209,13 @@ pub fn job_expiries(state: &State) -> Vec<(DocumentKey, Timestamp)> {
                 )?,
         )
     };
-    let jobs = state.documents(WorkloadKind::Job.resource(), None);
-    jobs.filter(|job| !job.content.deleting && job.mentions("ttlSecondsAfterFinished"))
+    let jobs = state.documents_naming(
+        WorkloadKind::Job.resource(),
+        None,
+        "ttlSecondsAfterFinished",
+    );
+    jobs.into_iter()
+        .filter(|job| !job.content.deleting)
         .filter_map(|job| Some((job.key.clone(), expiry(job)?)))
         .collect()
 }

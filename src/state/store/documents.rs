@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::difference::{Difference, between};
+use super::document_names::DocumentNames;
 use crate::objects::document::{
     Document, DocumentKey, DocumentScope, PERSISTENT_VOLUMES, token_key_document,
 };
@@ -23,6 +24,7 @@ pub(crate) struct Documents {
     warned: DocumentTable,
     /// Each local volume with the names of the PersistentVolumes that stand for it.
     provisioned: OrdSet<(String, String)>,
+    pub(super) names: DocumentNames,
     bytes: usize,
 }
 
@@ -112,6 +114,7 @@ impl Documents {
         }
         let content = &document.content;
         self.bytes += content.size();
+        self.names.set(&key, content.body.expose());
         for (index, belongs) in [
             (&mut self.deleting, content.deleting),
             (&mut self.owned, !content.owners.is_empty()),
@@ -136,6 +139,7 @@ impl Documents {
         if let Some(previous) = collection.and_then(|it| it.all.remove(key)) {
             self.record_write(&key.resource, &key.namespace, index);
             self.unindex(&previous, "");
+            self.names.set(key, b"");
         }
     }
 

@@ -3,6 +3,7 @@
 pub mod check;
 pub(crate) mod difference;
 pub mod disk_pressure;
+mod document_names;
 pub(crate) mod document_users;
 pub(crate) mod documents;
 pub(crate) mod file_followers;
