@@ -143,10 +143,12 @@ impl Api {
 
     pub(crate) fn rbac(&self, state: &State) -> Arc<Rbac> {
         let mut cache = self.rbac.lock();
-        match &*cache {
-            Some(rbac) if rbac.is_current(state) => rbac.clone(),
-            _ => cache.insert(Arc::new(Rbac::new(state))).clone(),
+        // Taken out, so that a panic cannot leave half an update behind.
+        let mut rbac = cache.take().unwrap_or_else(|| Arc::new(Rbac::new(state)));
+        if !rbac.is_current(state) {
+            Arc::make_mut(&mut rbac).update(state);
         }
+        cache.insert(rbac).clone()
     }
 
     pub(crate) fn webhooks(&self, state: &State) -> Arc<Webhooks> {

@@ -11,13 +11,13 @@ mod person;
 mod rule;
 mod subject;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use swarmr_state::State;
+use swarmr_state::{DocumentKey, State};
 
-use self::bindings::Grant;
+use self::bindings::{Grant, RbacObject, RoleKey};
 pub use self::controller::records_author;
 pub use self::initial::initial_roles;
 use self::person::Person;
@@ -68,13 +68,17 @@ impl Attributes<'_> {
 }
 
 /// The parsed roles and bindings of one state.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Rbac {
     /// The last write of each of [`RESOURCES`].
     last_writes: [u64; 4],
-    /// The rules of each role, by namespace and name. The namespace of a ClusterRole is empty.
-    roles: BTreeMap<(String, String), Arc<[PolicyRule]>>,
-    /// By the name of the user or group that is bound.
+    /// The documents that this was built from.
+    source: Arc<State>,
+    cluster_roles: BTreeMap<String, Arc<RbacObject>>,
+    roles: BTreeMap<RoleKey, Arc<[PolicyRule]>>,
+    /// The bindings of each role, which need not exist.
+    bindings: BTreeMap<RoleKey, BTreeSet<Arc<DocumentKey>>>,
+    /// By the name of the user or group that is bound, and ordered by binding.
     users: BTreeMap<String, Vec<Grant>>,
     groups: BTreeMap<String, Vec<Grant>>,
     /// The rules that hold for every authenticated caller.

@@ -255,6 +255,42 @@ fn accounts_have_the_rights_of_their_bindings() {
 }
 
 #[test]
+fn updated_rights_equal_rebuilt_ones_between_any_two_states() {
+    let mut cluster = Cluster::with_kubernetes();
+    let plain = role("", "widgets", ["get", "example.test", "widgets"]);
+    let mut aggregated = plain.clone();
+    aggregated["metadata"]["labels"] =
+        json!({"rbac.authorization.k8s.io/aggregate-to-view": "true"});
+    let mut of_group = binding("team", ("Role", "one"));
+    of_group["subjects"] = json!([{"kind": "Group", "name": "system:authenticated"}]);
+    let mut states = vec![cluster.0.clone()];
+    for written in [
+        binding("team", ("Role", "one")),
+        role("team", "one", ["get", "", "secrets"]),
+        binding("team", ("ClusterRole", "admin")),
+        binding("", ("ClusterRole", "widgets")),
+        aggregated,
+        role("team", "one", ["list", "", "pods"]),
+        plain,
+        of_group,
+    ] {
+        cluster.store(&written);
+        states.push(cluster.0.clone());
+    }
+    let mut rbac = Rbac::new(&cluster.0);
+    for first in &states {
+        for state in states.iter().flat_map(|second| [first, second]) {
+            rbac.update(state);
+            assert!(rbac.is_current(state));
+            assert_eq!(
+                rbac.rules(&robot(), "team"),
+                Rbac::new(state).rules(&robot(), "team")
+            );
+        }
+    }
+}
+
+#[test]
 fn bindings_grant_no_rights_to_users() {
     let mut cluster = Cluster::with_kubernetes();
     let mut all = binding("", ("ClusterRole", "cluster-admin"));

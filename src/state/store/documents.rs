@@ -300,6 +300,14 @@ impl State {
         }
     }
 
+    /// Returns a state with nothing but these resources, to keep for [`Self::changed_documents`].
+    pub fn only_documents(&self, resources: &[&str]) -> Self {
+        Self {
+            documents: self.documents.only(resources),
+            ..Self::default()
+        }
+    }
+
     /// Returns the key that signs the tokens of service accounts, once the API has created it.
     pub fn token_key(&self) -> Option<&[u8]> {
         Some(self.document(&token_key_document())?.content.body.expose())
