@@ -1,6 +1,7 @@
 //! The choice of a PersistentVolume for each claim that waits for one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::Value;
 use swarmr_kube_model::storage::{NO_PROVISIONER, is_shared};
@@ -32,8 +33,16 @@ pub struct UsedHostPath<'a> {
 struct Pool<'a>(Vec<(&'a Document, Value)>);
 
 impl<'a> Pool<'a> {
-    fn of(state: &'a State) -> Self {
+    /// If each claim names its volume, the others are left out unparsed.
+    fn of(state: &'a State, claims: &[&Arc<Document>]) -> Self {
+        let named: Option<BTreeSet<&str>> =
+            claims.iter().map(|claim| claim.claimed_volume()).collect();
         let volumes = state.documents(Kind::PersistentVolume.key(), None);
+        let volumes = volumes.filter(|volume| {
+            named
+                .as_ref()
+                .is_none_or(|names| names.contains(volume.key.name.as_str()))
+        });
         let free = volumes.filter(|document| {
             document.persistent_volume().is_some_and(|volume| {
                 // An admin may have written the UID of a claim that is not bound yet.
@@ -88,7 +97,7 @@ pub fn new_bindings(state: &State) -> Vec<Binding<'_>> {
     if waiting.is_empty() {
         return Vec::new();
     }
-    let mut pool = Pool::of(state);
+    let mut pool = Pool::of(state, &waiting);
     if pool.0.is_empty() {
         return Vec::new();
     }

@@ -1,5 +1,6 @@
 //! The backends that Endpoints and EndpointSlices add to a Service.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
@@ -169,17 +170,15 @@ fn report_unreachable(
     let name = name_of(service);
     let ports = k8s::Service::new(service).spec().ports();
     let namespace = namespace_of(service);
-    let services = state
-        .services()
-        .filter(|it| state.namespace_of(it.name()) == namespace);
-    let tasks = services
-        .flat_map(|it| state.tasks_of(it.id))
-        .filter(|it| !it.has_ended());
-    let own = BTreeSet::from_iter(
-        tasks
-            .flat_map(|it| it.attachments.iter())
-            .map(|it| it.address),
-    );
+    let own = LazyCell::new(|| {
+        state
+            .services_in(namespace)
+            .flat_map(|service| state.tasks_of(service.id))
+            .filter(|task| !task.has_ended())
+            .flat_map(|task| task.attachments.iter())
+            .map(|attachment| attachment.address)
+            .collect::<BTreeSet<Ipv4Addr>>()
+    });
     let nodes = state.nodes().flat_map(|it| {
         it.description
             .host_network

@@ -1,5 +1,7 @@
 //! Translation of HorizontalPodAutoscalers to the autoscaling of their targets' services.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use swarmr_kube_model::k8s::{self, checked};
 use swarmr_kube_model::{Kind, Status};
@@ -9,7 +11,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Resources;
 use swarmr_spec::validate::MAX_REPLICAS;
 
-use super::{SCALABLE, Subject, replicated, stored, update};
+use super::{SCALABLE, Subject, replicated, stored_named, update};
 use crate::json::{name_of, seconds};
 use crate::lowering::Lowering;
 use crate::pod::resources::nano_cpus;
@@ -31,7 +33,12 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
     let versions = lowering.versions();
     let mut has_target = false;
-    for workload in stored(lowering, &SCALABLE, &namespace) {
+    let names: BTreeSet<String> = versions
+        .iter()
+        .map(k8s::HorizontalPodAutoscaler::new)
+        .map(|autoscaler| autoscaler.spec().scale_target_ref().name().to_owned())
+        .collect();
+    for workload in stored_named(lowering, &SCALABLE, &namespace, &names) {
         let is_target = |it: &Value| targets(it, workload.kind, &workload.document.key.name);
         has_target |= lowering.object.is_some_and(is_target);
         if versions.iter().any(is_target) {

@@ -5,25 +5,29 @@ use swarmr_kube_model::k8s;
 use swarmr_kube_model::{Kind, Status, selector};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::DisruptionBudget;
+use swarmr_spec::selector::LabelSelector;
 
 use super::{SCALABLE, Subject, stored, update};
 use crate::json::amount;
 use crate::lowering::Lowering;
 
 /// A missing selector matches no pod, and an empty one matches all.
-fn selects(budget: &Value, spec: &ServiceSpec) -> bool {
-    let selector = k8s::PodDisruptionBudget::new(budget).spec().selector();
-    let selector = selector.if_set().map(selector::from_json);
-    let labels = &spec.task_template.container_spec.labels;
-    matches!(selector, Some(Ok(selector)) if selector.matches_labels(labels))
+fn selector_of(budget: &Value) -> Option<LabelSelector> {
+    let written = k8s::PodDisruptionBudget::new(budget).spec().selector();
+    selector::from_json(written.if_set()?).ok()
+}
+
+fn selects(selector: &LabelSelector, spec: &ServiceSpec) -> bool {
+    selector.matches_labels(&spec.task_template.container_spec.labels)
 }
 
 /// Updates the workloads that the written or removed budget selected, or selects now.
 pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
     let namespace = lowering.namespace.clone();
-    let versions = lowering.versions();
+    let selectors: Vec<LabelSelector> =
+        lowering.versions().iter().filter_map(selector_of).collect();
     for workload in stored(lowering, &SCALABLE, &namespace) {
-        if versions
+        if selectors
             .iter()
             .any(|it| selects(it, &workload.service.spec))
         {
@@ -47,7 +51,7 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
         });
     let budgets = objects
         .iter()
-        .filter(|it| selects(it, spec))
+        .filter(|budget| selector_of(budget).is_some_and(|selector| selects(&selector, spec)))
         .map(k8s::PodDisruptionBudget::new)
         .map(|it| DisruptionBudget {
             min_available: amount(it.spec().min_available()),

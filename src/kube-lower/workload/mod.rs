@@ -14,6 +14,7 @@ pub(crate) mod swarm;
 pub(crate) mod task;
 mod template;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -25,7 +26,7 @@ use swarmr_spec::service::{GlobalMode, Replicated};
 use swarmr_spec::validate::validate;
 use swarmr_spec::{Mode, ServiceId, ServiceSpec};
 use swarmr_state::command::ServiceChange;
-use swarmr_state::{Document, Op, Service, State};
+use swarmr_state::{Document, DocumentKey, Op, Service, State};
 
 use crate::json::{name_of, namespace_of};
 use crate::lowering::Lowering;
@@ -159,6 +160,33 @@ fn stored<'a>(
                 document,
                 service,
             }));
+        }
+    }
+    found
+}
+
+/// Like [`stored`], for some names in one namespace.
+fn stored_named<'a>(
+    lowering: &mut Lowering<'a>,
+    kinds: &[WorkloadKind],
+    namespace: &str,
+    names: &BTreeSet<String>,
+) -> Vec<Stored<'a>> {
+    let state = lowering.state;
+    let mut found = Vec::new();
+    for kind in kinds.iter().copied() {
+        lowering.guard(kind.resource(), namespace);
+        for name in names {
+            if let Some(document) =
+                state.document(&DocumentKey::new(kind.resource(), namespace, name))
+                && let Some(service) = service_of(state, document)
+            {
+                found.push(Stored {
+                    kind,
+                    document,
+                    service,
+                });
+            }
         }
     }
     found
