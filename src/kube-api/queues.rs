@@ -35,6 +35,10 @@ pub(crate) struct QueueGuard {
 }
 
 impl WriteQueues {
+    pub(crate) fn has_writers(&self, key: &DocumentKey) -> bool {
+        self.0.lock().contains_key(key)
+    }
+
     /// Waits for the earlier writers. `is_shared` returns whether there are other managers.
     pub(crate) async fn wait(
         &self,
@@ -97,7 +101,10 @@ mod tests {
         let first = wait("a").await.unwrap();
         assert!(wait("a").await.is_none());
         assert!(wait("b").await.is_some());
+        let key = first.key.clone();
+        assert!(queues.has_writers(&key));
         drop(first);
+        assert!(!queues.has_writers(&key));
         assert!(wait("a").await.is_some());
         assert!(queues.0.lock().is_empty());
     }

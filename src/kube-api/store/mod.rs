@@ -129,6 +129,11 @@ impl Transaction<'_> {
                         return result.map(|(_, planned)| planned);
                     }
                 };
+            if scope_guard.is_none() && !self.calls_webhooks && self.would_overtake(&op) {
+                scope_guard = Some(self.lock_queue("", deadline).await?);
+                state = self.api.local_state();
+                continue;
+            }
             let failed = |error| {
                 error::from_write_error(self.resource, k8s::metadata(&planned.object).name(), error)
             };
@@ -155,6 +160,20 @@ impl Transaction<'_> {
             state = self.api.local_state();
             is_fresh = true;
         }
+    }
+
+    /// Returns whether a write collides with those that queue after lost races. They would starve
+    /// if new writers went ahead.
+    fn would_overtake(&self, op: &Op) -> bool {
+        let Op::WriteDocuments(write) = op else {
+            return false;
+        };
+        let resource = self.resource.key();
+        write.guards.iter().any(|guard| guard.resource == resource)
+            && self
+                .api
+                .queues
+                .has_writers(&DocumentKey::new(resource, self.namespace, ""))
     }
 
     /// Returns a plan's operation, unless there is nothing to propose.
