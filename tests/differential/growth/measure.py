@@ -26,6 +26,7 @@ SETTLE_SECONDS = 6
 WRITE_SECONDS = 0.3
 # The kernel adds a running thread's time to its process's clock only at a tick, or when it sleeps.
 READ_SECONDS = 0.002
+CHEAP_READ_MILLISECONDS = 1.5
 # Marks a list that is requested in the form that `kubectl get` prints.
 AS_TABLE = " as a table"
 # Filling keeps a core busy. Kinds that are filled must not wait for it, because even idle clusters take CPU.
@@ -149,6 +150,9 @@ def reads(sides: list[Side], paths: list[str]) -> list[Row]:
             side.write_unrelated()
         time.sleep(0.05)
         for path, taken in samples.items():
+            # Most lists are empty, and repeating them would be most of a run's requests.
+            if taken and row(path).ratio < 2 and row(path).large < CHEAP_READ_MILLISECONDS:
+                continue
             # Only a result near the limit is worth all samples.
             if number < 3 or READ_LIMIT * 0.8 < row(path).ratio < READ_LIMIT * 2:
                 taken.append([side.read(path) for side in sides])
