@@ -7,10 +7,12 @@ mod reassembly;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use serde::Serialize;
 use swarmr_io::clock::Clock;
 use swarmr_net::fence::Moment;
@@ -243,10 +245,31 @@ async fn receive_loop(
     let mut clocks = ClockCheck::default();
     loop {
         let idle = search.idle_timeout(opened_at.elapsed(), receiver.connection().rtt());
-        let Ok(Ok(Some(frame))) = timeout(idle, receiver.recv()).await else {
+        let mut receiving = pin!(async {
+            let frame = receiver.recv().await.ok()??;
+            Some(codec::decode::<ToAgent>(&frame))
+        });
+        let arrived = receiving.as_mut().now_or_never();
+        let next = arrived
+            .as_ref()
+            .and_then(|message| message.as_ref()?.as_ref().ok());
+        if reassembly.is_due(next) {
+            let assignment = match reassembly.assemble().await {
+                Ok(assignment) => assignment,
+                Err(error) => return unreadable_assignment(config, &error),
+            };
+            if !deliver(config, assignment) {
+                return SessionEnd::Lost;
+            }
+        }
+        let received = match arrived {
+            Some(received) => received,
+            None => timeout(idle, receiving).await.ok().flatten(),
+        };
+        let Some(message) = received else {
             return SessionEnd::Lost;
         };
-        match codec::decode::<ToAgent>(&frame) {
+        match message {
             Ok(ToAgent::Heartbeat) => heartbeat_received.notify_one(),
             Ok(ToAgent::MayRun(sent)) => config.agent.answered(Moment(sent)),
             Ok(ToAgent::Redirect { leader }) => return SessionEnd::Redirected(leader),
@@ -264,19 +287,8 @@ async fn receive_loop(
                 }
             }
             Ok(ToAgent::AssignChunk { bytes, is_last }) => {
-                match reassembly.add(&bytes, is_last).await {
-                    Ok(None) => {}
-                    Ok(Some(assignment)) => {
-                        if !deliver(config, assignment) {
-                            return SessionEnd::Lost;
-                        }
-                    }
-                    Err(error) => {
-                        let error = format!("{error:#}");
-                        tracing::warn!(error, "cannot read an assignment; reconnecting");
-                        config.agent.record_attempt(RECEIVE_ACTIVITY, Some(&error));
-                        return SessionEnd::Lost;
-                    }
+                if let Err(error) = reassembly.add(&bytes, is_last).await {
+                    return unreadable_assignment(config, &error);
                 }
             }
             Err(error) => {
@@ -287,6 +299,13 @@ async fn receive_loop(
             }
         }
     }
+}
+
+fn unreadable_assignment(config: &SessionConfig, error: &anyhow::Error) -> SessionEnd {
+    let error = format!("{error:#}");
+    tracing::warn!(error, "cannot read an assignment; reconnecting");
+    config.agent.record_attempt(RECEIVE_ACTIVITY, Some(&error));
+    SessionEnd::Lost
 }
 
 /// Passes an assignment to the agent. Returns `false` if it comes from a deposed leader.
