@@ -10,6 +10,7 @@ pub(crate) mod gossip_health;
 pub(crate) mod health;
 mod idle;
 pub mod kernel_driver;
+mod local_tasks;
 mod manual_endpoints;
 mod names;
 mod path_mtu;

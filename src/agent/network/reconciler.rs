@@ -25,6 +25,7 @@ use super::engine_networks::EngineNetworks;
 use super::gossip_health::{Exclusions, GossipHealth};
 use super::health::peers::Reachability;
 use super::idle::IdleNetworks;
+use super::local_tasks::LocalTasks;
 use super::path_mtu::{PathMtus, packet_size};
 use super::progress::{Progress, Signals};
 use super::proxy::Submitter;
@@ -108,6 +109,7 @@ impl NetworkReconciler {
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
             status_changes.mark_unchanged();
+            let tasks = LocalTasks::of(&self.statuses);
             let gossip = self.gossip.borrow_and_update().clone();
             let measured_paths = self.paths.borrow_and_update().clone();
             let reachability = self.reachability.borrow_and_update().clone();
@@ -129,16 +131,16 @@ impl NetworkReconciler {
                 // Publish early, so that workers can create containers while the data path is being
                 // updated.
                 self.publish(&engine_networks, &data_path, assignment, None);
-                let mut exclusions = Exclusions::new(self.statuses.dead(), &gossip, assignment);
+                let mut exclusions = Exclusions::new(tasks.dead.clone(), &gossip, assignment);
                 exclusions.add_unreachable(&reachability.unreachable);
-                exclusions.unready = self.statuses.unready();
+                exclusions.unready = tasks.unready.clone();
                 exclusions.engine_subnets =
                     node_description.host_network.engine_subnets().collect();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
                 let in_force = data_path.in_force.clone();
                 self.proxy.submit(assignment, &exclusions, &in_force);
                 let desired_networks =
-                    self.desired(assignment, &exclusions, &node_description, &scan);
+                    self.desired(assignment, &exclusions, &node_description, &tasks, &scan);
                 let stamp = self
                     .apply(
                         &engine_networks,
@@ -166,7 +168,9 @@ impl NetworkReconciler {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = self.assignment.changed() => {}
-                Ok(()) = status_changes.changed() => {}
+                () = tasks.outdated(&self.statuses) => {}
+                // A network is no longer refused once a task has started on it.
+                Ok(()) = status_changes.changed(), if !data_path.refused.is_empty() => {}
                 Ok(()) = self.gossip.changed() => {}
                 Ok(()) = self.keys.changed() => {}
                 Ok(()) = self.paths.changed() => {}
@@ -232,6 +236,7 @@ impl NetworkReconciler {
         assignment: &Assignment,
         exclusions: &Exclusions,
         node_description: &NodeDescription,
+        tasks: &LocalTasks,
         scan: &Scan,
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
@@ -239,9 +244,8 @@ impl NetworkReconciler {
             .host_network
             .lacks(assignment.data_path_addr);
         let mut desired = desired_state(assignment, exclusions, &self.underlay);
-        let running = self.statuses.running().into_iter();
         let containers = LocalContainers {
-            task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
+            task_pids: tasks.pids.clone(),
             standalone: &scan.containers,
         };
         resolver::configure(&mut desired.dns, assignment, node_description, &containers);
