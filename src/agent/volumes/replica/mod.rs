@@ -31,6 +31,7 @@ use tokio::sync::{Mutex, Notify, OnceCell, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use self::pull::PullKey;
 use self::store::Store;
 use super::Volumes;
 use super::conflict::Conflict;
@@ -44,6 +45,8 @@ pub(super) use store::DIRECTORY;
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The pause after a pass of the retention, for each replica on the node.
+const RETENTION_PAUSE: Duration = Duration::from_millis(10);
 /// The time in which the scrub reads each file of a replica once.
 const SCRUB_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -108,7 +111,9 @@ struct DesiredReplicas {
     /// The groups that this node sends.
     outgoing: Vec<AssignedReplication>,
     /// The groups that this node receives.
-    incoming: Vec<AssignedReplication>,
+    incoming: BTreeMap<PullKey, AssignedReplication>,
+    /// The volumes of those groups.
+    received: BTreeSet<String>,
     /// The volumes whose replicas are kept, each with the snapshot that the state has recorded.
     kept: BTreeMap<String, Option<Timestamp>>,
     /// The volumes that have failed over to this node, until the state has learned of their promotion.
@@ -117,10 +122,7 @@ struct DesiredReplicas {
 
 impl DesiredReplicas {
     fn receives(&self, volume: &str) -> bool {
-        self.incoming
-            .iter()
-            .flat_map(|it| &it.group.volumes)
-            .any(|name| name == volume)
+        self.received.contains(volume)
     }
 
     fn sent_volumes(&self) -> BTreeSet<String> {
@@ -164,7 +166,13 @@ impl Volumes {
         let kept = protection.replicas.iter();
         let desired = DesiredReplicas {
             outgoing: outgoing.cloned().collect(),
-            incoming: incoming.cloned().collect(),
+            received: incoming
+                .clone()
+                .flat_map(|replication| replication.group.volumes.clone())
+                .collect(),
+            incoming: incoming
+                .map(|replication| (PullKey::of(replication), replication.clone()))
+                .collect(),
             kept: kept
                 .map(|it| (it.volume.clone(), it.recorded_snapshot))
                 .collect(),
@@ -215,6 +223,7 @@ impl Volumes {
                 }
             }
             record_attempt(description, "removing old replicas", failure.as_deref());
+            self.pause_retention().await;
             let woken = async {
                 tokio::select! {
                     _ = changes.changed() => {}
@@ -228,6 +237,23 @@ impl Volumes {
                 let _ = timeout(backoff.pause(), woken).await;
             }
         }
+    }
+
+    /// Leaves the store to the rounds for a while, unless a promotion is due. Each round requests a pass
+    /// of the retention, and each pass reads all generations.
+    async fn pause_retention(&self) {
+        let count = self
+            .replicas
+            .desired()
+            .map_or(0, |desired| desired.kept.len());
+        let pause = RETENTION_PAUSE.mul_f64(count as f64);
+        let mut changes = self.replicas.desired.subscribe();
+        let promotion = changes.wait_for(|desired| {
+            desired
+                .as_ref()
+                .is_some_and(|desired| !desired.promotions.is_empty())
+        });
+        drop(timeout(pause, promotion).await);
     }
 
     /// Deletes the local snapshots of volumes that this node no longer replicates.

@@ -75,14 +75,14 @@ impl Holder {
 
 /// The parts of a replication whose change abandons its round and starts another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct PullKey {
+pub(super) struct PullKey {
     volumes: Vec<String>,
     epoch: u64,
     source: NodeId,
 }
 
 impl PullKey {
-    fn of(replication: &AssignedReplication) -> Self {
+    pub(super) fn of(replication: &AssignedReplication) -> Self {
         Self {
             volumes: replication.group.volumes.clone(),
             epoch: replication.epoch,
@@ -91,9 +91,7 @@ impl PullKey {
     }
 
     fn find<'a>(&self, desired: Option<&'a DesiredReplicas>) -> Option<&'a AssignedReplication> {
-        desired?.incoming.iter().find(|it| {
-            it.group.volumes == self.volumes && it.epoch == self.epoch && it.source == self.source
-        })
+        desired?.incoming.get(self)
     }
 }
 
@@ -154,13 +152,12 @@ impl Volumes {
         let mut started = BTreeSet::new();
         loop {
             let desired = changes.borrow_and_update().clone();
-            for replication in desired.iter().flat_map(|it| &it.incoming) {
-                let key = PullKey::of(replication);
+            for key in desired.iter().flat_map(|desired| desired.incoming.keys()) {
                 if started.insert(key.clone()) {
                     let volumes = self.clone();
                     let puller = Puller {
                         volumes,
-                        key,
+                        key: key.clone(),
                         last_round: Mutex::default(),
                         images: watch::Sender::default(),
                     };
@@ -318,7 +315,9 @@ impl Puller {
 
     /// Returns the time of the snapshot that the state may count on.
     async fn stored_snapshot(&self, replication: &AssignedReplication) -> Option<Timestamp> {
-        match self.volumes.with_store(Store::generations).await {
+        let names = self.key.volumes.clone();
+        let load = move |store: &Store| store.generations_of(&names);
+        match self.volumes.with_store(load).await {
             Ok(generations) => reportable_snapshot(&generations, replication),
             // An engine that is down does not mean that the replica is gone.
             Err(_) => replication.recorded_snapshot,

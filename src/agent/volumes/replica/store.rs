@@ -9,7 +9,7 @@
 //! | `garbage/ID`                          | trees whose files have yet to be deleted       |
 //!
 //! Trees and generations change places only by renaming, so a kill leaves each of them complete. The
-//! directory is the only record; nothing is cached.
+//! directory is the only record.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmr_os::file::{PRIVATE, write_atomically};
 use swarmr_protocol::replica::ReplicatedVolume;
@@ -146,6 +147,8 @@ pub(super) struct SpareTree {
 #[derive(Debug)]
 pub(super) struct Store {
     root: PathBuf,
+    /// The volumes in each manifest that was read, by sequence. They never change.
+    groups: Mutex<BTreeMap<u64, Vec<String>>>,
 }
 
 impl Store {
@@ -159,17 +162,43 @@ impl Store {
         let is_inside = inside.exists() || (!beside.exists() && is_own_file_system(volumes));
         Self {
             root: if is_inside { inside } else { beside },
+            groups: Mutex::default(),
         }
     }
 
     /// Returns all generations, newest first. They are ordered by arrival, because the times of their
     /// snapshots come from the clocks of different nodes.
     pub(super) fn generations(&self) -> io::Result<Vec<Generation>> {
+        self.load_generations(|_| true)
+    }
+
+    /// Like [`Self::generations`], for those of any of `volumes`. It skips the other groups' manifests, so
+    /// that a round does not read one for each replica on the node.
+    pub(super) fn generations_of(&self, volumes: &[String]) -> io::Result<Vec<Generation>> {
+        self.load_generations(|group| group.iter().any(|name| volumes.contains(name)))
+    }
+
+    fn load_generations(
+        &self,
+        is_wanted: impl Fn(&[String]) -> bool,
+    ) -> io::Result<Vec<Generation>> {
+        let sequences = self.sequences()?;
+        let mut groups = self.groups.lock();
+        groups.retain(|sequence, _| sequences.binary_search(sequence).is_ok());
         let mut generations = Vec::new();
-        for sequence in self.sequences()?.into_iter().rev() {
+        for sequence in sequences.into_iter().rev() {
+            if groups.get(&sequence).is_some_and(|group| !is_wanted(group)) {
+                continue;
+            }
             let directory = self.generation_path(sequence);
             match Generation::load(directory.clone()) {
-                Ok(generation) => generations.push(generation),
+                Ok(generation) => {
+                    let group: Vec<String> = generation.manifest.volumes.keys().cloned().collect();
+                    if is_wanted(&group) {
+                        generations.push(generation);
+                    }
+                    groups.insert(sequence, group);
+                }
                 Err(error) => tracing::warn!(
                     directory = %directory.display(),
                     %error,
@@ -209,7 +238,7 @@ impl Store {
             create_private(&self.root.join(name))?;
         }
         sync_parent(&self.root)?;
-        let generations = self.generations()?;
+        let generations = self.generations_of(&[volume.to_owned()])?;
         self.recycle(&generations, volume, recorded)?;
         let path = self.spare_path(volume);
         create_private(&path)?;
@@ -261,6 +290,8 @@ impl Store {
             rename_durably(&spare.path, &incoming.join(VOLUMES).join(&spare.volume))?;
         }
         let sequence = self.sequences()?.last().map_or(1, |last| last + 1);
+        // A discarded generation may have had this number.
+        self.groups.lock().remove(&sequence);
         rename_durably(&incoming, &self.generation_path(sequence))
     }
 

@@ -95,6 +95,24 @@ fn a_generation_is_kept_until_the_state_has_recorded_a_newer_one() {
 }
 
 #[test]
+fn a_generation_is_found_by_its_volumes_when_its_number_is_reused() {
+    let root = tempfile::tempdir().unwrap();
+    let store = Store::locate(&root.path().join("volumes"));
+    let found = |name: &str| store.generations_of(&[name.to_owned()]).unwrap();
+    add(&store, &manifest(1), None);
+    assert!(found("other").is_empty());
+    let spare = store.open_spare("other", None).unwrap();
+    store.discard_generation(&found("logs")[0]).unwrap();
+    let other = Manifest {
+        volumes: [("other".to_owned(), ReplicatedVolume::default())].into(),
+        ..manifest(2)
+    };
+    store.commit(&other, [&spare]).unwrap();
+    assert_eq!(found("other")[0].manifest, other);
+    assert!(found("logs").is_empty());
+}
+
+#[test]
 fn an_interrupted_commit_adds_no_generation() {
     let root = tempfile::tempdir().unwrap();
     let store = Store::locate(&root.path().join("volumes"));
