@@ -73,7 +73,7 @@ def main() -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: INTERRUPTED.set())
     if options.releases:
-        result = releases.measure(options.swarmr, options.releases)
+        result = releases.measure(options.swarmr, options.releases, options.jobs)
         if options.json:
             print(json.dumps(result, indent=2))
         else:
