@@ -9,6 +9,7 @@ mod extents;
 mod flush;
 mod index;
 mod mirror;
+mod open_files;
 mod patch;
 mod ranges;
 mod scrub;

@@ -355,11 +355,14 @@ impl<'a, S: Read + Write> Differ<'a, S> {
     }
 
     fn send(&mut self, visit: &Visit<'_>, remote: Option<&Record>) -> Result<Record> {
-        let is_settled = self.settled.is_some_and(|cutoff| match self.mirror {
-            // Nothing maps a snapshot.
-            Some(_) => cutoff.covers(visit.inode),
-            None => cutoff.settle(visit.inode),
-        });
+        let is_settled = self
+            .settled
+            .as_ref()
+            .is_some_and(|cutoff| match self.mirror {
+                // Nothing maps a snapshot.
+                Some(_) => cutoff.covers(visit.inode),
+                None => cutoff.settle(visit.inode),
+            });
         let mut record = Record::without_blocks(visit, is_settled)?;
         let is_same = remote.is_some_and(|remote| remote.entry == record.entry);
         let is_replaced = match &record.entry.kind {

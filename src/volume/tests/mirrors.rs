@@ -179,6 +179,28 @@ for word in (b'first', b'later'):
 }
 
 #[test]
+fn a_file_whose_direct_writes_may_be_in_flight_is_read_again() {
+    use rustix::fs::{Mode, OFlags};
+
+    let disk = Disk::new("ext4");
+    let from = disk.directory("from");
+    let to = disk.directory("to");
+    let open = |name: &str, size, flags| {
+        fs::write(from.join(name), random(size)).unwrap();
+        rustix::fs::open(from.join(name), flags, Mode::empty()).unwrap()
+    };
+    let _buffered = open("buffered", 8 * MIB, OFlags::RDWR);
+    let _direct = open("direct", MIB, OFlags::RDWR | OFlags::DIRECT);
+    thread::sleep(SETTLE);
+    let mut mirror = Mirror::new(1);
+    prepare(&mut mirror, &from, &to);
+    let before = transferred_bytes();
+    mirror.finish(&from, &to, &mut || Ok(())).unwrap();
+    let transferred = transferred_bytes() - before;
+    assert!((MIB..MIB + MIB / 8).contains(&transferred), "{transferred}");
+}
+
+#[test]
 fn a_change_after_the_copy_is_reported() {
     let pair = Pair::new();
     let file = pair.from.join("file");

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::Record;
-use super::open_files::writable_inodes;
 use crate::inode::Inode;
 use crate::path::TreePath;
+use crate::sync::open_files::writable_inodes;
 use crate::sync::settle::XFS;
 
 /// The pause reads the current segment in full.

@@ -6,7 +6,6 @@
 mod blocks;
 mod history;
 mod logs;
-mod open_files;
 mod reflink;
 mod round;
 mod watch;
@@ -25,6 +24,7 @@ use self::round::Pass;
 use self::watch::Watch;
 use super::extents::Extent;
 use super::index::{Blocks, Hashing};
+use super::open_files;
 use super::settle::{SETTLE_TIME, tracks_changes};
 use crate::entry::Time;
 use crate::error::{Context as _, Error, Result};

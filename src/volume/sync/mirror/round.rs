@@ -163,6 +163,7 @@ impl Round<'_> {
             is_settled: !stat.is_file()
                 && self
                     .settled
+                    .as_ref()
                     .is_some_and(|cutoff| cutoff.covers(visit.inode)),
             is_directory: stat.is_dir(),
             is_linked: !stat.is_dir() && stat.nlink() > 1,
@@ -365,7 +366,10 @@ impl Round<'_> {
     ) -> Result<Record> {
         let path = visit.path;
         let source = visit.inode;
-        let is_settled = self.settled.is_some_and(|cutoff| cutoff.settle(source));
+        let is_settled = self
+            .settled
+            .as_ref()
+            .is_some_and(|cutoff| cutoff.settle(source));
         let entry = source.entry(path)?;
         let mut copy = FileCopy {
             path,
