@@ -26,7 +26,8 @@ const XATTRS_BYTES_MAX: usize = 512 << 10;
 const XATTR_BYTES_MAX: usize = 64 << 10;
 /// Extended attributes that are not copied, because the host assigns them by its own policy or
 /// derives them from other attributes.
-const HOST_XATTRS: [&[u8]; 4] = [
+const HOST_XATTRS: [&[u8]; 5] = [
+    b"btrfs.compression",
     b"security.selinux",
     b"security.evm",
     b"trusted.SGI_ACL_FILE",
