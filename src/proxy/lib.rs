@@ -15,6 +15,8 @@ pub mod fuzzing;
 mod hold;
 mod host;
 pub mod limits;
+#[cfg(test)]
+mod manual_tests;
 mod passwords;
 mod path;
 pub mod process;

@@ -6,34 +6,12 @@ use swarmr_spec::config::Payload;
 use swarmr_spec::image;
 use swarmr_spec::service::{Labels, Platform};
 
-use super::Scope;
 use super::container::with_default_tag;
+use super::{Scope, ignored};
 use crate::fields::Fields;
 use crate::finding::{Finding, Findings};
 use crate::forms::is_remote_context;
 use crate::node::{Node, Place, Value, path};
-
-const NO_REMOTE_CACHE: &str = "a build uses the cache of its node";
-const NO_ENTITLEMENTS: &str = "builds have no extra privileges";
-const NO_ATTESTATIONS: &str = "builds have no attestations";
-const UNSUPPORTED: &str = "it is not supported";
-
-/// Keys of the Compose Specification that builds do not follow, each with the reason or a hint.
-const IGNORED_KEYS: &[(&str, &str)] = &[
-    ("cache_from", NO_REMOTE_CACHE),
-    ("cache_to", NO_REMOTE_CACHE),
-    ("entitlements", NO_ENTITLEMENTS),
-    ("extra_hosts", UNSUPPORTED),
-    ("isolation", "it applies only to Windows"),
-    ("network", "builds use the engine's default network"),
-    ("no_cache_filter", "use no_cache"),
-    ("privileged", NO_ENTITLEMENTS),
-    ("provenance", NO_ATTESTATIONS),
-    ("sbom", NO_ATTESTATIONS),
-    ("shm_size", UNSUPPORTED),
-    ("tags", "name the image with \"image\""),
-    ("ulimits", UNSUPPORTED),
-];
 
 /// The `build` of one service.
 #[derive(Debug, Clone, PartialEq)]
@@ -141,7 +119,7 @@ pub(super) fn build(scope: &Scope<'_>, name: &str, service: &mut Fields<'_>) -> 
         fields.error("a built image cannot be named by a digest: remove it from \"image\"");
     }
     warn_of_mounted_context(service, &fields, &options.context);
-    fields.warn_ignored(IGNORED_KEYS);
+    fields.warn_ignored(ignored::BUILD);
     fields.end();
     Some(StackBuild {
         service: name.to_owned(),
@@ -250,8 +228,7 @@ fn secrets(
     for mut fields in build.maps("secrets") {
         let source = fields.text("source").unwrap_or_default();
         let id = fields.text("target").unwrap_or_else(|| source.clone());
-        let reason = "set it in the Dockerfile's --mount";
-        fields.warn_ignored(&[("uid", reason), ("gid", reason), ("mode", reason)]);
+        fields.warn_ignored(ignored::BUILD_SECRET);
         let secret = scope.secrets.get(&source);
         match secret.map(|it| &it.data) {
             Some(Some(data)) => {

@@ -7,6 +7,9 @@ mod extension;
 mod files;
 mod grouping;
 mod host;
+mod ignored;
+#[cfg(test)]
+mod manual_tests;
 mod mounts;
 mod networks;
 mod objects;
@@ -185,7 +188,7 @@ pub(crate) fn convert(
     let version = top.take("version");
     // The name on the command line takes precedence.
     drop(top.take("name"));
-    top.warn_ignored(&[("models", "models are not supported")]);
+    top.warn_ignored(ignored::TOP_LEVEL);
     let mut scope = Scope {
         stack,
         variables: &variables,

@@ -8,7 +8,7 @@ use swarmr_spec::protection::ProtectionSpec;
 use swarmr_spec::service::Labels;
 
 use super::files::file_mode;
-use super::{Scope, protection};
+use super::{Scope, ignored, protection};
 use crate::fields::Fields;
 
 /// One entry of the top-level `volumes`.
@@ -34,12 +34,7 @@ pub(super) fn definition(
         fields.error("expected a name of letters, digits, '.', '_' and '-'");
     }
     if external {
-        let reason = "the volume is external";
-        fields.warn_ignored(&[
-            ("driver", reason),
-            ("driver_opts", reason),
-            ("labels", reason),
-        ]);
+        fields.warn_ignored(ignored::EXTERNAL_VOLUME);
     }
     let volume = VolumeDefinition {
         name: explicit_name.unwrap_or_else(|| {
@@ -175,7 +170,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         if let Some(option) = bind.word("recursive", &recursive).flatten() {
             mount.set_option(option, true);
         }
-        bind.warn_ignored(&[("selinux", "SELinux labels are not passed to the engine")]);
+        bind.warn_ignored(ignored::BIND);
         check_mount_type(&bind, kind, "bind");
         bind.end();
     }

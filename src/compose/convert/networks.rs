@@ -6,7 +6,7 @@ use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::service::NetworkAttachmentConfig;
 
-use super::{Scope, StackNetwork};
+use super::{Scope, StackNetwork, ignored};
 use crate::fields::Fields;
 
 /// The network of services that list none.
@@ -59,10 +59,10 @@ fn ipam(mut fields: Fields<'_>) -> Ipam {
             gateway: subnet.text("gateway").unwrap_or_default(),
             ip_range: subnet.text("ip_range").unwrap_or_default(),
         });
-        subnet.warn_ignored(&[("aux_addresses", "addresses are assigned only to tasks")]);
+        subnet.warn_ignored(ignored::SUBNET);
         subnet.end();
     }
-    fields.warn_ignored(&[("options", "the IPAM driver has no options")]);
+    fields.warn_ignored(ignored::IPAM);
     fields.end();
     Ipam { driver, config }
 }
@@ -89,18 +89,7 @@ pub(super) fn attachments(
             driver_opts: network.pairs("driver_opts"),
         });
         used.insert(name);
-        network.warn_ignored(&[
-            ("ipv4_address", "tasks get their addresses from the cluster"),
-            ("ipv6_address", "tasks get their addresses from the cluster"),
-            (
-                "link_local_ips",
-                "tasks get their addresses from the cluster",
-            ),
-            ("mac_address", "tasks get their addresses from the cluster"),
-            ("interface_name", "the cluster assigns interface names"),
-            ("priority", "the cluster orders the networks"),
-            ("gw_priority", "the cluster orders the networks"),
-        ]);
+        network.warn_ignored(ignored::ATTACHMENT);
         network.end();
     }
     if let Some(target) = mode(scope, fields, attachments.is_empty()) {

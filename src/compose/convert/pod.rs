@@ -15,7 +15,7 @@ use crate::fields::Fields;
 use crate::node::Node;
 
 /// The keys of `x-swarmr` that this module converts. The others are the API's, in snake case.
-const KEYS: [&str; 19] = [
+pub(super) const KEYS: [&str; 19] = [
     "backup_test",
     "config_dirs",
     "container",

@@ -9,6 +9,7 @@ use swarmr_spec::extension::{PortExtension, overlap};
 use swarmr_spec::parse::PortRequest;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 
+use super::ignored;
 use crate::fields::Fields;
 
 /// Publishes the service's `ports`, in the order of Docker's client.
@@ -97,7 +98,7 @@ fn port(mut fields: Fields<'_>) -> PortRequest {
         host_ips: host_ip.into_iter().collect(),
         ..PortExtension::about(&port)
     };
-    fields.warn_ignored(&[("app_protocol", "swarmr does not use it")]);
+    fields.warn_ignored(ignored::PORT);
     fields.end();
     PortRequest { port, extension }
 }

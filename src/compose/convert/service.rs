@@ -8,38 +8,15 @@ use swarmr_spec::validate::{Problem, validate, warnings};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
 
 use super::build::{StackBuild, build};
-use super::{IMAGE, Scope, container, deploy, extension, networks, pod, ports, routes, tmpfs};
+use super::{
+    IMAGE, Scope, container, deploy, extension, ignored, networks, pod, ports, routes, tmpfs,
+};
 use crate::fields::Fields;
 use crate::finding::Findings;
 use crate::node::{Node, Value};
 
-/// Keys of the Compose Specification that a cluster cannot honour, each with the reason or a hint.
-const IGNORED_KEYS: &[(&str, &str)] = &[
-    ("cpu_count", "use deploy.resources.limits.cpus"),
-    ("cpu_percent", "use deploy.resources.limits.cpus"),
-    ("credential_spec", "it applies only to Windows"),
-    ("domainname", "containers are resolved by service name"),
-    (
-        "external_links",
-        "services on one network find each other by name",
-    ),
-    ("links", "services on one network find each other by name"),
-    ("mac_address", "tasks get their addresses from the cluster"),
-    ("models", "models are not supported"),
-    ("pre_start", "use x-swarmr.init_containers"),
-    ("provider", "provider services are not supported"),
-    ("pull_policy", "tags are resolved at each deployment"),
-    ("pull_refresh_after", "tags are resolved at each deployment"),
-    ("use_api_socket", "mount the socket instead"),
-    (
-        "volume_driver",
-        "set the driver in the top-level \"volumes\"",
-    ),
-    ("volumes_from", "list the volumes explicitly"),
-];
-
 /// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
-const HARMLESS_KEYS: [&str; 4] = ["attach", "container_name", "develop", "expose"];
+pub(super) const HARMLESS_KEYS: [&str; 4] = ["attach", "container_name", "develop", "expose"];
 
 /// Consumes the `HARMLESS_KEYS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
@@ -125,7 +102,7 @@ pub(super) fn service<'a>(
         deploy::run_once(&mut spec, &fields);
     }
     apply_autoscale_labels(&mut spec, &deploy);
-    fields.warn_ignored(IGNORED_KEYS);
+    fields.warn_ignored(ignored::SERVICE);
     if let Some(resources) = resources {
         resources.end();
     }

@@ -461,7 +461,7 @@ fn check_one_more(
 
 /// How much one update may add to a size that was already above its limit. This lets an oversized
 /// service be scaled or get a new image.
-const OVERSIZE_GROWTH_BYTES: u64 = 4 << 10;
+pub(super) const OVERSIZE_GROWTH_BYTES: u64 = 4 << 10;
 
 /// The limits that a write exceeds. Each method takes the value before and after the write, and the
 /// limit with a description of what it applies to.

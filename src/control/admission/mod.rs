@@ -4,6 +4,8 @@
 pub mod autoscale;
 mod drills;
 pub mod limits;
+#[cfg(test)]
+mod manual_tests;
 pub mod namespaces;
 pub mod ports;
 mod protection;

@@ -10,7 +10,7 @@ use super::limits::LimitViolations;
 use super::{AdmissionError, require_none};
 
 /// Applies to the files and specs of all releases together.
-const TOTAL_BYTES: u64 = 256 << 20;
+pub(super) const TOTAL_BYTES: u64 = 256 << 20;
 
 pub(super) fn check(change: &ReleaseChange, state: &State) -> Result<(), AdmissionError> {
     let ReleaseChange::Create { stack, origin, .. } = change else {

@@ -9,7 +9,7 @@ use swarmr_state::objects::webhook::WebhookSpec;
 use super::AdmissionError;
 
 /// Servers commonly refuse longer headers.
-const HEADER_BYTES_MAX: usize = 8 << 10;
+pub(super) const HEADER_BYTES_MAX: usize = 8 << 10;
 
 /// Converts the value of the secret `name`. Surrounding white space, such as a file's last line
 /// break, is dropped. The error never quotes the value.

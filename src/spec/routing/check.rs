@@ -8,7 +8,7 @@ use super::{ANY_HOST, CertificateSource, HttpRoute, MAX_ADDRESS_RANGES, MAX_WEIG
 use crate::remote::is_host;
 use crate::validate::{Problem, is_name_char, quoted};
 
-const MAX_PATH_LENGTH: usize = 255;
+pub(super) const MAX_PATH_LENGTH: usize = 255;
 const MAX_SECRET_NAME_LENGTH: usize = 64;
 const MAX_DOCUMENT_NAME_LENGTH: usize = 253;
 /// The largest size that the text syntax can express.

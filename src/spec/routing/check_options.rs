@@ -12,14 +12,14 @@ use crate::remote::is_host;
 use crate::validate::{Problem, is_name_char, quoted};
 
 /// Maximum number of headers in each of a route's lists.
-const MAX_HEADERS: usize = 32;
-const MAX_HEADER_NAME_LENGTH: usize = 128;
+pub(super) const MAX_HEADERS: usize = 32;
+pub(super) const MAX_HEADER_NAME_LENGTH: usize = 128;
 /// Enough for a long `Content-Security-Policy`.
-const MAX_HEADER_VALUE_LENGTH: usize = 4_096;
+pub(super) const MAX_HEADER_VALUE_LENGTH: usize = 4_096;
 const MAX_URL_LENGTH: usize = 2_048;
 const MAX_SERVICE_NAME_LENGTH: usize = 255;
-const MAX_RATE: u32 = 1_000_000;
-const MAX_PERIOD: Nanos = Nanos::from_secs(24 * 60 * 60);
+pub(super) const MAX_RATE: u32 = 1_000_000;
+pub(super) const MAX_PERIOD: Nanos = Nanos::from_secs(24 * 60 * 60);
 const REDIRECT_STATUSES: [u16; 5] = [301, 302, 303, 307, 308];
 /// The headers that frame a message or describe one connection, which only the proxy may write.
 const RESERVED_HEADERS: [&str; 9] = [

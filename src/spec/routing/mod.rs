@@ -3,6 +3,8 @@
 
 mod check;
 mod check_options;
+#[cfg(test)]
+mod manual_tests;
 mod options;
 mod route;
 mod service;

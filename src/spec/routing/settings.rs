@@ -15,9 +15,9 @@ use crate::validate::{Problem, is_name_char, quoted};
 const MAX_URL_LENGTH: usize = 2_048;
 /// The maximum length of an address in SMTP (RFC 5321, section 4.5.3.1.3).
 const MAX_EMAIL_LENGTH: usize = 254;
-const MAX_ROOT_BYTES: usize = 32 << 10;
+pub(super) const MAX_ROOT_BYTES: usize = 32 << 10;
 const MAX_NAME_LENGTH: usize = 64;
-const MAX_RESOLVERS: usize = 8;
+pub(super) const MAX_RESOLVERS: usize = 8;
 
 /// `Swarmr.Routing` in the cluster spec.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

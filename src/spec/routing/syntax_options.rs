@@ -8,7 +8,7 @@ use super::{AcmeChallenge, BackendTls, ForwardAuth, HeaderChanges, HttpRoute, Ra
 use crate::Nanos;
 use crate::parse::{self, ParseError};
 
-const OPTIONS: &str = "weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
+pub(super) const OPTIONS: &str = "weight=N, exact, sticky, strip-prefix, basic-auth=SECRET, allow=CIDR, timeout=DURATION, \
                        idle-timeout=DURATION, max-body=SIZE, tls=SOURCE, redirect=BOOL, protocol=h2c, \
                        challenge=dns, redirect-to=TARGET, redirect-status=N, redirect-drop-path, \
                        request-header=NAME:VALUE, response-header=NAME:VALUE, remove-request-header=NAME, \

@@ -13,7 +13,7 @@ use crate::extension::{
 };
 use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
-const MAX_REVISIONS: u64 = 100;
+pub(super) const MAX_REVISIONS: u64 = 100;
 
 pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     check_unknown_fields("Swarmr", &extension.other, findings);

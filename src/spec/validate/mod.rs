@@ -14,6 +14,8 @@ mod ignored;
 mod inventory;
 mod job;
 mod launch;
+#[cfg(test)]
+mod manual_tests;
 mod mounts;
 mod namespace;
 mod network_policy;

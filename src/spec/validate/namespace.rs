@@ -9,7 +9,7 @@ use crate::namespace::{MAX_NAME_LENGTH, NAME_LABEL, NamespaceSpec, QuotaResource
 use crate::network::is_nodes_own;
 
 const MAX_WEIGHT: u32 = 1_000_000;
-const MAX_SHARED_NETWORKS: usize = 100;
+pub(super) const MAX_SHARED_NETWORKS: usize = 100;
 
 /// Returns all validation errors of a namespace.
 pub fn validate_namespace(spec: &NamespaceSpec) -> Vec<Problem> {

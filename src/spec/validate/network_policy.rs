@@ -11,10 +11,10 @@ use crate::extension::PortRef;
 use crate::network_policy::{NetworkPolicySpec, PolicyPeer, PolicyPort, PolicyRule};
 
 /// Maximum number of rules in a direction, and of peers, ports or exceptions in one list.
-const MAX_ENTRIES: usize = 100;
+pub(super) const MAX_ENTRIES: usize = 100;
 /// Maximum number of ranges, selectors and ports in a policy. Each becomes a rule in the kernel of
 /// every node that runs a selected task.
-const MAX_TOTAL: usize = 1_000;
+pub(super) const MAX_TOTAL: usize = 1_000;
 
 /// Returns all validation errors of a network policy.
 pub fn validate_network_policy(spec: &NetworkPolicySpec) -> Vec<Problem> {

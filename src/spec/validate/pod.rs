@@ -14,9 +14,9 @@ use crate::nullable::is_default;
 use crate::service::ContainerFields;
 
 /// Maximum number of containers in a task, besides the main one. Every report of a task lists them.
-const MAX_CONTAINERS: usize = 32;
-const MAX_VARIABLES: usize = 1_000;
-const MAX_PORTS: usize = 100;
+pub(super) const MAX_CONTAINERS: usize = 32;
+pub(super) const MAX_VARIABLES: usize = 1_000;
+pub(super) const MAX_PORTS: usize = 100;
 
 pub(super) fn check_pod(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     if extension.containers.len() > MAX_CONTAINERS {

@@ -8,10 +8,10 @@ use crate::service::Protocol;
 use crate::{Nanos, ServiceSpec};
 
 /// Minimum period of a probe, which bounds the agent's work for one container.
-const MIN_PERIOD: Nanos = Nanos::from_millis(100);
+pub(super) const MIN_PERIOD: Nanos = Nanos::from_millis(100);
 const MIN_TIMEOUT: Nanos = Nanos::from_millis(1);
-const MAX_DURATION: Nanos = Nanos::from_secs(24 * 60 * 60);
-const MAX_HOOKS: usize = 16;
+pub(super) const MAX_DURATION: Nanos = Nanos::from_secs(24 * 60 * 60);
+pub(super) const MAX_HOOKS: usize = 16;
 const MAX_HEADERS: usize = 32;
 /// Maximum length of a request's path, of a header and of a gRPC service name.
 const MAX_TEXT_BYTES: usize = 4_096;

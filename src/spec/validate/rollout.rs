@@ -6,7 +6,7 @@ use crate::extension::{Amount, DisruptionBudget, Extension, Ordered, RollingExte
 use crate::policy::UpdateConfig;
 use crate::{ServiceSpec, UpdateOrder, taint};
 
-const MAX_TOLERATIONS: usize = 64;
+pub(super) const MAX_TOLERATIONS: usize = 64;
 
 pub(super) fn check_rollout(spec: &ServiceSpec, extension: &Extension, findings: &mut Findings) {
     for (name, rolling, config) in [

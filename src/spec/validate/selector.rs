@@ -17,9 +17,9 @@ use crate::service::Protocol;
 
 /// Maximum number of terms in a selector and of values in a term. Managers evaluate selectors for
 /// every task.
-const MAX_TERMS: usize = 64;
-const MAX_PORTS: usize = 100;
-const MAX_ALIASES: usize = 32;
+pub(super) const MAX_TERMS: usize = 64;
+pub(super) const MAX_PORTS: usize = 100;
+pub(super) const MAX_ALIASES: usize = 32;
 
 pub(super) const PORT_NAME: &str =
     "expected a port name of up to 63 lower-case letters, digits and '-', with at least one letter";

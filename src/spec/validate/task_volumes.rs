@@ -9,9 +9,9 @@ use super::{Findings, is_name_char, quoted};
 use crate::ServiceSpec;
 use crate::extension::{ContainerRef, TaskVolume, ValueRef};
 
-const MAX_VOLUMES: usize = 64;
-const MAX_MOUNTS: usize = 128;
-const MAX_FILES: usize = 256;
+pub(super) const MAX_VOLUMES: usize = 64;
+pub(super) const MAX_MOUNTS: usize = 128;
+pub(super) const MAX_FILES: usize = 256;
 const MAX_PATH_BYTES: usize = 1_024;
 const MAX_KEY_BYTES: usize = 253;
 

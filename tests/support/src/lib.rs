@@ -1,6 +1,7 @@
 //! Helpers for the tests of every crate. Those that need hosts or engines are in `testhosts`.
 
 pub mod golden_file;
+pub mod manual;
 mod wait;
 
 pub use wait::WaitLimit;
