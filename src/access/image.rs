@@ -64,11 +64,10 @@ impl Policy<'_> {
 }
 
 pub(crate) fn images(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
-    let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let others = spec.containers().map(|it| it.spec.image.as_str());
     let sandbox = may_have_sandbox(spec).then_some(SANDBOX_REPOSITORY);
-    let own = init.map(|it| it.image.as_str()).chain(others);
-    own.chain(sandbox)
+    spec.all_containers()
+        .map(|container| container.image)
+        .chain(sandbox)
 }
 
 /// A sandbox also holds the volumes that have a subpath or get the task's group.

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_protocol::session::shortened;
-use swarmr_spec::extension::ContainerRole;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::State;
 use swarmr_state::command::TaskReport;
@@ -48,11 +47,11 @@ pub fn own_reports(state: &State, node: NodeId, reported: Vec<TaskReport>) -> Ve
 
 /// Keeps one report for each container of the task's spec, and drops the rest.
 fn keep_own_containers(detail: &mut TaskDetail, spec: Option<&ServiceSpec>) {
-    let containers = spec.into_iter().flat_map(|spec| spec.containers());
-    let mut unreported: Vec<_> = containers.map(|it| (it.name, it.role)).collect();
-    let own = spec.and_then(|spec| spec.swarmr.as_ref());
-    let inheriting = own.into_iter().flat_map(|own| &own.init_containers);
-    unreported.extend(inheriting.map(|it| (it.name.as_str(), ContainerRole::Init)));
+    let mut unreported: Vec<_> = spec
+        .into_iter()
+        .flat_map(ServiceSpec::all_containers)
+        .map(|container| (container.name, container.role))
+        .collect();
     detail.containers.retain(|container| {
         let expected = (container.name.as_str(), container.role);
         let index = unreported.iter().position(|it| *it == expected);
@@ -117,6 +116,7 @@ pub fn own_address(reported: String) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use swarmr_protocol::session::REPORT_TEXT_BYTES_MAX;
+    use swarmr_spec::extension::ContainerRole;
     use swarmr_spec::{Role, ServiceId, TaskId, Timestamp};
     use swarmr_state::command::{NewTask, NodeObservation};
     use swarmr_state::encoding::rare::DefaultBox;

@@ -128,16 +128,12 @@ impl TaskConfig {
         self.spec.is_strict_single()
     }
 
-    /// Returns the init containers, which run before the main container.
-    pub(crate) fn inits(&self) -> &[InitContainer] {
-        let extension = self.spec.swarmr.as_ref();
-        extension.map_or(&[], |extension| &extension.init_containers)
-    }
-
     /// Returns the init container that runs after `stage` others, or `None` if the main container
     /// is next.
     pub(crate) fn init_at(&self, stage: u32) -> Option<&InitContainer> {
-        self.inits().get(usize::try_from(stage).ok()?)
+        self.spec
+            .inheriting_init_containers()
+            .get(usize::try_from(stage).ok()?)
     }
 
     /// Returns the spec of the container that runs after `stage` init containers, with placeholders

@@ -42,8 +42,6 @@ async fn wait_for_image(images: Option<&Images>, config: &TaskConfig) {
     let Some(images) = images.filter(|_| watches) else {
         return pending().await;
     };
-    let inits = config.inits().iter().map(|init| init.image.as_str());
-    let others = config.spec.containers().map(|it| it.spec.image.as_str());
-    let references: Vec<&str> = inits.chain(others).collect();
+    let references: Vec<&str> = config.spec.images().collect();
     images.arrival(&references).await;
 }

@@ -94,7 +94,7 @@ impl BuiltImages {
             references.insert(image::familiar(&build.image), reference.clone());
             images.0.insert(reference, platforms);
         }
-        for image in stack.services.iter_mut().flat_map(images_mut) {
+        for image in stack.services.iter_mut().flat_map(ServiceSpec::images_mut) {
             let reference = references.get(&image::familiar(image));
             if let Some(reference) = reference.filter(|_| !image.contains('@')) {
                 image.clone_from(reference);
@@ -114,7 +114,7 @@ impl BuiltImages {
 
     /// Limits a service's tasks to the platforms of its built images.
     pub(super) fn constrain(&self, spec: &mut ServiceSpec, change_log: &ChangeLog<'_>) {
-        let images: Vec<String> = images(spec).cloned().collect();
+        let images: Vec<String> = spec.images().map(str::to_owned).collect();
         for image in images {
             let platforms = self.0.get(&image).map_or(&[][..], Vec::as_slice);
             if !constrain(spec, platforms) {
@@ -130,7 +130,7 @@ impl BuiltImages {
 
 /// Points the containers of `spec` that name the image `name` at its build.
 pub fn pin_built(spec: &mut ServiceSpec, name: &str, built: &PinnedImage) {
-    for image in images_mut(spec).filter(|it| names(it, name)) {
+    for image in spec.images_mut().filter(|image| names(image, name)) {
         image.clone_from(&built.reference);
     }
     constrain(spec, std::slice::from_ref(&built.platform));
@@ -200,7 +200,7 @@ fn deployed_image(
         let name = image::familiar(reference);
         name.rsplit('/').next().map(str::to_owned)
     };
-    let is_earlier_build = |reference: &&String| {
+    let is_earlier_build = |reference: &&str| {
         let has_name_of = |it: &StackBuild| last_part(reference) == last_part(&it.image);
         if build.is_named {
             let is_pinned = reference.contains('@')
@@ -212,29 +212,12 @@ fn deployed_image(
         reference.contains('@') && identical.any(has_name_of)
     };
     let users = stack.services.iter();
-    let mut users = users.filter(|spec| images(spec).any(|it| names(it, &build.image)));
+    let mut users = users.filter(|spec| spec.images().any(|image| names(image, &build.image)));
     users.find_map(|spec| {
         let deployed = &existing.iter().find(|it| it.spec.name == spec.name)?.spec;
         Some(DeployedImage {
-            reference: images(deployed).find(is_earlier_build)?.clone(),
+            reference: deployed.images().find(is_earlier_build)?.to_owned(),
             platforms: deployed.task_template.placement().platforms,
         })
     })
-}
-
-fn images(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
-    let init = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let containers = spec.container_specs().map(|it| &it.image);
-    containers.chain(init.map(|it| &it.image))
-}
-
-fn images_mut(spec: &mut ServiceSpec) -> impl Iterator<Item = &mut String> {
-    let others = spec.swarmr.iter_mut().flat_map(|it| {
-        let containers = it.containers.iter_mut();
-        let init = it.init_containers.iter_mut().map(|it| &mut it.image);
-        containers
-            .map(|it| &mut it.container_spec.image)
-            .chain(init)
-    });
-    std::iter::once(&mut spec.task_template.container_spec.image).chain(others)
 }

@@ -72,9 +72,10 @@ pub(super) fn is_running(container: &ContainerReport) -> bool {
 }
 
 fn choose<'a>(spec: &'a ServiceSpec, pod: &str, name: &str) -> Result<&'a str, Status> {
-    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let inits = inits.map(|it| it.name.as_str());
-    let names: Vec<&str> = inits.chain(spec.containers().map(|it| it.name)).collect();
+    let names: Vec<&str> = spec
+        .all_containers()
+        .map(|container| container.name)
+        .collect();
     if !name.is_empty() {
         let unknown = || format!("container {name} is not valid for pod {pod}");
         let found = names.into_iter().find(|it| *it == name);

@@ -43,7 +43,7 @@ pub(super) fn template(spec: &ServiceSpec, namespace: &str) -> Value {
     editor
         .host_network()
         .set_unless_empty(spec.networks().iter().any(|it| it.target == "host"));
-    for init in spec.swarmr.iter().flat_map(|it| &it.init_containers) {
+    for init in spec.inheriting_init_containers() {
         let container = process(&init.name, &init.container(main.spec));
         editor.init_containers().push(container);
     }

@@ -169,10 +169,9 @@ impl NeededImages {
 }
 
 fn images_of(spec: &ServiceSpec) -> impl Iterator<Item = String> {
-    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let containers = spec.containers().map(|it| it.spec.image.clone());
-    let images = containers.chain(inits.map(|it| it.image.clone()));
-    images.filter(|image| !image.is_empty())
+    spec.images()
+        .filter(|image| !image.is_empty())
+        .map(str::to_owned)
 }
 
 /// An image in an engine's list.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::{Protocol, ResourceRequirements, Resources, ServiceSpec};
 use crate::container::{ContainerSpec, Mount};
+use crate::extension::init::InitContainer;
 use crate::extension::{
     ContainerOptions, ContainerRef, ContainerRole, PodField, PortRef, TaskContainer, TaskVolume,
     ValueRef, VariableValue,
@@ -17,6 +18,15 @@ pub struct ContainerFields {
     pub resources: String,
     pub host_config: String,
     pub options: String,
+}
+
+/// What every container of a task specifies for itself, whichever field of the spec lists it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ContainerSummary<'a> {
+    pub name: &'a str,
+    pub role: ContainerRole,
+    pub image: &'a str,
 }
 
 impl ServiceSpec {
@@ -41,9 +51,34 @@ impl ServiceSpec {
         self.swarmr.as_ref().map_or(&[], |it| &it.containers)
     }
 
-    /// Returns the containers in start order: init containers and sidecars as listed, the main
-    /// container, then its peers. `Swarmr.InitContainers` are not included; they inherit from the
-    /// main container and run before all of these.
+    /// Returns `Swarmr.InitContainers`. They inherit most settings from the main container, unlike
+    /// the entries of `Swarmr.Containers` with the role `init`.
+    pub fn inheriting_init_containers(&self) -> &[InitContainer] {
+        self.swarmr
+            .as_ref()
+            .map_or(&[], |extension| &extension.init_containers)
+    }
+
+    /// Returns every container in start order: `Swarmr.InitContainers`, then [`Self::containers`].
+    pub fn all_containers(&self) -> impl Iterator<Item = ContainerSummary<'_>> + Clone {
+        let inheriting = self
+            .inheriting_init_containers()
+            .iter()
+            .map(|init| ContainerSummary {
+                name: &init.name,
+                role: ContainerRole::Init,
+                image: &init.image,
+            });
+        inheriting.chain(self.containers().map(|container| ContainerSummary {
+            name: container.name,
+            role: container.role,
+            image: &container.spec.image,
+        }))
+    }
+
+    /// Returns the containers with settings of their own, in start order: init containers and
+    /// sidecars as listed, the main container, then its peers. That omits `Swarmr.InitContainers`, so
+    /// use [`Self::all_containers`] for names and images.
     pub fn containers(&self) -> impl Iterator<Item = ContainerRef<'_>> + Clone {
         let others = self.other_containers().iter().map(ContainerRef::from);
         let earlier = others.clone().filter(|it| it.role != ContainerRole::Peer);
@@ -110,9 +145,22 @@ impl ServiceSpec {
 
     /// Returns the images of all containers, including `Swarmr.InitContainers`, with repetitions.
     pub fn images(&self) -> impl Iterator<Item = &str> + Clone {
-        let inits = self.swarmr.iter().flat_map(|it| &it.init_containers);
-        let images = self.container_specs().map(|it| it.image.as_str());
-        images.chain(inits.map(|it| it.image.as_str()))
+        let inits = self.inheriting_init_containers().iter();
+        let images = self.container_specs().map(|spec| spec.image.as_str());
+        images.chain(inits.map(|init| init.image.as_str()))
+    }
+
+    /// Returns [`Self::images`], to change them.
+    pub fn images_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let others = self.swarmr.iter_mut().flat_map(|extension| {
+            let inits = extension.init_containers.iter_mut();
+            extension
+                .containers
+                .iter_mut()
+                .map(|container| &mut container.container_spec.image)
+                .chain(inits.map(|init| &mut init.image))
+        });
+        std::iter::once(&mut self.task_template.container_spec.image).chain(others)
     }
 
     pub fn task_volumes(&self) -> &[TaskVolume] {

@@ -23,7 +23,7 @@ use crate::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
 use crate::schedule::Schedule;
 use crate::time::Nanos;
 
-pub use containers::ContainerFields;
+pub use containers::{ContainerFields, ContainerSummary};
 pub use endpoint::{EndpointMode, EndpointSpec, PortConfig, Protocol, PublishMode};
 pub use mode::{GlobalMode, Mode, Replicated, ReplicatedJob};
 pub use task::{

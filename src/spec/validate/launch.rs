@@ -10,8 +10,7 @@ pub(super) fn check_launch(spec: &ServiceSpec, findings: &mut Findings) {
     for (container, fields) in spec.containers_with_fields() {
         check_container(&fields.spec, container.spec, findings);
     }
-    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    for (index, init) in inits.enumerate() {
+    for (index, init) in spec.inheriting_init_containers().iter().enumerate() {
         check_environment(
             &format!("Swarmr.InitContainers[{index}]"),
             &init.env,

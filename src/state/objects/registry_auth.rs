@@ -24,12 +24,7 @@ pub type RegistryAuths = BTreeMap<String, SecretPayload>;
 
 /// Returns the registries of a spec's images, for all of its containers.
 pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
-    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
-    let images = inits.map(|init| init.image.as_str());
-    images
-        .chain(spec.containers().map(|it| it.spec.image.as_str()))
-        .map(image::registry)
-        .collect()
+    spec.images().map(image::registry).collect()
 }
 
 #[deprecated(note = "use `RegistryAuth`")]

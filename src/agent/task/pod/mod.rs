@@ -138,7 +138,8 @@ pub(crate) fn members(config: &TaskConfig) -> Vec<Member> {
     };
     let listed: Vec<Member> = config.spec.containers().map(member).collect();
     let main = listed.iter().find(|it| it.role == ContainerRole::Main);
-    let inheriting = config.inits().iter().zip(0..).filter_map(|(init, stage)| {
+    let inits = config.spec.inheriting_init_containers();
+    let inheriting = inits.iter().zip(0..).filter_map(|(init, stage)| {
         let main = main?;
         Some(Member {
             name: init.name.clone(),

@@ -99,10 +99,7 @@ fn is_prepared(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
         return task.status.state >= TaskState::Ready;
     }
     let spec = reconciler.spec_of(task);
-    let has_init_containers = spec
-        .swarmr
-        .as_ref()
-        .is_some_and(|it| !it.init_containers.is_empty());
+    let has_init_containers = !spec.inheriting_init_containers().is_empty();
     let node = task.node.and_then(|id| reconciler.state.node(id));
     let is_older = node.is_some_and(|it| it.description.level() < ClusterVersion::FOURTH);
     *task.status.message == *PREPARED

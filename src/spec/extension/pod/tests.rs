@@ -130,6 +130,32 @@ fn a_key_selects_from_json_or_lines() {
 }
 
 #[test]
+fn all_containers_and_images_include_both_kinds_of_init_container() {
+    let mut spec = service(json!({
+        "InitContainers": [{"Name": "inheriting", "Image": "setup:1"}],
+        "Containers": [container("peer", "peer", 0), container("init", "init", 0)],
+    }));
+    let roles = spec
+        .all_containers()
+        .map(|container| (container.name, container.role));
+    assert_eq!(
+        Vec::from_iter(roles),
+        [
+            ("inheriting", ContainerRole::Init),
+            ("init", ContainerRole::Init),
+            ("main", ContainerRole::Main),
+            ("peer", ContainerRole::Peer)
+        ]
+    );
+    for (index, image) in spec.images_mut().enumerate() {
+        *image = index.to_string();
+    }
+    assert_eq!(Vec::from_iter(spec.images()), ["0", "1", "2", "3"]);
+    let images = spec.all_containers().map(|container| container.image);
+    assert_eq!(Vec::from_iter(images), ["3", "2", "0", "1"]);
+}
+
+#[test]
 fn a_task_reserves_the_peak_of_its_containers() {
     let pod = |init| {
         service(
