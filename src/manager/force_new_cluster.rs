@@ -14,7 +14,7 @@ use crate::state_machine::StateMachine;
 /// An error creating the new group.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("{}", swarmr_net::in_words(.0))]
+    #[error("{}", swarmr_net::error_chain(.0))]
     Disk(#[from] StartError),
     #[error("cannot load the cluster state: {0}")]
     State(String),

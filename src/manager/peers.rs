@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_net::quic::{Endpoint, Pool, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL};
@@ -44,7 +44,7 @@ pub async fn connect(
         .map_err(|error| PeerCallError::Unreachable {
             node,
             addr: addr.to_owned(),
-            why: in_words(&error),
+            why: error_chain(&error),
         })
 }
 
@@ -121,7 +121,7 @@ pub(crate) async fn send_encoded(
         .call(&id, CONTROL, request, deadline, ANSWER_BYTES_MAX)
         .await
         .map_err(|error| {
-            let why = in_words(&error);
+            let why = error_chain(&error);
             if error.was_not_carried_out() {
                 unreachable(why)
             } else {

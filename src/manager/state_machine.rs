@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_raft::{Machine, SnapshotEncoder};
 use swarmr_state::encoding::codec;
 use swarmr_state::{Command, State};
@@ -75,7 +75,7 @@ impl Machine for StateMachine {
     /// manager that still cannot decode one stops, because its state would diverge.
     fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
         let command = codec::decode::<Command>(data).map_err(|error| {
-            let why = in_words(&error);
+            let why = error_chain(&error);
             fatal_error(format!(
                 "cannot decode Raft log entry {index}: {why}: upgrade swarmr on this node"
             ))
@@ -105,7 +105,7 @@ impl Machine for StateMachine {
 
     fn snapshot_encoder(&self) -> SnapshotEncoder {
         let state = self.state.clone();
-        let failed = |error| io::Error::other(in_words(&error));
+        let failed = |error| io::Error::other(error_chain(&error));
         Box::new(move |output| state.write_snapshot(output).map_err(failed))
     }
 

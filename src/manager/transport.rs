@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_net::quic::{CallError, Connection, Pool, serve_calls};
 use swarmr_net::tick;
 use swarmr_protocol::RAFT;
@@ -70,7 +70,7 @@ impl Transport for QuicTransport {
             };
             response.map_err(|error| match error {
                 CallError::Timeout { .. } => TransportError::TimedOut,
-                other => TransportError::Unreachable(in_words(&other)),
+                other => TransportError::Unreachable(error_chain(&other)),
             })
         };
         // A connection that this call dials must belong to that runtime, whoever calls.

@@ -4,7 +4,7 @@ use std::error::Error;
 
 /// Formats an error and its sources on one line. Assumes that no error's message repeats its
 /// source.
-pub fn in_words(error: &dyn Error) -> String {
+pub fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -12,7 +12,7 @@ pub mod host_firewall;
 mod protocol;
 pub mod tls;
 
-pub use causes::in_words;
+pub use causes::error_chain;
 pub use protocol::Protocol;
 
 /// The name of the encrypted tunnel's device on every host.

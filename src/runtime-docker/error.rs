@@ -1,7 +1,7 @@
 //! Classifies the engine's errors.
 
 use bollard::errors::Error;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_runtime::RuntimeError;
 
 /// The call that failed, which determines the meaning of a status code.
@@ -30,8 +30,8 @@ pub(crate) fn runtime_error(call: Call, error: Error) -> RuntimeError {
         Error::HyperLegacyError { .. }
         | Error::HyperResponseError { .. }
         | Error::IOError { .. }
-        | Error::SocketNotFoundError(_) => RuntimeError::Unavailable(in_words(&error)),
-        error => RuntimeError::Refused(in_words(&error)),
+        | Error::SocketNotFoundError(_) => RuntimeError::Unavailable(error_chain(&error)),
+        error => RuntimeError::Refused(error_chain(&error)),
     }
 }
 

@@ -93,7 +93,7 @@ impl Activator {
     }
 
     /// Returns the services that have a waiting connection.
-    pub(super) fn called(&self) -> BTreeSet<Ipv4Addr> {
+    pub(super) fn awaited_services(&self) -> BTreeSet<Ipv4Addr> {
         self.callers().keys().copied().collect()
     }
 
@@ -185,16 +185,16 @@ mod tests {
             let activator = activator.clone();
             tokio::spawn(async move { activator.connect(to).await })
         };
-        while activator.called().is_empty() {
+        while activator.awaited_services().is_empty() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(activator.called(), BTreeSet::from([SERVICE]));
+        assert_eq!(activator.awaited_services(), BTreeSet::from([SERVICE]));
         assert!(!connecting.is_finished());
         activator.set_scaled_to_zero(&BTreeSet::new());
         let (_served, client) = listener.accept().await.unwrap();
         let connected = connecting.await.unwrap().unwrap();
         assert_eq!(connected.local_addr().unwrap(), client);
-        assert_eq!(activator.called(), BTreeSet::new());
+        assert_eq!(activator.awaited_services(), BTreeSet::new());
     }
 
     #[tokio::test]
@@ -208,6 +208,6 @@ mod tests {
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         assert!(new_waiter(Ipv4Addr::UNSPECIFIED).is_some());
         drop(waiting);
-        assert_eq!(activator.called(), BTreeSet::new());
+        assert_eq!(activator.awaited_services(), BTreeSet::new());
     }
 }

@@ -174,7 +174,7 @@ impl DesiredBalancing {
     }
 
     /// Returns the scale-to-zero state for the installed networks.
-    pub(crate) fn sleep(&self, overlay: &DesiredOverlay) -> DesiredActivation {
+    pub(crate) fn activation(&self, overlay: &DesiredOverlay) -> DesiredActivation {
         let mut desired = DesiredActivation::default();
         let vips = self.vips.iter();
         for vip in vips.filter(|vip| self.waking.contains(&vip.address)) {

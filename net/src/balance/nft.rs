@@ -17,7 +17,7 @@ use super::segment::FamilyInputs;
 use super::slots::BackendSlots;
 use super::{Address, Family, Ruleset, TABLE};
 use crate::command::{self, CommandError};
-use crate::in_words;
+use crate::error_chain;
 
 /// Deadline for one transaction.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
@@ -193,7 +193,7 @@ impl<A: Address> Nft<A> {
         let text = match list(A::FAMILY).await {
             Ok(text) => text,
             Err(error) => {
-                let reason = in_words(&error);
+                let reason = error_chain(&error);
                 return vec![format!("recreate the table {TABLE}: {reason}")];
             }
         };

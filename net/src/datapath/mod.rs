@@ -73,7 +73,7 @@ pub struct Closed;
 pub struct DataPath {
     requests: mpsc::Sender<Request>,
     problems: watch::Receiver<Vec<String>>,
-    called: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    awaited_services: watch::Receiver<BTreeSet<Ipv4Addr>>,
     _worker: AbortOnDropHandle<()>,
 }
 
@@ -111,13 +111,13 @@ impl DataPath {
         cache: Option<EngineRulesCache>,
     ) -> Result<Self, StartError> {
         let (problems_tx, problems) = watch::channel(Vec::new());
-        let (activations_tx, called) = watch::channel(BTreeSet::new());
+        let (activations_tx, awaited_services) = watch::channel(BTreeSet::new());
         let worker = Worker::new(services, cache, problems_tx, activations_tx)?;
         let (requests, inbox) = mpsc::channel(QUEUE_CAPACITY);
         Ok(Self {
             requests,
             problems,
-            called,
+            awaited_services,
             _worker: AbortOnDropHandle::new(tokio::spawn(exit_on_panic(worker.run(inbox)))),
         })
     }
@@ -173,8 +173,13 @@ impl DataPath {
     }
 
     /// Subscribes to the VIPs of scaled-to-zero services that have a waiting connection.
+    pub fn awaited_services(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+        self.awaited_services.clone()
+    }
+
+    #[deprecated(note = "use `awaited_services`")]
     pub fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
-        self.called.clone()
+        self.awaited_services()
     }
 
     /// Stops the task. The kernel's configuration and a separate data plane process keep working.

@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::balance::{FirewallError, HoldProblem, NftError, Obstruction, PolicyError, PortBinding};
 use crate::dataplane::RemoteError;
 use crate::dns::ListenProblem;
-use crate::in_words;
+use crate::error_chain;
 use crate::overlay::OverlayProblem;
 
 /// One part of the desired state that could not be applied. The rest was applied.
@@ -39,6 +39,6 @@ pub enum Problem {
 impl Problem {
     /// Formats the problem and its causes on one line.
     pub fn explain(&self) -> String {
-        in_words(self)
+        error_chain(self)
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::dataplane::{PlaneHandle, RemoteError};
-use crate::in_words;
+use crate::error_chain;
 use crate::tunnel::{DesiredTunnel, KernelTunnel, Traffic, TunnelError};
 
 /// The implementation that carries encrypted networks.
@@ -44,11 +44,11 @@ impl TunnelBackend {
                 Err(error @ TunnelError::Device(_)) => {
                     tracing::warn!(
                         "cannot use kernel WireGuard; falling back to user space: {}",
-                        in_words(&error)
+                        error_chain(&error)
                     );
                     *self = Self::UserSpace;
                 }
-                put => return put.map_err(|error| RemoteError::Tunnel(in_words(&error))),
+                put => return put.map_err(|error| RemoteError::Tunnel(error_chain(&error))),
             }
         }
         services.tunnel(Some(desired)).await
@@ -82,7 +82,7 @@ impl TunnelBackend {
     /// Describes the repairs that the kernel device needs, or returns why it could not be read.
     pub(super) async fn compare(&self) -> Result<Vec<String>, String> {
         match self {
-            Self::Kernel(kernel) => kernel.compare().await.map_err(|error| in_words(&error)),
+            Self::Kernel(kernel) => kernel.compare().await.map_err(|error| error_chain(&error)),
             _ => Ok(Vec::new()),
         }
     }
@@ -137,7 +137,7 @@ async fn choose(
 
 async fn remove_kernel_tunnel() -> Result<(), RemoteError> {
     let removed = KernelTunnel::remove().await;
-    removed.map_err(|error| RemoteError::Tunnel(in_words(&error)))
+    removed.map_err(|error| RemoteError::Tunnel(error_chain(&error)))
 }
 
 impl fmt::Display for Carried {

@@ -51,13 +51,13 @@ impl Plane {
     }
 
     /// Updates the scale-to-zero state.
-    pub(super) fn sleep(&mut self, desired: &DesiredActivation) {
-        self.holds.sleep(desired);
+    pub(super) fn set_activation(&mut self, desired: &DesiredActivation) {
+        self.holds.set_activation(desired);
     }
 
     /// Returns the services that have a waiting connection.
-    pub(super) fn called(&self) -> BTreeSet<Ipv4Addr> {
-        self.holds.called()
+    pub(super) fn awaited_services(&self) -> BTreeSet<Ipv4Addr> {
+        self.holds.awaited_services()
     }
 
     /// Serves DNS from `table`, on its gateway addresses and inside the containers that it marks
@@ -207,7 +207,7 @@ impl Plane {
         self.holds.release(&BTreeSet::new());
         // The daemon no longer notifies this process when a service scales up. Release the waiting
         // connections, so that they try to connect immediately.
-        self.holds.sleep(&DesiredActivation::default());
+        self.holds.set_activation(&DesiredActivation::default());
         tokio::join!(retire_dns, self.holds.idle());
         if let Some(lingering) = self.lingering_tunnel.take() {
             // The task reports its own errors.

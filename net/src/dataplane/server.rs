@@ -17,7 +17,7 @@ use super::client::send_one;
 use super::message::{GENERATION, PlaneRequest, PlaneResponse, receive, send};
 use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
-use crate::in_words;
+use crate::error_chain;
 use crate::tunnel::{DesiredTunnel, Handover, TunnelError};
 
 /// Maximum number of concurrent connections to the control socket, from daemons and from new data
@@ -221,7 +221,7 @@ impl Server {
             PlaneRequest::Tunnel(desired) => {
                 let tunneled = self.set_tunnel(desired.as_deref()).await;
                 PlaneResponse::Tunneled {
-                    problem: tunneled.err().map(|error| in_words(&error)),
+                    problem: tunneled.err().map(|error| error_chain(&error)),
                 }
             }
             PlaneRequest::HandOverTunnel(desired) => {
@@ -242,10 +242,12 @@ impl Server {
                 PlaneResponse::Done
             }
             PlaneRequest::Sleep(desired) => {
-                self.plane.lock().await.sleep(&desired);
+                self.plane.lock().await.set_activation(&desired);
                 PlaneResponse::Done
             }
-            PlaneRequest::Callers => PlaneResponse::Called(self.plane.lock().await.called()),
+            PlaneRequest::Callers => {
+                PlaneResponse::Called(self.plane.lock().await.awaited_services())
+            }
             PlaneRequest::Count => PlaneResponse::Counted(self.plane.lock().await.stats()),
             PlaneRequest::End if self.plane.lock().await.has_fence() => PlaneResponse::Done,
             PlaneRequest::Retire => {

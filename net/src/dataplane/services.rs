@@ -7,8 +7,8 @@ use super::message::PlaneStats;
 use super::{Plane, Remote, RemoteError};
 use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
+use crate::error_chain;
 use crate::fence::DesiredFence;
-use crate::in_words;
 use crate::thaw::DesiredThaw;
 use crate::tunnel::DesiredTunnel;
 
@@ -52,21 +52,24 @@ impl PlaneHandle {
     }
 
     /// Updates the scale-to-zero state.
-    pub(crate) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {
+    pub(crate) async fn set_activation(
+        &mut self,
+        desired: &DesiredActivation,
+    ) -> Result<(), RemoteError> {
         match self {
             Self::InProcess { plane, .. } => {
-                plane.sleep(desired);
+                plane.set_activation(desired);
                 Ok(())
             }
-            Self::Subprocess(remote) => remote.sleep(desired).await,
+            Self::Subprocess(remote) => remote.set_activation(desired).await,
         }
     }
 
     /// Returns the services that have a waiting connection.
-    pub(crate) async fn called(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
+    pub(crate) async fn awaited_services(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
         match self {
-            Self::InProcess { plane, .. } => Ok(plane.called()),
-            Self::Subprocess(remote) => remote.called().await,
+            Self::InProcess { plane, .. } => Ok(plane.awaited_services()),
+            Self::Subprocess(remote) => remote.awaited_services().await,
         }
     }
 
@@ -90,7 +93,7 @@ impl PlaneHandle {
             Self::InProcess { plane, .. } => plane
                 .tunnel(desired)
                 .await
-                .map_err(|error| RemoteError::Tunnel(in_words(&error))),
+                .map_err(|error| RemoteError::Tunnel(error_chain(&error))),
             Self::Subprocess(remote) => remote.tunnel(desired).await,
         }
     }

@@ -205,16 +205,19 @@ async fn connections_to_a_scaled_to_zero_service_are_reported_and_served_later()
         asleep: asleep.clone(),
         ..DesiredActivation::default()
     };
-    daemon.sleep(&desired).await.unwrap();
-    assert_eq!(daemon.called().await.unwrap(), BTreeSet::new());
+    daemon.set_activation(&desired).await.unwrap();
+    assert_eq!(daemon.awaited_services().await.unwrap(), BTreeSet::new());
     let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
         .await
         .unwrap();
     client.write_all(b"first words").await.unwrap();
-    while daemon.called().await.unwrap() != asleep {
+    while daemon.awaited_services().await.unwrap() != asleep {
         tokio::task::yield_now().await;
     }
-    daemon.sleep(&DesiredActivation::default()).await.unwrap();
+    daemon
+        .set_activation(&DesiredActivation::default())
+        .await
+        .unwrap();
     let mut received = [0; 11];
     let server = server.set_nonblocking(true).map(|()| server).unwrap();
     let server = tokio::net::TcpListener::from_std(server).unwrap();

@@ -117,7 +117,7 @@ mod tests {
                     }
                 }
             }
-            let state = nodes[1].1.standing(live);
+            let state = nodes[1].1.member_state(live);
             assert_eq!(state, Some(MemberState::Alive), "{start}");
         }
     }

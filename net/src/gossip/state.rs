@@ -195,7 +195,7 @@ impl Gossip {
     }
 
     /// Returns the state of a member.
-    pub fn standing(&self, node: NodeId) -> Option<MemberState> {
+    pub fn member_state(&self, node: NodeId) -> Option<MemberState> {
         let index = self.index(node)?;
         Some(if !self.table.is_up(index) {
             MemberState::Dead
@@ -204,6 +204,11 @@ impl Gossip {
         } else {
             MemberState::Alive
         })
+    }
+
+    #[deprecated(note = "use `member_state`")]
+    pub fn standing(&self, node: NodeId) -> Option<MemberState> {
+        self.member_state(node)
     }
 
     /// Returns the facts that a member has announced.

@@ -241,9 +241,9 @@ impl Host {
     }
 
     /// Returns the scaled-to-zero services that have a waiting connection.
-    pub(crate) fn called(&self) -> BTreeSet<Ipv4Addr> {
+    pub(crate) fn awaited_services(&self) -> BTreeSet<Ipv4Addr> {
         let path = self.path.as_ref().unwrap();
-        path.called().borrow().clone()
+        path.awaited_services().borrow().clone()
     }
 
     pub(crate) fn stats(&mut self) -> Stats {

@@ -46,10 +46,10 @@ fn connections_wait_for_a_task_and_are_reported() {
     for host in [0, 2] {
         let host = &site.lab.hosts[host];
         WAIT.block_until("the waiting connection is reported", || {
-            host.called() == [service].into()
+            host.awaited_services() == [service].into()
         });
     }
-    assert_eq!(site.lab.hosts[1].called(), BTreeSet::new());
+    assert_eq!(site.lab.hosts[1].awaited_services(), BTreeSet::new());
     let error = UdpClient::new(&container, service, 8080)
         .send_query()
         .unwrap_err();
@@ -63,7 +63,9 @@ fn connections_wait_for_a_task_and_are_reported() {
         assert!(replies.starts_with("c "), "{replies}");
     }
     for host in &site.lab.hosts {
-        WAIT.block_until("no connection is waiting", || host.called().is_empty());
+        WAIT.block_until("no connection is waiting", || {
+            host.awaited_services().is_empty()
+        });
     }
     // From now on the kernel balances, and servers see the client's address.
     assert_eq!(read_response(&container, service, 8080), "c 10.0.1.11");

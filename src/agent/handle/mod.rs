@@ -455,7 +455,7 @@ impl Agent {
 
     /// Returns the services that are scaled to zero and for which connections or requests are
     /// waiting on this node.
-    pub(crate) fn called(&self) -> BTreeSet<ServiceId> {
+    pub(crate) fn awaited_services(&self) -> BTreeSet<ServiceId> {
         let assignment = self.assignment();
         let calls = self.calls();
         let services = assignment.map(|it| it.services_at(&calls.borrow()));

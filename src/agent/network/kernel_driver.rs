@@ -9,9 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use swarmr_net::datapath::{DataPath, Problem};
 use swarmr_net::dataplane::RemoteError;
+use swarmr_net::error_chain;
 use swarmr_net::fence::DesiredFence;
 use swarmr_net::host_firewall::HostFirewall;
-use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
 use swarmr_net::probe::{self, Echo};
 use swarmr_net::thaw::DesiredThaw;
@@ -73,7 +73,7 @@ impl NetworkDriver for NetDriver {
     }
 
     fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
-        self.path.called()
+        self.path.awaited_services()
     }
 
     async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>> {
@@ -133,7 +133,7 @@ fn classify_problems(problems: &[Problem]) -> Result<Vec<NetworkProblem>, Networ
 }
 
 fn explain(error: impl std::error::Error) -> NetworkError {
-    NetworkError(in_words(&error))
+    NetworkError(error_chain(&error))
 }
 
 #[cfg(test)]

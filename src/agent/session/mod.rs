@@ -15,8 +15,8 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use serde::Serialize;
 use swarmr_io::clock::Clock;
+use swarmr_net::error_chain;
 use swarmr_net::fence::Moment;
-use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
 use swarmr_net::tick;
 use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSearch, Outcome};
@@ -221,7 +221,9 @@ async fn dial(
             code: RefusalCode::NotAdmitted,
             ..
         }) => Err(SessionEnd::Removed),
-        Err(error @ DialError::NotTrusted { .. }) => Err(SessionEnd::Distrusted(in_words(&error))),
+        Err(error @ DialError::NotTrusted { .. }) => {
+            Err(SessionEnd::Distrusted(error_chain(&error)))
+        }
         Err(error) => {
             tracing::debug!(manager = %node, %error, "cannot connect to a manager");
             Err(SessionEnd::Unreachable)
@@ -421,16 +423,16 @@ async fn send_loop(
                 if calls.borrow_and_update().is_empty() {
                     continue;
                 }
-                ToManager::Called(config.agent.called())
+                ToManager::Called(config.agent.awaited_services())
             }
             Ok(()) = held.changed() => {
                 if held.borrow_and_update().is_empty() {
                     continue;
                 }
-                ToManager::Called(config.agent.called())
+                ToManager::Called(config.agent.awaited_services())
             }
             _ = wake_report_timer.tick(), if !calls.borrow().is_empty() || !held.borrow().is_empty() => {
-                ToManager::Called(config.agent.called())
+                ToManager::Called(config.agent.awaited_services())
             }
             report = transfers.next() => ToManager::Transfer(report),
             attempt = protection.next() => ToManager::Protection(attempt.report),

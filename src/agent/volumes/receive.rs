@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use swarmr_io::framing;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_net::quic::Duplex;
 use swarmr_protocol::VOLUME;
 use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
@@ -86,7 +86,7 @@ fn on_target(reason: impl std::fmt::Display) -> String {
 fn unreachable_source(error: &(impl std::error::Error + 'static)) -> Failure {
     Failure::Transient(format!(
         "no connection to the source node: {}",
-        in_words(error)
+        error_chain(error)
     ))
 }
 

@@ -53,7 +53,7 @@ enum Scope {
 /// Returns the current report, with the firing alerts.
 pub async fn now(context: &RequestContext) -> StatusReport {
     let report = findings(context).await;
-    let alerts = alerts::standing(&context.local_state(), &report.alerts);
+    let alerts = alerts::firing(&context.local_state(), &report.alerts);
     StatusReport { alerts, ..report }
 }
 
@@ -123,7 +123,7 @@ pub fn status_report(
     let report = evaluate_cluster(state, consensus, node_state, now);
     StatusReport {
         at: now,
-        alerts: alerts::standing(state, &report.alerts),
+        alerts: alerts::firing(state, &report.alerts),
         ..report
     }
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::anyhow;
 use swarmr_control::daemon::{InitRequest, LifecycleError};
+use swarmr_net::error_chain;
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as CertificateRole, Token};
-use swarmr_net::in_words;
 use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_spec::network::{DEFAULT_POOL, Subnet};
 use swarmr_spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
@@ -50,7 +50,7 @@ impl Daemon {
             create_ca_and_identity(cluster, id, lifetime).map_err(failed)?;
         let settings = addresses.settings(id, FIRST_RAFT_ID);
         let credentials =
-            Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
+            Credentials::new(identity.clone()).map_err(|error| failed(error_chain(&error)))?;
         let endpoint = bind(|| Endpoint::bind(addresses.listen, credentials.clone())).await?;
         let description = self.engine.describe().await.map_err(failed)?;
         self.reset_state(ClusterVersion::NEWEST)?;

@@ -8,8 +8,8 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use swarmr_control::daemon::{JoinRequest, LifecycleError};
 use swarmr_io::clock::timestamp;
+use swarmr_net::error_chain;
 use swarmr_net::identity::{NodeIdentity, NodeKey, Token};
-use swarmr_net::in_words;
 use swarmr_net::quic::{Endpoint, call};
 use swarmr_protocol::join::{self, AdmitReply, AdmitRequest, Grant, JoinReply};
 use swarmr_protocol::{ADMIT, ANSWER_BYTES_MAX, JOIN};
@@ -84,7 +84,7 @@ impl Daemon {
         addresses: &Addresses,
         request: &JoinRequest,
     ) -> Result<Arc<Node>, LifecycleError> {
-        let key = NodeKey::generate().map_err(|error| failed(in_words(&error)))?;
+        let key = NodeKey::generate().map_err(|error| failed(error_chain(&error)))?;
         let description = self.engine.describe().await.map_err(failed)?;
         let grant = request_certificate(endpoint, token, remote, &key, self.clock.now()).await?;
         // Cap the cluster version at the newest that this node supports. If this node is too old
@@ -94,7 +94,7 @@ impl Daemon {
             .raise_level(grant.level.min(ClusterVersion::NEWEST));
         raised.map_err(failed)?;
         let identity = NodeIdentity::from_pem(&grant.chain_pem, key, &grant.roots_pem)
-            .map_err(|error| failed(in_words(&error)))?;
+            .map_err(|error| failed(error_chain(&error)))?;
         compare_clocks(self.clock.now(), timestamp(identity.signed_at())).map_err(failed)?;
         let advertise = match addresses.advertise {
             Some(advertise) => advertise,
@@ -109,7 +109,7 @@ impl Daemon {
                 .map_err(invalid)?;
         endpoint
             .adopt(identity.clone())
-            .map_err(|error| failed(in_words(&error)))?;
+            .map_err(|error| failed(error_chain(&error)))?;
         let settings = Settings {
             listen: addresses.listen,
             advertise,
@@ -199,7 +199,7 @@ async fn request_certificate(
         LifecycleError::Unreachable(format!(
             "cannot join through {remote} (UDP): {}. Check the address{}, that swarmr runs there as a manager, and \
              that UDP port {} is open on it",
-            in_words(error),
+            error_chain(error),
             if remote.starts_with('[') {
                 " (an IPv6 address needs brackets only if a port follows)"
             } else {
@@ -228,7 +228,7 @@ async fn request_certificate(
                 other => unreachable(&other),
             }
         })?;
-    let csr_pem = key.csr().map_err(|error| failed(in_words(&error)))?;
+    let csr_pem = key.csr().map_err(|error| failed(error_chain(&error)))?;
     let request = join::JoinRequest {
         token: token.to_string(),
         csr_pem,
@@ -265,7 +265,7 @@ async fn request_admission(
     let connection = endpoint
         .connect_any_manager(remote, ADMIT, JOIN_DEADLINE)
         .await
-        .map_err(|error| unreachable(in_words(&error)))?;
+        .map_err(|error| unreachable(error_chain(&error)))?;
     let request = codec::encode(admit).map_err(failed)?;
     let reply = call(
         &connection,
@@ -274,7 +274,7 @@ async fn request_admission(
         ANSWER_BYTES_MAX,
     )
     .await
-    .map_err(|error| unreachable(in_words(&error)))?;
+    .map_err(|error| unreachable(error_chain(&error)))?;
     match codec::decode::<AdmitReply>(&reply).map_err(failed)? {
         AdmitReply::Admitted { managers } => Ok(managers),
         AdmitReply::Unreachable(reason) => Err(LifecycleError::Unreachable(reason)),

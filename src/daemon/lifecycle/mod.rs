@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_control::daemon::LifecycleError;
+use swarmr_net::error_chain;
 use swarmr_net::identity::NodeIdentity;
-use swarmr_net::in_words;
 use swarmr_net::quic::{BindError, Credentials, Endpoint};
 use swarmr_spec::NodeId;
 use swarmr_state::ClusterVersion;
@@ -212,7 +212,7 @@ fn port_busy(error: &BindError) -> String {
     format!(
         "{}. Another process may be using that UDP port (see ss -ulpn): stop it, or choose another port with \
          --listen-addr",
-        in_words(error)
+        error_chain(error)
     )
 }
 

@@ -9,8 +9,8 @@ use swarmr_control::daemon::{LifecycleError, RestoreRequest};
 use swarmr_manager::authority;
 use swarmr_manager::force_new_cluster::{self, Left};
 use swarmr_manager::peers::ask;
+use swarmr_net::error_chain;
 use swarmr_net::identity::{NodeIdentity, NodeKey};
-use swarmr_net::in_words;
 use swarmr_net::quic::{Credentials, Endpoint, Pool, PoolOptions};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::{Availability, NodeId, Role};
@@ -49,7 +49,7 @@ impl Daemon {
         let cluster = cluster.ok_or_else(|| failed("the backup contains no cluster"))?;
         let (identity, certificates_since) = identity(cluster, id).map_err(failed)?;
         let credentials =
-            Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
+            Credentials::new(identity.clone()).map_err(|error| failed(error_chain(&error)))?;
         let endpoint = bind(|| Endpoint::bind(addresses.listen, credentials.clone())).await?;
         check_old_cluster_is_down(&endpoint, &request.state, &addr).await?;
         let me = AddNode {

@@ -145,7 +145,10 @@ impl Admission {
     fn is_removed(&self, node: NodeId) -> bool {
         let assigned = self.agent.assignment();
         let state = self.states.borrow();
-        let mut known = state.cluster().into_iter().flat_map(|it| it.turned_away());
+        let mut known = state
+            .cluster()
+            .into_iter()
+            .flat_map(|it| it.rejected_nodes());
         assigned.is_some_and(|it| it.trust.revoked.contains(&node)) || known.any(|it| it == node)
     }
 
@@ -156,7 +159,7 @@ impl Admission {
             .flat_map(|it| it.trust.revoked.iter().copied());
         let state = self.states.borrow();
         let cluster = state.cluster();
-        let known = cluster.iter().flat_map(|it| it.turned_away());
+        let known = cluster.iter().flat_map(|it| it.rejected_nodes());
         assigned.chain(known).collect()
     }
 

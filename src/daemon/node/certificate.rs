@@ -10,8 +10,8 @@ use rand::seq::SliceRandom as _;
 use swarmr_io::clock::timestamp;
 use swarmr_manager::peers::ask;
 use swarmr_manager::returning::hexadecimal;
+use swarmr_net::error_chain;
 use swarmr_net::identity::{BACKDATE, NodeIdentity};
-use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, call};
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::join::{ReturnReply, ReturnRequest};
@@ -171,7 +171,7 @@ async fn renew_expired(
             break;
         }
     }
-    let connection = connection.map_err(|error| retryable(in_words(&error)))?;
+    let connection = connection.map_err(|error| retryable(error_chain(&error)))?;
     request_by_key(node, &connection, csr_pem).await
 }
 
@@ -209,7 +209,7 @@ async fn request_by_key(
     let request = codec::encode(&request).map_err(|error| retryable(error.to_string()))?;
     let reply = call(connection, Bytes::from(request), DEADLINE, ANSWER_BYTES_MAX)
         .await
-        .map_err(|error| retryable(in_words(&error)))?;
+        .map_err(|error| retryable(error_chain(&error)))?;
     match codec::decode(&reply).map_err(|error| retryable(error.to_string()))? {
         ReturnReply::Welcome {
             chain_pem,

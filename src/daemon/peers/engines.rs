@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use swarmr_agent::Agent;
 use swarmr_docker_api::{EngineProxy, TaskWaker};
 use swarmr_io::pipe::Pipe;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_net::quic::{Connection, Pool};
 use swarmr_protocol::ENGINE;
 use swarmr_spec::NodeId;
@@ -62,14 +62,14 @@ pub(crate) async fn open_protocol(
         let mut tries = 0;
         loop {
             let connection = pool.get(&id, protocol, REACH_DEADLINE).await;
-            let connection = connection.map_err(|error| in_words(&error))?;
+            let connection = connection.map_err(|error| error_chain(&error))?;
             connection.set_window(WINDOW_BYTES);
             tries += 1;
             match connection.open_duplex().await {
                 Ok(stream) => return Ok(Box::new(stream) as Pipe),
                 // The pooled connection was already dead. The retry dials a new one.
                 Err(_) if tries == 1 => {}
-                Err(lost) => return Err(in_words(&lost)),
+                Err(lost) => return Err(error_chain(&lost)),
             }
         }
     };

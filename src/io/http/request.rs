@@ -16,7 +16,7 @@ use reqwest::{Body, Client, ClientBuilder, Request, Url};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use swarmr_net_core::in_words;
+use swarmr_net_core::error_chain;
 use swarmr_net_core::tls::{outbound_config, outbound_config_without_roots};
 use tokio::time::timeout;
 
@@ -62,7 +62,7 @@ impl Target {
             send(Client::builder(), request, None).await
         });
         let response = response.await.map_err(|_| PostError::Silent)?;
-        let response = response.map_err(|error| PostError::Unreachable(in_words(&error)))?;
+        let response = response.map_err(|error| PostError::Unreachable(error_chain(&error)))?;
         Ok(response.into_parts().0)
     }
 
@@ -179,7 +179,7 @@ fn redact(error: reqwest::Error) -> io::Error {
     // Skip the two outermost errors, which add no information: "error sending request: client error
     // (Connect)".
     let causes = iter::successors(Some(error), |&error| error.source());
-    io::Error::other(in_words(causes.take(3).last().unwrap_or(error)))
+    io::Error::other(error_chain(causes.take(3).last().unwrap_or(error)))
 }
 
 #[cfg(test)]

@@ -52,12 +52,12 @@ impl State {
             },
             (None, _) => job.replace_live_runs(at, &completed),
         }
-        let standing = service.spec.schedule().is_none();
+        let is_reopenable = service.spec.schedule().is_none();
         service.skipped_version = None;
         job.start(
             Cause::Requested(request),
             service.spec_version,
-            standing,
+            is_reopenable,
             at,
         );
         write(job, &service.spec);
@@ -144,7 +144,7 @@ pub(super) fn apply_spec_change(
             if before.is_none_or(|before| schedule.retimes(before)) {
                 job.decided_until = at;
             }
-            job.close_standing_runs();
+            job.prevent_reopening();
         }
         // A Kubernetes Job runs once, and stays finished.
         (_, None) if keeps_template => {}
@@ -154,8 +154,8 @@ pub(super) fn apply_spec_change(
         }
         (_, None) => {
             let scaled = old.mode != service.spec.mode;
-            let standing = job.standing_run().map(|run| run.number);
-            if let Some(run) = standing.filter(|_| scaled) {
+            let reopenable = job.reopenable_run().map(|run| run.number);
+            if let Some(run) = reopenable.filter(|_| scaled) {
                 // The job was scaled, so reopen its finished run. The planner determines whether
                 // more tasks are needed.
                 job.set_end(run, None);

@@ -79,10 +79,15 @@ impl Cluster {
     /// present. Managers of a Raft group that lost its quorum are exempt until they have been
     /// notified of the recovery, because two of them could otherwise form a quorum and continue as
     /// a separate cluster.
-    pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
+    pub fn rejected_nodes(&self) -> impl Iterator<Item = NodeId> {
         let awaits_notification = |id| self.former_managers.iter().any(|it| it.node == id);
         let removed = self.revoked.iter().rev().map(|it| it.node);
         removed.filter(move |id| !awaits_notification(*id))
+    }
+
+    #[deprecated(note = "use `rejected_nodes`")]
+    pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
+        self.rejected_nodes()
     }
 
     /// Returns the root certificates that a client must trust, in PEM. During a rotation, there are two.
@@ -98,7 +103,7 @@ impl Cluster {
         let managers = state.nodes().filter(|node| node.is_manager());
         AssignedTrust {
             since: self.certificates_since,
-            revoked: self.turned_away().take(REVOKED_MAX).collect(),
+            revoked: self.rejected_nodes().take(REVOKED_MAX).collect(),
             former_is_lost: self.lost_before > 0 && self.former.is_none(),
             managers: managers.map(|node| node.id).collect(),
             as_of: state.index(),

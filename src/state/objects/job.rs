@@ -175,12 +175,23 @@ impl Job {
 
     /// Returns the run that is reopened when there is more work: the newest run of a job without a
     /// schedule.
-    pub fn standing_run(&self) -> Option<&Run> {
+    pub fn reopenable_run(&self) -> Option<&Run> {
         self.run(self.iteration).filter(|run| run.standing)
     }
 
+    #[deprecated(note = "use `reopenable_run`")]
+    pub fn standing_run(&self) -> Option<&Run> {
+        self.reopenable_run()
+    }
+
     /// Starts a run and returns its number.
-    pub fn start(&mut self, cause: Cause, spec_version: u64, standing: bool, at: Timestamp) -> u64 {
+    pub fn start(
+        &mut self,
+        cause: Cause,
+        spec_version: u64,
+        is_reopenable: bool,
+        at: Timestamp,
+    ) -> u64 {
         self.iteration += 1;
         self.last_started_at = Some(at);
         if let Cause::Requested(request) = cause {
@@ -191,7 +202,7 @@ impl Job {
             cause,
             started_at: at,
             spec_version,
-            standing,
+            standing: is_reopenable,
             end: None,
             removal: None,
         }));
@@ -235,12 +246,17 @@ impl Job {
     }
 
     /// Prevents all existing runs from being reopened.
-    pub fn close_standing_runs(&mut self) {
+    pub fn prevent_reopening(&mut self) {
         for record in &mut self.records {
             if let Record::Run(run) = record {
                 run.standing = false;
             }
         }
+    }
+
+    #[deprecated(note = "use `prevent_reopening`")]
+    pub fn close_standing_runs(&mut self) {
+        self.prevent_reopening();
     }
 
     /// Records skipped times. They are merged with the previous record if it has the same reason.

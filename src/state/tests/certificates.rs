@@ -313,7 +313,7 @@ fn removed_node_stays_revoked_until_its_certificate_expires() {
         id: node(2),
         force: true,
     });
-    assert_eq!(log.cluster().turned_away().next(), Some(node(2)));
+    assert_eq!(log.cluster().rejected_nodes().next(), Some(node(2)));
     assert_eq!(log.assigned_trust(3).revoked, [node(2)]);
     log.now += 100 * 24 * 3_600 * 1_000_000_000;
     log.apply(Op::RemoveNode {
@@ -375,5 +375,5 @@ fn rejoined_lost_manager_is_revoked_on_removal() {
         id: node(2),
         force: true,
     });
-    assert_eq!(log.cluster().turned_away().next(), Some(node(2)));
+    assert_eq!(log.cluster().rejected_nodes().next(), Some(node(2)));
 }

@@ -118,6 +118,6 @@ fn a_jump_forward_does_not_drop_a_revocation() {
         });
         log.set_offset(24 * 365);
     }
-    let revoked: Vec<NodeId> = log.state.cluster().unwrap().turned_away().collect();
+    let revoked: Vec<NodeId> = log.state.cluster().unwrap().rejected_nodes().collect();
     assert_eq!(revoked, [node(3), node(2)]);
 }

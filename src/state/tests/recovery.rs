@@ -117,7 +117,7 @@ fn removed_former_manager_is_revoked_once_notified() {
     });
     let revoked = |log: &Log| -> Vec<NodeId> {
         let cluster = log.state.cluster().expect("a cluster");
-        cluster.turned_away().collect()
+        cluster.rejected_nodes().collect()
     };
     assert!(log.state.node(node(2)).is_none());
     assert_eq!(revoked(&log), []);

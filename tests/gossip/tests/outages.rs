@@ -72,7 +72,7 @@ fn find_absent(world: &World<Swarmr>) -> Option<(usize, usize, Option<MemberStat
     let running = || (0..world.len()).filter(|node| !world.is_crashed(*node));
     let pairs = running().flat_map(|node| running().map(move |other| (node, other)));
     let mut states = pairs.map(|(node, other)| {
-        let state = world.machine(node).gossip.standing(Swarmr::id(other));
+        let state = world.machine(node).gossip.member_state(Swarmr::id(other));
         (node, other, state)
     });
     states.find(|(.., state)| *state != Some(MemberState::Alive))

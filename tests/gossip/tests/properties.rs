@@ -182,7 +182,7 @@ fn membership_converges_after_partition_heals() {
             let gossip = &world.machine(node).gossip;
             for id in Swarmr::member_rings(60).members() {
                 assert_eq!(
-                    gossip.standing(*id),
+                    gossip.member_state(*id),
                     Some(MemberState::Alive),
                     "seed {seed}"
                 );
@@ -272,5 +272,5 @@ fn nodes_outside_the_cluster_are_ignored() {
     }
     assert!(datagrams > 0);
     assert_eq!(node.view(), view);
-    assert_eq!(node.standing(NodeId(66)), None);
+    assert_eq!(node.member_state(NodeId(66)), None);
 }

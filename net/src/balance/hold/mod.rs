@@ -116,7 +116,7 @@ impl Holds {
     }
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
-    pub fn sleep(&mut self, desired: &DesiredActivation) {
+    pub fn set_activation(&mut self, desired: &DesiredActivation) {
         let is_desired = |at: &IpAddr, listener: &ActivationListener| {
             desired.doors.get(at) == Some(&listener.service)
         };
@@ -136,9 +136,19 @@ impl Holds {
         self.relays.activator.set_scaled_to_zero(&desired.asleep);
     }
 
+    #[deprecated(note = "use `set_activation`")]
+    pub fn sleep(&mut self, desired: &DesiredActivation) {
+        self.set_activation(desired);
+    }
+
     /// Returns the scaled-to-zero services that have a waiting connection.
+    pub fn awaited_services(&self) -> BTreeSet<Ipv4Addr> {
+        self.relays.activator.awaited_services()
+    }
+
+    #[deprecated(note = "use `awaited_services`")]
     pub fn called(&self) -> BTreeSet<Ipv4Addr> {
-        self.relays.activator.called()
+        self.awaited_services()
     }
 
     /// The ports that are held.

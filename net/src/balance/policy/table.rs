@@ -11,7 +11,7 @@ use crate::balance::nft::DEADLINE;
 use crate::balance::ruleset::{Change, removal_of};
 use crate::balance::{NftConnection, NftError, Ruleset, TABLE};
 use crate::overlay::{DesiredOverlay, OverlayProblem, filter_bridged_frames};
-use crate::{command, in_words};
+use crate::{command, error_chain};
 
 const FAMILY: &str = "inet";
 const FAMILY_NUMBER: u8 = 1;
@@ -115,7 +115,7 @@ impl PolicyTable {
         let text = match list("--stateless").await {
             Ok(text) => text,
             Err(error) => {
-                let reason = in_words(&error);
+                let reason = error_chain(&error);
                 return vec![format!("recreate the table of network policies: {reason}")];
             }
         };

@@ -182,7 +182,8 @@ impl Worker {
                     problems.push(error.into());
                 }
                 self.flush_flows_of_new_udp_ports(&balance).await;
-                self.sleep(&balance.sleep(ready), problems).await;
+                self.set_activation(&balance.activation(ready), problems)
+                    .await;
                 outcome
             }
             Err(error) => {
@@ -194,8 +195,8 @@ impl Worker {
 
     /// Updates the scale-to-zero state. This comes last, so that waiting connections are not
     /// released before the rules are in place.
-    async fn sleep(&mut self, desired: &DesiredActivation, problems: &mut Vec<Problem>) {
-        if let Err(error) = self.services.sleep(desired).await {
+    async fn set_activation(&mut self, desired: &DesiredActivation, problems: &mut Vec<Problem>) {
+        if let Err(error) = self.services.set_activation(desired).await {
             problems.push(error.into());
         }
         self.is_any_scaled_to_zero = !desired.asleep.is_empty();

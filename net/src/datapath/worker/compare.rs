@@ -4,7 +4,7 @@ use super::Worker;
 use super::apply::with_existing_bridges;
 use crate::datapath::stats::backends;
 use crate::datapath::{Comparison, Drift, Part, Stats};
-use crate::in_words;
+use crate::error_chain;
 use crate::overlay::{OverlayProblem, Plan};
 use crate::tunnel;
 
@@ -27,7 +27,7 @@ impl Worker {
         let ready = with_existing_bridges(&desired.overlay, plan.as_ref());
         match self.firewall.compare(&ready).await {
             Ok(firewall) => found.extend(drifts(Part::Firewall, firewall)),
-            Err(error) => problems.push(in_words(&error)),
+            Err(error) => problems.push(error_chain(&error)),
         }
         let obstructions = self.firewall.obstructions().iter();
         let obstructions = obstructions.map(ToString::to_string);
@@ -52,7 +52,7 @@ impl Worker {
         reported.retain(|it| !matches!(it, OverlayProblem::BridgeMissing { .. }));
         comparison
             .problems
-            .extend(reported.iter().map(|it| in_words(it)));
+            .extend(reported.iter().map(|it| error_chain(it)));
         let repairs = plan.iter().flat_map(Plan::repairs);
         let repairs = repairs.chain(sysctls.into_iter().flatten());
         comparison.found.extend(drifts(Part::Overlay, repairs));

@@ -100,7 +100,7 @@ pub(super) struct Worker {
     /// Number of desired states applied.
     changes: u64,
     /// Scaled-to-zero services that have a waiting connection.
-    called: watch::Sender<BTreeSet<Ipv4Addr>>,
+    awaited_services: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// Whether any service is scaled to zero.
     is_any_scaled_to_zero: bool,
 }
@@ -110,7 +110,7 @@ impl Worker {
         services: PlaneHandle,
         cache: Option<EngineRulesCache>,
         problems: watch::Sender<Vec<String>>,
-        called: watch::Sender<BTreeSet<Ipv4Addr>>,
+        awaited_services: watch::Sender<BTreeSet<Ipv4Addr>>,
     ) -> Result<Self, StartError> {
         let engine_rules = EngineRules::new(cache);
         Ok(Self {
@@ -136,7 +136,7 @@ impl Worker {
             is_overlay_complete: false,
             repair_history: RepairHistory::default(),
             changes: 0,
-            called,
+            awaited_services,
             is_any_scaled_to_zero: false,
         })
     }
@@ -232,19 +232,19 @@ impl Worker {
     }
 
     async fn poll_activations(&mut self) {
-        match self.services.called().await {
-            Ok(called) => self.on_activation(called),
+        match self.services.awaited_services().await {
+            Ok(awaited_services) => self.on_activation(awaited_services),
             Err(error) => {
                 tracing::debug!(%error, "cannot poll for connections to services scaled to zero")
             }
         }
     }
 
-    fn on_activation(&self, called: BTreeSet<Ipv4Addr>) {
-        self.called.send_if_modified(|known| {
-            let has_changed = *known != called;
+    fn on_activation(&self, awaited_services: BTreeSet<Ipv4Addr>) {
+        self.awaited_services.send_if_modified(|known| {
+            let has_changed = *known != awaited_services;
             if has_changed {
-                *known = called;
+                *known = awaited_services;
             }
             has_changed
         });

@@ -4,7 +4,7 @@ use super::Worker;
 use super::compare::drifts;
 use crate::balance::{FirewallError, Flows};
 use crate::datapath::{Drift, Part};
-use crate::in_words;
+use crate::error_chain;
 
 impl Worker {
     /// Whether another program has changed the nftables ruleset since the last
@@ -39,7 +39,7 @@ impl Worker {
         }
         let generation = self.tables.foreign_generation().await;
         if let Err(error) = self.engine_rules.copy(generation).await {
-            tracing::warn!("cannot copy the engine's rules: {}", in_words(&error));
+            tracing::warn!("cannot copy the engine's rules: {}", error_chain(&error));
         }
     }
 

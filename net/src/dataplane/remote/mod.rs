@@ -205,7 +205,10 @@ impl Remote {
         self.stop_if_idle().await
     }
 
-    pub(super) async fn sleep(&mut self, desired: &DesiredActivation) -> Result<(), RemoteError> {
+    pub(super) async fn set_activation(
+        &mut self,
+        desired: &DesiredActivation,
+    ) -> Result<(), RemoteError> {
         let previous = self.desired_state.sleep.replace(desired.clone());
         if !self.desired_state.needs_process() {
             return self.stop_if_idle().await;
@@ -222,7 +225,7 @@ impl Remote {
         }
     }
 
-    pub(super) async fn called(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
+    pub(super) async fn awaited_services(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
         match self.request(PlaneRequest::Callers).await? {
             PlaneResponse::Called(services) => Ok(services),
             other => Err(unexpected(&other)),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_io::framing;
-use swarmr_net::in_words;
+use swarmr_net::error_chain;
 use swarmr_net::quic::Duplex;
 use swarmr_protocol::REPLICA;
 use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, ReplicatedVolume};
@@ -528,5 +528,5 @@ async fn within_reply_timeout<T>(
 }
 
 fn unreachable_source(error: &(impl std::error::Error + 'static)) -> ReplicaError {
-    ReplicaError::Unreachable(in_words(error))
+    ReplicaError::Unreachable(error_chain(error))
 }

@@ -195,10 +195,7 @@ mod tests {
         fixture
             .state
             .apply(index, Command::new(Timestamp(1), remove));
-        assert_eq!(
-            crate::status::alerts::standing(&fixture.state, &[]).len(),
-            1
-        );
+        assert_eq!(crate::status::alerts::firing(&fixture.state, &[]).len(), 1);
         assert_eq!(fixture.at(61, &[]), [("h2".to_owned(), 0)]);
     }
 

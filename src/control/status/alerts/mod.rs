@@ -37,13 +37,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKS_PER_DISK_CHECK: u32 = 12;
 
 /// Returns the firing alerts, updated from the current findings, most severe first.
-pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
+pub(crate) fn firing(state: &State, found: &[Alert]) -> Vec<Alert> {
     let lost = found.iter().filter(|alert| alert.id == QUORUM_LOST.id);
-    let mut standing: Vec<Alert> = lost.cloned().collect();
+    let mut firing: Vec<Alert> = lost.cloned().collect();
     // Reversed, so that the first finding about an object wins.
     let found = found.iter().rev();
     let found: BTreeMap<_, _> = found.map(|it| ((&it.id, &it.about), it)).collect();
-    standing.extend(state.alerts().filter_map(|alert| {
+    firing.extend(state.alerts().filter_map(|alert| {
         // Prefer the current text, because the durations in the stored one are out of date.
         let now = found.get(&(&alert.id, &alert.about)).copied();
         // Hide an alert whose object was removed. The leader resolves it at its next check.
@@ -56,8 +56,8 @@ pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
             ..now.map_or_else(|| Alert::clone(alert), Alert::clone)
         })
     }));
-    standing.sort_by_key(|alert| std::cmp::Reverse(alert.severity));
-    standing
+    firing.sort_by_key(|alert| std::cmp::Reverse(alert.severity));
+    firing
 }
 
 /// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
@@ -75,8 +75,8 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             _ = ticks.tick() => {}
         }
         let consensus = control.consensus();
-        let standing = control.standing();
-        if !is_leader(&consensus, &standing) {
+        let node_state = control.standing();
+        if !is_leader(&consensus, &node_state) {
             debouncer = Debouncer::default();
             objects = ObjectFindings::default();
             ingresses = IngressFindings::default();
@@ -97,7 +97,7 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
                 Scope::Cluster,
                 &state,
                 &consensus,
-                &standing,
+                &node_state,
                 now,
                 |state, report| {
                     objects.add_to(state, report);

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use hyper::StatusCode;
 use serde_json::Value;
 use swarmr_http_server::error::ApiError;
+use swarmr_net::error_chain;
 use swarmr_net::identity::Ca;
-use swarmr_net::in_words;
 use swarmr_spec::ClusterSpec;
 use swarmr_state::Cluster;
 use swarmr_state::objects::cluster::Authority;
@@ -60,10 +60,10 @@ impl RotationRequest {
         }
         let now = SystemTime::now();
         let current_ca = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
-            .map_err(|error| rotation_error(&in_words(&error)))?;
+            .map_err(|error| rotation_error(&error_chain(&error)))?;
         let next = if generates_root {
             Ca::create(&cluster.id.to_string(), now)
-                .map_err(|error| rotation_error(&in_words(&error)))?
+                .map_err(|error| rotation_error(&error_chain(&error)))?
         } else {
             self.given()?
         };
@@ -73,7 +73,7 @@ impl RotationRequest {
         }
         let cross_signed_pem = current_ca
             .cross_sign(&next, now)
-            .map_err(|error| invalid(&in_words(&error)))?;
+            .map_err(|error| invalid(&error_chain(&error)))?;
         Ok(Some(RootChange::Replace(NextRoot {
             authority: Authority {
                 root_pem: next.root_pem().to_owned(),
@@ -93,7 +93,7 @@ impl RotationRequest {
             ));
         }
         let certificate = format!("{}\n", self.certificate.trim());
-        Ca::from_pem(&certificate, &self.key).map_err(|error| invalid(&in_words(&error)))
+        Ca::from_pem(&certificate, &self.key).map_err(|error| invalid(&error_chain(&error)))
     }
 }
 

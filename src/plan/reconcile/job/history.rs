@@ -38,7 +38,7 @@ pub(crate) fn prune(reconciler: &mut ServiceReconciler<'_>) {
         .and_then(|cluster| cluster.spec.task_history_limit())
         .filter(|_| !reconciler.semantics().keeps_all_job_tasks)
         .unwrap_or(usize::MAX);
-    let reopenable_run = job.standing_run().map(|run| run.number);
+    let reopenable_run = job.reopenable_run().map(|run| run.number);
     let kept: BTreeSet<u64> = job
         .live_runs()
         .map(|run| run.number)

@@ -36,7 +36,7 @@ fn settle_runs(reconciler: &mut ServiceReconciler<'_>, capacity: &mut CapacityTr
     // is reopened when there is more work.
     let reopens = reconciler.semantics().reopens_finished_jobs;
     runs.extend(
-        job.standing_run()
+        job.reopenable_run()
             .filter(|run| reopens && run.end.is_some())
             .cloned(),
     );
@@ -78,8 +78,8 @@ fn apply_limits(reconciler: &mut ServiceReconciler<'_>, run: &Run) -> Option<BTr
 fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
     let Some(job) = &reconciler.job else { return };
     let is_final = !reconciler.semantics().reopens_finished_jobs;
-    let standing_run = job
-        .standing_run()
+    let reopenable_run = job
+        .reopenable_run()
         .filter(|_| !is_final)
         .map(|run| run.number);
     let leftovers: Vec<_> = reconciler
@@ -87,7 +87,7 @@ fn stop_ended_runs(reconciler: &mut ServiceReconciler<'_>) {
         .filter(|task| task.is_wanted() && !has_completed(task))
         .filter_map(|task| {
             let run = task.slot.run()?;
-            let has_run_ended = !job.is_live(run) && Some(run) != standing_run;
+            let has_run_ended = !job.is_live(run) && Some(run) != reopenable_run;
             // Scheduled runs stay in the history, so keep their tasks and logs.
             let recorded = job.run(run).filter(|run| run.removal.is_none());
             let kept = recorded.is_some_and(|run| is_final || !run.standing);

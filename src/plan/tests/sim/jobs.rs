@@ -179,7 +179,7 @@ pub(crate) fn rest(world: &World, service: &Service) {
         });
         let live = slots_with(&|task| task.is_wanted() && !task.has_ended());
         if let Some(end) = &run.end {
-            let is_reopenable = Some(run.number) == job.standing_run().map(|run| run.number);
+            let is_reopenable = Some(run.number) == job.reopenable_run().map(|run| run.number);
             if is_reopenable {
                 assert_eq!(end.completed, done, "{run:#?}");
             }

@@ -268,7 +268,7 @@ impl State {
         service.rollout = None;
         if let Some(job) = &mut service.job {
             job.replace_live_runs(at, &completed);
-            job.close_standing_runs();
+            job.prevent_reopening();
             job.revision += 1;
         }
         service.meta.write(index, at);

@@ -81,11 +81,16 @@ impl ClaimedResources {
     }
 
     /// Returns whether the device can still be allocated.
-    pub fn leaves(&self, device: &Device) -> bool {
+    pub fn is_available(&self, device: &Device) -> bool {
         device.shared
             || !self
                 .devices
                 .contains_key(&(device.kind.clone(), device.id.clone()))
+    }
+
+    #[deprecated(note = "use `is_available`")]
+    pub fn leaves(&self, device: &Device) -> bool {
+        self.is_available(device)
     }
 
     /// Returns whether `claims` include a resource that the node no longer has or that is

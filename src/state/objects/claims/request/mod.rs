@@ -227,7 +227,7 @@ impl<'a> Allocator<'a> {
         let node = self.node;
         let covered = || node.devices.iter().filter(|device| mapping.covers(device));
         let exists = covered().next().is_some();
-        if !exists || !covered().all(|device| self.leaves(device)) {
+        if !exists || !covered().all(|device| self.is_available(device)) {
             self.shortages.push(Shortage::Device {
                 name: mapping.path_on_host.clone(),
                 exists,
@@ -248,7 +248,9 @@ impl<'a> Allocator<'a> {
         };
         for id in &request.device_ids {
             match matching().find(|device| device.id == *id) {
-                Some(device) if self.leaves(device) => self.assign_device(device, Some(index)),
+                Some(device) if self.is_available(device) => {
+                    self.assign_device(device, Some(index))
+                }
                 found => self.shortages.push(Shortage::Device {
                     name: format!("{}={id}", request.kind()),
                     exists: found.is_some(),
@@ -258,7 +260,9 @@ impl<'a> Allocator<'a> {
         if !request.device_ids.is_empty() {
             return;
         }
-        let free: Vec<&'a Device> = matching().filter(|device| self.leaves(device)).collect();
+        let free: Vec<&'a Device> = matching()
+            .filter(|device| self.is_available(device))
+            .collect();
         let all = matching().count();
         // A request for all devices needs at least one.
         let asked = usize::try_from(request.count).ok();
@@ -276,8 +280,8 @@ impl<'a> Allocator<'a> {
         }
     }
 
-    fn leaves(&self, device: &Device) -> bool {
-        self.taken.leaves(device)
+    fn is_available(&self, device: &Device) -> bool {
+        self.taken.is_available(device)
             && (device.shared
                 || !self
                     .assigned
