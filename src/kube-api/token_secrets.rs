@@ -47,7 +47,9 @@ impl TokenReader<'_> {
             };
             let values = [token.sign(key), self.state.cluster_ca(), token.namespace];
             for (name, value) in KEYS.into_iter().zip(values) {
-                set(secret, &["data", name], BASE64.encode(value).into());
+                k8s::Secret::edit(secret)
+                    .data()
+                    .insert(name, BASE64.encode(value));
             }
             set(secret, &ACCOUNT_UID, token.account_uid.into());
         }
@@ -93,10 +95,11 @@ pub(crate) fn exist(state: &State, resource: &Resource, namespace: Option<&str>)
 
 /// Undoes [`TokenReader::fill`] in a Secret that a client writes back.
 pub(crate) fn remove_token(state: &State, secret: &mut Value) {
-    if secret["type"] != TYPE {
+    if k8s::Secret::new(secret).type_() != TYPE {
         return;
     }
-    let is_token = |encoded: &str| {
+    let has_token = |object: &Value| {
+        let encoded = k8s::Secret::new(object).data().get("token");
         let token = BASE64.decode(encoded).unwrap_or_default();
         verify_token(&String::from_utf8_lossy(&token), state)
             .is_ok_and(|token| token.secret_uid.is_some())
@@ -106,20 +109,17 @@ pub(crate) fn remove_token(state: &State, secret: &mut Value) {
         annotations.retain(|_, text| {
             let copy: Value =
                 serde_json::from_str(text.as_str().unwrap_or_default()).unwrap_or_default();
-            !copy["data"]["token"].as_str().is_some_and(is_token)
+            !has_token(&copy)
         });
     }
-    if !secret["data"]["token"].as_str().is_some_and(is_token) {
+    if !has_token(secret) {
         return;
     }
     for name in KEYS {
         set(secret, &["data", name], Value::Null);
     }
-    if secret["data"]
-        .as_object()
-        .is_some_and(|data| data.is_empty())
-    {
-        set(secret, &["data"], Value::Null);
+    if k8s::Secret::new(secret).data().is_empty() {
+        k8s::Secret::edit(secret).data().take();
     }
     set(secret, &ACCOUNT_UID, Value::Null);
 }
