@@ -89,8 +89,9 @@ pub struct DocumentContent {
     /// The settings that a claim gives its volume. Needs format level 4.
     #[serde(skip_serializing_if = "is_default")]
     pub protection: ProtectionSpec,
-    /// Whether an admin created this workload, Role or RoleBinding, and only admins and trusted
-    /// controllers have written it since. Needs format level 5.
+    /// Whether an admin created this workload, Role, RoleBinding, Service or Ingress. The first three
+    /// lose the mark when a caller other than an admin or a trusted controller writes them. A Service
+    /// or Ingress keeps it, because there it confers no trust. Needs format level 5.
     #[serde(skip_serializing_if = "is_default")]
     pub by_admin: bool,
 }
