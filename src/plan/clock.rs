@@ -2,7 +2,7 @@
 
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::command::TaskReport;
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 
 const SECOND: Nanos = Nanos::from_secs(1);
 /// How often steady time may absorb a difference of less than a second from the wall clock. The
@@ -65,7 +65,7 @@ impl SteadyClock {
         let ahead = wall - state.to_cluster_time(self.start(state, reading));
         // Below level 3, timers cannot be shifted. Schedules must not stay late for ever, so a
         // lasting jump forward is counted as elapsed time there.
-        let is_stuck = ahead >= SECOND && state.level() < ClusterVersion::THIRD;
+        let is_stuck = ahead >= SECOND && !state.supports(Feature::ClockJumps);
         self.ahead_since = is_stuck.then(|| self.ahead_since.unwrap_or(uptime));
         let has_lasted = |since: Nanos| uptime.0 - since.0 >= FOLLOW_AFTER.0;
         if ahead.0.saturating_abs() >= SECOND.0 && !self.ahead_since.is_some_and(has_lasted) {
@@ -97,6 +97,7 @@ pub fn correct_report_times(state: &State, reports: &mut [TaskReport], now: Time
 #[cfg(test)]
 mod tests {
     use swarmr_spec::{Role, TaskId};
+    use swarmr_state::ClusterVersion;
     use swarmr_state::objects::task::TaskState;
     use swarmr_state::testing::{add_node, begun_by};
     use swarmr_state::{Command, Op};

@@ -54,6 +54,7 @@ pub use objects::document::{
     Document, DocumentContent, DocumentKey, DocumentScope, TaskMetadata, run_job_name, run_job_uid,
     token_key_document,
 };
+pub use objects::feature::Feature;
 use objects::files::Files;
 pub use objects::files::{Config, File, FileSpec, Secret};
 pub use objects::job::Job;

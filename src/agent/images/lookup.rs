@@ -7,6 +7,7 @@ use swarmr_protocol::image::{Found, ImageDetails, ImageHolder, ImageRequest, Ima
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
 use swarmr_spec::{NodeId, image};
+use swarmr_state::Feature;
 use swarmr_state::objects::level::ClusterVersion;
 
 use super::Images;
@@ -137,7 +138,9 @@ fn find_requests(
     // Nodes of older releases cannot look up an image ID in the form `NAME@ID`, so query the bare ID
     // too. The cluster's level rules such a release out only for managers.
     if let Some(id) = image::digest(reference) {
-        nodes.retain(|node| level < ClusterVersion::FIFTH || !managers.contains(node));
+        nodes.retain(|node| {
+            !level.supports(Feature::ImageLookupByNameAndId) || !managers.contains(node)
+        });
         requests.push((find(id.to_string()), nodes));
     }
     requests

@@ -10,7 +10,7 @@ use swarmr_runtime::StandaloneContainer;
 use swarmr_spec::engine_network::{NAME_SERVERS_MAX, engine_name};
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_spec::{NetworkId, TaskId};
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
 use swarmr_state::objects::node::NodeDescription;
 
@@ -208,7 +208,7 @@ fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
 fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
     // Below this cluster version the node could be downgraded to a release that would not undo the
     // interception of DNS queries.
-    if assignment.level < ClusterVersion::THIRD {
+    if !assignment.level.supports(Feature::ExtendedDns) {
         return BTreeSet::new();
     }
     let is_shadowed = |network: &AssignedNetwork, table: &DnsNetwork| {

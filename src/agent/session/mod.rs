@@ -23,7 +23,7 @@ use swarmr_protocol::reconnect::{AGENT_HEARTBEAT_INTERVAL, Established, LeaderSe
 use swarmr_protocol::session::{Opening, ToAgent, ToManager, report_weight, shortened};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::Role;
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
@@ -333,7 +333,7 @@ fn deliver(config: &SessionConfig, assignment: Assignment) -> bool {
 /// Returns whether the cluster version supports requests for the leader's time.
 fn supports_clock_check(agent: &Agent) -> bool {
     let known = agent.assignment();
-    known.is_some_and(|known| known.level >= ClusterVersion::SECOND)
+    known.is_some_and(|known| known.level.supports(Feature::ClockChecks))
 }
 
 /// Returns whether the assignment comes from an earlier term than the current one.

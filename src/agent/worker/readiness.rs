@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmr_runtime::{ListenedPorts, Runtime};
 use swarmr_spec::service::Protocol;
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use swarmr_state::objects::task::AWAITING_PORT;
 use tokio::time::Instant;
 
@@ -211,7 +211,8 @@ impl Worker {
         // Managers of older releases would drop the list of open ports, and their state would then
         // differ from that of newer managers.
         let container = self.record.container.as_mut();
-        if let Some(container) = container.filter(|_| config.level >= ClusterVersion::THIRD)
+        if let Some(container) =
+            container.filter(|_| config.level.supports(Feature::OpenPortReports))
             && container.open_ports != self.readiness.open_ports()
         {
             container.open_ports = self.readiness.open_ports().to_vec();

@@ -12,7 +12,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::routing::{
     CertificateChange, IssuedCertificate, Renewal, RenewalReason, RouteCertificate,
 };
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 use tokio::time::{Instant, sleep};
 
 use super::acme_http::AcmeHttp;
@@ -61,7 +61,7 @@ fn acme_certificates(
 ) -> impl Iterator<Item = (&RouteCertificate, &IssuedCertificate)> {
     let account = state
         .acme_account()
-        .filter(|_| state.level() >= ClusterVersion::FOURTH);
+        .filter(|_| state.supports(Feature::EarlyRenewal));
     account.into_iter().flat_map(|account| {
         state.route_certificates().filter_map(|stored| {
             let issued = stored

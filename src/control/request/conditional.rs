@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use swarmr_access::rbac;
 use swarmr_state::objects::rejected::Kind;
-use swarmr_state::{ClusterVersion, DocumentScope, Op, Rejected, Reply, State};
+use swarmr_state::{DocumentScope, Feature, Op, Rejected, Reply, State};
 use tokio::time::sleep;
 
 use super::idempotency::IdempotentWrite;
@@ -34,7 +34,7 @@ impl RequestContext {
                 Some(state) => state,
                 None => self.read_and_check(&op, write).await?,
             };
-            let attempt = if state.level() >= ClusterVersion::THIRD {
+            let attempt = if state.supports(Feature::ConditionalWrites) {
                 Op::Conditional {
                     seen: state.index(),
                     op: Box::new(op.clone()),
@@ -82,7 +82,8 @@ impl RequestContext {
     fn sufficient_local_state(&self, op: &Op) -> Option<Arc<State>> {
         let is_plain = matches!(op, Op::WriteDocuments(it) if it.effects.is_empty());
         let state = is_plain.then(|| self.control.local_state())?;
-        let is_usable = state.level() >= ClusterVersion::THIRD && self.check(op, &state).is_ok();
+        let is_usable =
+            state.supports(Feature::ConditionalWrites) && self.check(op, &state).is_ok();
         is_usable.then_some(state)
     }
 }

@@ -2,7 +2,7 @@
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::Timestamp;
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
 use super::{name, summarize_excess};
@@ -95,7 +95,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
     // Nodes of older releases never report which certificate they have.
     let older = waiting
         .iter()
-        .filter(|node| !node.is_down() && node.description.level() < ClusterVersion::SECOND);
+        .filter(|node| !node.is_down() && !node.description.supports(Feature::RootRotation));
     for node in older {
         let name = name(node);
         report.problem(

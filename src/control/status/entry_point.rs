@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use swarmr_api_types::status::{StatusFloatingIp, StatusReport};
 use swarmr_spec::entry_point::{CANDIDATE_LABEL, CANDIDATES_MAX};
-use swarmr_state::{ClusterVersion, Node, State};
+use swarmr_state::{Feature, Node, State};
 
 use super::alerts::{
     FLOATING_IP_DUPLICATE, FLOATING_IP_FAILING, FLOATING_IP_UNHELD, KEEPALIVED_MISSING,
@@ -32,7 +32,7 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
     }
     let first = report.problems.len();
     for node in unequipped.into_values() {
-        let (why, next) = if is_too_old(node) {
+        let (why, next) = if !node.description.supports(Feature::FloatingIps) {
             ("its swarmr is too old", UPGRADE)
         } else {
             (
@@ -65,15 +65,11 @@ pub(super) fn describe(state: &State, report: &mut StatusReport) {
                 "node {name}: its label {CANDIDATE_LABEL}={value} has no effect: expected true or false"
             ));
         }
-        if settings.ready_port.is_some() && is_too_old(node) {
+        if settings.ready_port.is_some() && !node.description.supports(Feature::ReadinessPort) {
             let what = format!("node {name}: its swarmr is too old for the readiness endpoint");
             report.problem(PROXY_FAILING, (name, None), what, UPGRADE.to_owned());
         }
     }
-}
-
-fn is_too_old(node: &Node) -> bool {
-    node.description.level() < ClusterVersion::FIFTH
 }
 
 fn describe_address(state: &State, address: IpAddr, router_id: u8, report: &mut StatusReport) {

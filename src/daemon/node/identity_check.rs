@@ -17,7 +17,7 @@ use swarmr_manager::Manager;
 use swarmr_manager::peers::{ask, start_of};
 use swarmr_protocol::control::{ControlRequest, ControlResponse, Found};
 use swarmr_spec::NodeId;
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -90,7 +90,7 @@ impl Node {
         let mut others = self.known_managers();
         others.retain(|manager| manager.node != self.id);
         // Managers of older releases do not support the check.
-        if others.is_empty() || self.disk.level() < ClusterVersion::SECOND {
+        if others.is_empty() || !self.disk.level().supports(Feature::IdentityChecks) {
             return Some(Found::You);
         }
         let control_request = ControlRequest::FindMe {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
 use swarmr_net::critical::SpawnCritical as _;
 use swarmr_state::objects::level::NotUnderstood;
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{ClusterVersion, Feature, State};
 
 use super::Node;
 use crate::peers::loads::UsageClient;
@@ -54,7 +54,7 @@ impl Node {
             pool: self.pool.clone(),
         };
         let mut timing = self.raft_timing;
-        if self.disk.level() == ClusterVersion::FIRST {
+        if !self.disk.level().supports(Feature::ShortLeaderLease) {
             timing.lease = timing.lease.max(FIRST_LEASE);
         }
         let config = ManagerConfig {

@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::kubernetes::{claim_volume, uid};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::job::Removal;
-use swarmr_state::{ClusterVersion, DocumentKey, Op, State};
+use swarmr_state::{DocumentKey, Feature, Op, State};
 
 use super::documents::{change, edit, removal, write_of};
 use super::{Outcome, Plan};
@@ -204,7 +204,7 @@ fn finalizers_for(
     );
     let obstacle = if state.document(&key_of(resource, current)).is_none() {
         Some("pods cannot outlive a Job of a CronJob; delete it in the background or foreground")
-    } else if state.level() < ClusterVersion::FIFTH {
+    } else if !state.supports(Feature::OrphanedPods) {
         Some("pods cannot outlive their workload below format level 5; upgrade all managers")
     } else {
         None

@@ -9,9 +9,7 @@ use swarmr_kube_model::{Kind, Resource, Status};
 use swarmr_spec::ServiceId;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::secret::SecretPayload;
-use swarmr_state::{
-    ClusterVersion, Document, DocumentChange, DocumentContent, DocumentWrite, State,
-};
+use swarmr_state::{Document, DocumentChange, DocumentContent, DocumentWrite, Feature, State};
 
 use crate::object::{finalizers, key_of};
 
@@ -90,7 +88,7 @@ pub(super) fn record_author(write: &mut DocumentWrite, caller: &Caller, state: &
             Some(_) => content.by_admin && caller.is_trusted(),
             None => {
                 caller.role() == ClientRole::Admin
-                    && state.level() >= ClusterVersion::FIFTH
+                    && state.supports(Feature::TrustedControllers)
                     && records_author(&change.key, content)
             }
         };

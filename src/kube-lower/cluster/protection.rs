@@ -8,7 +8,7 @@ use swarmr_kube_model::names::PROVISIONER;
 use swarmr_kube_model::{FieldError, Kind, Status, k8s};
 use swarmr_spec::parse::ParseError;
 use swarmr_spec::protection::{BackupPolicy, ProtectionSpec, ReplicationPolicy, Setting};
-use swarmr_state::{ClusterVersion, Document, DocumentKey, State};
+use swarmr_state::{Document, DocumentKey, Feature, State};
 
 use super::storage::{class_of, field_that_needs_a_volume};
 use crate::lowering::Lowering;
@@ -55,7 +55,7 @@ fn of_class(class: &Value) -> ProtectionSpec {
 
 /// Returns the settings to record with an object's document.
 pub fn protection_of(state: &State, kind: Kind, object: &Value) -> ProtectionSpec {
-    if kind != Kind::PersistentVolumeClaim || state.level() < ClusterVersion::FOURTH {
+    if kind != Kind::PersistentVolumeClaim || !state.supports(Feature::VolumeProtection) {
         return ProtectionSpec::default();
     }
     let claim = k8s::PersistentVolumeClaim::new(object);
@@ -193,7 +193,7 @@ impl Source<'_> {
         let Some(text) = text.filter(|_| text != self.previous.find(key)) else {
             return Ok(None);
         };
-        if self.lowering.state.level() < ClusterVersion::FOURTH {
+        if !self.lowering.state.supports(Feature::VolumeProtection) {
             let why =
                 "replicas and backups need format level 4; finish upgrading the managers first";
             return Err(self.lowering.refused(self.path_of(key), why));

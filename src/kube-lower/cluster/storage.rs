@@ -5,7 +5,7 @@ use swarmr_kube_model::storage::{NO_PROVISIONER, is_shared, provisions_local_vol
 use swarmr_kube_model::{DEFAULT_STORAGE_CLASS, Kind, Status, k8s};
 use swarmr_spec::kubernetes::claim_volume;
 use swarmr_state::objects::volume::{PersistentVolume, Storage, VolumeSource};
-use swarmr_state::{ClusterVersion, Document, DocumentKey, State};
+use swarmr_state::{Document, DocumentKey, Feature, State};
 
 use super::limit_range;
 use crate::lowering::Lowering;
@@ -90,7 +90,7 @@ pub fn storage_of(state: &State, kind: Kind, object: &Value) -> Option<Storage> 
 }
 
 fn claim_storage(state: &State, claim: k8s::PersistentVolumeClaim<'_>) -> Option<Storage> {
-    if state.level() < ClusterVersion::FOURTH {
+    if !state.supports(Feature::PersistentVolumes) {
         return None;
     }
     let metadata = claim.metadata();
@@ -165,7 +165,9 @@ pub(crate) fn admit_claim(
     };
     let stored = document.json();
     let stored = k8s::PersistentVolumeClaim::new(&stored).spec();
-    if lowering.state.level() < ClusterVersion::FOURTH && !claim.spec().volume_name().is_empty() {
+    if !lowering.state.supports(Feature::PersistentVolumes)
+        && !claim.spec().volume_name().is_empty()
+    {
         return Err(needs_level(lowering, "spec.volumeName".to_owned()));
     }
     if stored.resources() == claim.spec().resources() {
@@ -194,7 +196,7 @@ pub(crate) fn check_claim(
     lowering.guard(Kind::StorageClass.key(), "");
     lowering.guard(Kind::PersistentVolume.key(), "");
     let field = field_that_needs_a_volume(claim);
-    let has_volumes = state.level() >= ClusterVersion::FOURTH;
+    let has_volumes = state.supports(Feature::PersistentVolumes);
     if let Some(field) = field.filter(|_| !has_volumes) {
         return Err(needs_level(lowering, format!("{path}.{field}")));
     }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarmr_kube_model::webhook::is_configuration;
 use swarmr_kube_model::{Kind, Status, k8s};
-use swarmr_state::objects::level::ClusterVersion;
+use swarmr_state::Feature;
 
 use crate::lowering::Lowering;
 
@@ -15,7 +15,7 @@ pub(crate) fn check_level(lowering: &Lowering<'_>, object: &Value) -> Result<(),
         .conversion();
     let registers = is_configuration(kind)
         || (kind == Kind::CustomResourceDefinition && conversion.webhook().is_set());
-    if registers && lowering.state.level() < ClusterVersion::FOURTH {
+    if registers && !lowering.state.supports(Feature::KubernetesWebhooks) {
         return Err(lowering.forbidden(
             "webhooks need format level 4; upgrade swarmr on all managers, and see swarmr status",
         ));

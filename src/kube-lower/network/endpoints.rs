@@ -13,7 +13,7 @@ use swarmr_kube_model::k8s::{self, checked};
 use swarmr_spec::kubernetes::load_balancer_name;
 use swarmr_spec::namespace::qualify;
 use swarmr_spec::selector::{ManualEndpoint, SelectorServiceSpec};
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 
 use super::service::{is_api_service, owned, put};
 use crate::json::{name_of, namespace_of, protocol};
@@ -153,7 +153,7 @@ fn why_unused(state: &State, service: &Value) -> Option<&'static str> {
         Some("it always leads to the cluster's API")
     } else if k8s::Service::new(service).spec().type_() == "ExternalName" {
         Some("it is of the type ExternalName")
-    } else if state.level() < ClusterVersion::FOURTH {
+    } else if !state.supports(Feature::ExternalEndpoints) {
         Some("the cluster has not reached format level 4 yet")
     } else {
         None

@@ -6,7 +6,7 @@ use serde_json::Value;
 use swarmr_kube_model::k8s;
 use swarmr_kube_model::names::INGRESS_CONTROLLER;
 use swarmr_kube_model::{Kind, Status};
-use swarmr_state::{ClusterVersion, DocumentKey, State};
+use swarmr_state::{DocumentKey, Feature, State};
 
 use super::annotations::Settings;
 use super::certificates;
@@ -110,9 +110,11 @@ pub(crate) fn changed(lowering: &mut Lowering<'_>) -> Result<(), Status> {
         {
             lowering.notice(notice);
         }
-        if let Some(ingress) = served.filter(|_| lowering.state.level() < ClusterVersion::FOURTH) {
+        if let Some(ingress) =
+            served.filter(|_| !lowering.state.supports(Feature::ExtendedRouteOptions))
+        {
             let settings = Settings::of(k8s::Ingress::new(ingress));
-            if settings.redirects_www || settings.route.has_fourth_level_options() {
+            if settings.redirects_www || settings.route.has_extended_options() {
                 lowering.lowered.warnings.push(
                     "metadata.annotations: redirects and upstream-vhost are ignored until the cluster has format level 4"
                         .to_owned(),

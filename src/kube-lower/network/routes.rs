@@ -12,7 +12,7 @@ use swarmr_spec::routing::{
 };
 use swarmr_spec::selector::{SelectorPort, SelectorServiceSpec, service_of_dns_name};
 use swarmr_spec::validate::validate_selector_service;
-use swarmr_state::{ClusterVersion, DocumentKey, State};
+use swarmr_state::{ClusterVersion, DocumentKey, Feature, State};
 
 use super::annotations::Settings;
 use super::rewrite::{Deviation, matches_only_below};
@@ -130,7 +130,7 @@ impl Routes {
                 entries.push(entry);
             }
         }
-        if lowering.state.level() >= ClusterVersion::FOURTH {
+        if lowering.state.supports(Feature::ExtendedRouteOptions) {
             for entry in sorted().flat_map(www_redirects) {
                 if entries.iter().all(|it| it.route.host != entry.route.host) {
                     entries.push(entry);
@@ -362,7 +362,7 @@ fn paths(ingress: k8s::Ingress<'_>) -> Vec<Entry> {
 fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entry> {
     let rewrite = Settings::of(ingress).rewrite;
     let mut entries = paths(ingress);
-    if rewrite.is_set() && level >= ClusterVersion::FIFTH {
+    if rewrite.is_set() && level.supports(Feature::IngressRewrites) {
         // ingress-nginx tries the longest path first, and a shorter one gets what is left.
         entries.sort_by_key(|entry| Reverse(entry.route.path.len()));
         let written = paths(ingress);
@@ -377,7 +377,7 @@ fn rewritten_paths(ingress: k8s::Ingress<'_>, level: ClusterVersion) -> Vec<Entr
     }
     for entry in entries.iter_mut().filter(|_| rewrite.is_set()) {
         // A manager of an older release would compute other routes from the same Ingress.
-        entry.deviation = if level < ClusterVersion::FIFTH {
+        entry.deviation = if !level.supports(Feature::IngressRewrites) {
             let why = "rewrite-target and use-regex are ignored below format level 5";
             Some(Deviation::Warning(why))
         } else {

@@ -14,7 +14,7 @@ use swarmr_spec::service::ReplicatedJob;
 use swarmr_spec::{Mode, Nanos, Schedule, ServiceSpec, Timestamp};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::job::Removal;
-use swarmr_state::{ClusterVersion, Document, DocumentKey, Op, State, run_job_uid};
+use swarmr_state::{Document, DocumentKey, Feature, Op, State, run_job_uid};
 
 use super::{Subject, service_of, swarm};
 use crate::json::seconds;
@@ -42,7 +42,7 @@ pub(super) fn apply(lowering: &mut Lowering<'_>, subject: &Subject<'_>, spec: &m
     });
     let indexed = job.completion_mode() == Some("Indexed");
     let mut policy = policy(job, is_scheduled);
-    if lowering.state.level() < ClusterVersion::FOURTH {
+    if !lowering.state.supports(Feature::JobPolicies) {
         drop_optional_rules(lowering, &mut policy, parallelism);
     }
     let default_limit = policy

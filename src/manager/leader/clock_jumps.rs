@@ -1,7 +1,7 @@
 //! Makes cluster time follow the leader's wall clock when that jumps.
 
 use swarmr_spec::Nanos;
-use swarmr_state::{ClusterVersion, Op, State};
+use swarmr_state::{Feature, Op, State};
 
 use crate::store::Store;
 
@@ -18,7 +18,7 @@ impl ClockJumps {
     /// timestamps, so it must not be committed after a jump that it has not seen.
     pub(super) async fn settle(&mut self, store: &Store, state: &State) -> bool {
         let jump = store.clock().jump(state);
-        let can_shift = state.level() >= ClusterVersion::THIRD;
+        let can_shift = state.supports(Feature::ClockJumps);
         let logged = std::mem::replace(&mut self.logged, jump);
         if let Some(by) = jump.filter(|_| jump != logged) {
             let consequence = if can_shift {

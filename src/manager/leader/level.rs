@@ -10,7 +10,7 @@ use anyhow::bail;
 use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{Op, RaiseLevel};
-use swarmr_state::{ClusterVersion, Named as _, Reply, State};
+use swarmr_state::{ClusterVersion, Feature, Named as _, Reply, State};
 use tokio_util::sync::CancellationToken;
 
 use super::batch;
@@ -130,7 +130,7 @@ async fn raise(
 fn next_entry(state: &State, level: ClusterVersion, sent: &BTreeSet<NodeId>) -> RaiseLevel {
     let unsent = state.nodes().filter(|node| !sent.contains(&node.id));
     let mut unsent: VecDeque<_> = unsent.map(|node| (node.id, &node.description)).collect();
-    let nodes = if level >= ClusterVersion::THIRD {
+    let nodes = if level.supports(Feature::BatchedLevelRaise) {
         batch::take(&mut unsent)
     } else {
         // Some manager would ignore all entries but the last.

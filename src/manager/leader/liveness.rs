@@ -15,7 +15,7 @@ use swarmr_spec::{ClusterSpec, Nanos, NodeId};
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::node::{Node, NodeDescription, NodeState, NodeStatus};
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -246,7 +246,7 @@ impl Liveness {
                 // be fenced, so a grace period would delay the replacement of strict tasks.
                 let is_live = view.live_hosts.contains(&id)
                     && !node.goes_down()
-                    && state.level() >= ClusterVersion::THIRD;
+                    && state.supports(Feature::DaemonTimeout);
                 let grace = is_live.then(|| daemon_timeout.to_std());
                 self.check_node(node, absence, grace, tolerated, status_message(node.id))
             })

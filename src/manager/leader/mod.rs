@@ -39,7 +39,7 @@ use swarmr_spec::NodeId;
 use swarmr_state::assignment::SharedTables;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{ClusterVersion, Reply, State};
+use swarmr_state::{Feature, Reply, State};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -409,7 +409,7 @@ impl Leader {
     /// they were declared down, which only delays the replacement.
     async fn record_unresponsive_times(&mut self, state: &State, observations: &[NodeObservation]) {
         let unresponsive_times = self.liveness.unresponsive_times(observations);
-        if unresponsive_times.is_empty() || state.level() < ClusterVersion::THIRD {
+        if unresponsive_times.is_empty() || !state.supports(Feature::DelayedReplacement) {
             return;
         }
         if let Err(error) = self

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use swarmr_protocol::session::ToAgent;
 use swarmr_protocol::{ASSIGNMENT_BYTES_MAX, FRAME_BYTES_MAX};
 use swarmr_spec::NodeId;
-use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{AssignmentDelta, AssignmentParts, TableVersion};
 use swarmr_state::encoding::codec;
+use swarmr_state::{ClusterVersion, Feature};
 use tokio::sync::{mpsc, watch};
 
 use crate::leader::LeaderHandle;
@@ -47,7 +47,7 @@ pub(super) async fn stream(
         let offered = offered.clone();
         let tables = leader.tables.clone();
         let encoded = thread.run(move || {
-            if level < ClusterVersion::THIRD {
+            if !level.supports(Feature::IncrementalAssignments) {
                 return encode_full(&new).map(|frame| vec![frame]);
             }
             match old {

@@ -8,7 +8,7 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
 use swarmr_state::encoding::codec;
-use swarmr_state::{ClusterVersion, Command, Op, Origin, Rejected, Reply};
+use swarmr_state::{Command, Feature, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Leader, Store};
@@ -70,7 +70,8 @@ impl Store {
 
     async fn propose_with_retries(&self, proposal: Proposal) -> Result<Reply, ProposeError> {
         // Managers of older releases do not deduplicate by origin.
-        let has_origin = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
+        let has_origin =
+            proposal.origin.is_some() && self.state().supports(Feature::RequestOrigins);
         let requested_at = Instant::now();
         let mut lost = None;
         loop {
@@ -207,14 +208,14 @@ impl Store {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
         let request = match origin {
-            Some(origin) if self.state().level() >= Origin::LEVEL => {
+            Some(origin) if self.state().supports(Feature::RequestOrigins) => {
                 ControlRequest::ProposeFor { op, origin }
             }
             _ => ControlRequest::Propose(op),
         };
         let deadline = requested_at + self.timeouts().request;
         let call = async {
-            if self.state().level() >= ClusterVersion::THIRD {
+            if self.state().supports(Feature::BatchedForwarding) {
                 return self.forwarder.ask(leader, &request, deadline).await;
             }
             let remaining = deadline.saturating_duration_since(Instant::now());
@@ -291,7 +292,7 @@ impl Store {
         {
             return Err(LocalProposeError::Refused(why.to_string()));
         }
-        if self.state().level() < Origin::LEVEL {
+        if !self.state().supports(Feature::RequestOrigins) {
             proposal.origin = None;
         }
         let command = Command {

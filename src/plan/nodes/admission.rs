@@ -3,11 +3,30 @@
 use swarmr_spec::taint::{Taint, TaintEffect};
 use swarmr_spec::{ServiceSpec, namespace};
 use swarmr_state::objects::task::NodeRejection;
-use swarmr_state::{ClusterVersion, Node, State};
+use swarmr_state::{ClusterVersion, Feature, Node, State};
 
 /// The ranking penalty of an untolerated `PreferNoSchedule` taint. It outweighs preferred affinity
 /// rules, which count single tasks.
 const TAINT_PENALTY: i64 = 100_000;
+
+type IsUsed = fn(Admission<'_>) -> bool;
+
+/// The features without which an agent would misread a spec, or not isolate its tasks.
+const AGENT_FEATURES: [(Feature, IsUsed); 5] = [
+    (Feature::Pods, |admission| {
+        admission.spec.uses_pod_features()
+    }),
+    (Feature::Namespaces, |admission| admission.is_in_namespace()),
+    (Feature::NetworkPolicies, |admission| {
+        admission.needs_network_policies()
+    }),
+    (Feature::TokenAudiences, |admission| {
+        admission.spec.token_audiences().next().is_some()
+    }),
+    (Feature::ScratchDiskLimits, |admission| {
+        admission.spec.limits_scratch_on_disk()
+    }),
+];
 
 /// Decides whether nodes admit the tasks of a spec.
 #[derive(Debug, Clone, Copy)]
@@ -21,24 +40,28 @@ impl<'a> Admission<'a> {
         Self { state, spec }
     }
 
-    /// Returns whether an agent below level 3 would ignore some of the spec, or not isolate its
-    /// tasks. Network policies, which are costly to match, count only while there is such an agent.
-    pub(crate) fn needs_third_level(self) -> bool {
-        let Self { state, spec } = self;
-        let has_policy = || {
-            let service = state.find_service_named(&spec.name);
-            service.is_some_and(|it| !state.policies_of(it.id).is_empty())
-        };
-        spec.uses_pod_features()
-            || (state.has_namespaces() && state.namespace_of(&spec.name) != namespace::DEFAULT)
-            || (state.network_policies().next().is_some()
-                && state.nodes().any(|node| is_below_third_level(node))
-                && has_policy())
+    /// Returns the level below which a node is too old for the spec.
+    pub(crate) fn required_level(self) -> ClusterVersion {
+        ClusterVersion::required_by(
+            &AGENT_FEATURES.map(|(feature, is_used)| (feature, is_used(self))),
+        )
     }
 
-    /// Returns whether an agent below level 4 could not decode the spec.
-    pub(crate) fn needs_fourth_level(self) -> bool {
-        self.spec.token_audiences().next().is_some() || self.spec.limits_scratch_on_disk()
+    fn is_in_namespace(self) -> bool {
+        let Self { state, spec } = self;
+        state.has_namespaces() && state.namespace_of(&spec.name) != namespace::DEFAULT
+    }
+
+    /// Network policies, which are costly to match, count only while some agent lacks them.
+    fn needs_network_policies(self) -> bool {
+        let Self { state, spec } = self;
+        state.network_policies().next().is_some()
+            && state
+                .nodes()
+                .any(|node| !node.description.supports(Feature::NetworkPolicies))
+            && state
+                .find_service_named(&spec.name)
+                .is_some_and(|service| !state.policies_of(service.id).is_empty())
     }
 
     /// Returns why a node admits no new task, or `None` if it does.
@@ -62,8 +85,9 @@ impl<'a> Admission<'a> {
     }
 
     pub(crate) fn is_too_old(self, node: &Node) -> bool {
-        (is_below_third_level(node) && self.needs_third_level())
-            || (node.description.level() < ClusterVersion::FOURTH && self.needs_fourth_level())
+        AGENT_FEATURES
+            .iter()
+            .any(|(feature, is_used)| !node.description.supports(*feature) && is_used(self))
     }
 
     /// Returns whether a node's taints also expel the tasks that are already there.
@@ -83,15 +107,11 @@ impl<'a> Admission<'a> {
     /// Returns whether taints have any effect. Below level 3 they are ordinary labels, because an
     /// older manager could not decode the reason why a task waits.
     pub(crate) fn honours_taints(self) -> bool {
-        self.state.level() >= ClusterVersion::THIRD
+        self.state.supports(Feature::Taints)
     }
 
     fn untolerated(self, node: &Node) -> impl Iterator<Item = Taint> {
         let taints = node.spec.taints().filter(move |_| self.honours_taints());
         taints.filter(move |taint| !self.spec.tolerations().iter().any(|it| it.tolerates(taint)))
     }
-}
-
-fn is_below_third_level(node: &Node) -> bool {
-    node.description.level() < ClusterVersion::THIRD
 }

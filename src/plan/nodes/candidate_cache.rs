@@ -15,7 +15,7 @@ use swarmr_spec::service::Placement;
 use swarmr_spec::taint::Toleration;
 use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{Node, State};
+use swarmr_state::{ClusterVersion, Node, State};
 
 use super::capacity::CapacityTracker;
 use super::filters::{Requirements, has_capacity};
@@ -32,8 +32,7 @@ pub(crate) struct RankingKey {
     strategy: Strategy,
     tolerations: Vec<Toleration>,
     honours_taints: bool,
-    needs_third_level: bool,
-    needs_fourth_level: bool,
+    required_level: ClusterVersion,
 }
 
 impl RankingKey {
@@ -44,8 +43,7 @@ impl RankingKey {
             strategy: strategy_of(spec),
             tolerations: spec.tolerations().to_vec(),
             honours_taints: requirements.admission.honours_taints(),
-            needs_third_level: requirements.admission.needs_third_level(),
-            needs_fourth_level: requirements.admission.needs_fourth_level(),
+            required_level: requirements.admission.required_level(),
         }
     }
 }

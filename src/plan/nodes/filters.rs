@@ -8,7 +8,7 @@ use swarmr_state::objects::claims::{ResourceRequest, Shortage};
 use swarmr_state::objects::host_network::BlockedNetwork;
 use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{ClusterVersion, Node, State, Usage};
+use swarmr_state::{Feature, Node, State, Usage};
 
 use super::admission::Admission;
 use super::plugins::Plugins;
@@ -118,7 +118,7 @@ impl<'a> Requirements<'a> {
 
     /// Returns a network of the spec that the node cannot connect tasks to, if any.
     pub(crate) fn blocked_network(&self, node: &Node) -> Option<BlockedNetwork> {
-        if self.combines_default_bridge && node.description.level() < ClusterVersion::THIRD {
+        if self.combines_default_bridge && !node.description.supports(Feature::LocalNetworks) {
             return Some(BlockedNetwork {
                 name: DEFAULT_BRIDGE.to_owned(),
                 conflict: None,

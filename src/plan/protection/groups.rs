@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::protection::{ProtectionSpec, Setting};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{ClusterVersion, Service, State};
+use swarmr_state::{Feature, Service, State};
 
 use super::copies;
 
@@ -68,7 +68,7 @@ impl<'a> Users<'a> {
                 }
             }
         }
-        if state.level() >= ClusterVersion::FIFTH {
+        if state.supports(Feature::BindMountBackups) {
             users.add_binds(state);
         }
         // A volume that nothing mounts stays in its group, so that a stack can be deployed again.

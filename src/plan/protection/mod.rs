@@ -8,7 +8,7 @@ mod replicas;
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
 use swarmr_state::objects::volume::Affinity;
-use swarmr_state::{ClusterVersion, Rejected, ServiceFeature, State};
+use swarmr_state::{Feature, Rejected, ServiceFeature, State};
 
 use self::groups::Users;
 
@@ -33,7 +33,7 @@ impl ProtectionPlan {
 pub fn plan_protection(state: &State, now: Timestamp) -> ProtectionPlan {
     let now = now.max(state.clock());
     let mut plan = ProtectionPlan::default();
-    if state.level() < ClusterVersion::FOURTH || !is_in_use(state) {
+    if !state.supports(Feature::VolumeProtection) || !is_in_use(state) {
         return plan;
     }
     let users = Users::of(state);
@@ -134,7 +134,7 @@ fn obstacle(state: &State, users: &Users<'_>, record: &VolumeProtection) -> Opti
         });
     };
     let node = state.node(node);
-    if let Some(node) = node.filter(|it| it.description.level() < ClusterVersion::FOURTH) {
+    if let Some(node) = node.filter(|node| !node.description.supports(Feature::VolumeProtection)) {
         let hostname = &node.description.hostname;
         return Some(format!(
             "the swarmr on node {hostname} is too old to take snapshots; upgrade that node"

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{PlannedProtection, VolumeProtection};
-use swarmr_state::{ClusterVersion, Node, Rejected, State, Usage};
+use swarmr_state::{Feature, Node, Rejected, State, Usage};
 
 use super::groups::Users;
 use super::{ProtectionPlan, RECHECK_INTERVAL};
@@ -116,7 +116,7 @@ impl<'a> Chooser<'a> {
         let is_eligible = |node: &Node| {
             node.id != source
                 && node.takes_tasks()
-                && node.description.level() >= ClusterVersion::FOURTH
+                && node.description.supports(Feature::VolumeProtection)
                 && requirements
                     .iter()
                     .all(|it| it.reject(node, &idle, 0).is_none())
@@ -233,7 +233,7 @@ pub(super) fn failover_target(
     now: Timestamp,
 ) -> Option<Result<Option<NodeId>, Rejected>> {
     let newest = state.automatic_failover(name, now)?;
-    if state.level() < ClusterVersion::FIFTH {
+    if !state.supports(Feature::PlannedFailoverTargets) {
         return Some(newest.map(|_| None));
     }
     let mut first_refusal = newest.err();

@@ -4,7 +4,7 @@
 use swarmr_spec::{Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
-use swarmr_state::{ClusterVersion, Service, Task};
+use swarmr_state::{Feature, Service, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::rollout::handover;
@@ -109,7 +109,7 @@ fn has_image_arrived(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     let node = task.node.and_then(|node| reconciler.state.node(node));
     task.restarts.rejections > 0
         && task.status.state >= TaskState::Preparing
-        && node.is_some_and(|node| node.description.level() >= ClusterVersion::THIRD)
+        && node.is_some_and(|node| node.description.supports(Feature::RejectionBackoff))
 }
 
 /// Returns the fence to wait for, if an unresponsive node may still be running the previous task.

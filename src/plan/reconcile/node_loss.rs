@@ -9,7 +9,7 @@ use swarmr_spec::{Mode, Nanos, Timestamp};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{Displaced, Replacement, Slot, TaskState, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
-use swarmr_state::{Change, ClusterVersion, Node, Task};
+use swarmr_state::{Change, Feature, Node, Task};
 
 use super::reconciler::ServiceReconciler;
 use super::{ordered, volumes};
@@ -150,7 +150,7 @@ pub(crate) fn keep(reconciler: &mut ServiceReconciler<'_>, task: &Task, reason: 
         reconciler.wake(deadline);
     }
     // Managers of earlier levels cannot decode these reasons.
-    if reconciler.state.level() >= ClusterVersion::THIRD {
+    if reconciler.state.supports(Feature::DelayedReplacement) {
         reconciler.hold(task.id, reason);
     }
 }
@@ -162,7 +162,7 @@ pub(crate) fn displace(reconciler: &mut ServiceReconciler<'_>, task: &Task) {
     let Some(node) = node.filter(|node| node.is_down() && !node.status.has_left()) else {
         return;
     };
-    if reconciler.state.level() < ClusterVersion::THIRD {
+    if !reconciler.state.supports(Feature::DelayedReplacement) {
         return;
     }
     let is_revocable = task.status.state == TaskState::Running

@@ -9,7 +9,7 @@ use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
 use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
-use swarmr_state::{ClusterVersion, Task};
+use swarmr_state::{Feature, Task};
 
 use super::reconciler::{ServiceReconciler, Successor};
 use super::{budget, node_loss};
@@ -295,7 +295,7 @@ fn back_off(
     }
     // Managers of older releases would drop the `rejections` count, so below level 3 the streak is
     // used instead.
-    let (consecutive, counted) = if reconciler.state.level() >= ClusterVersion::THIRD {
+    let (consecutive, counted) = if reconciler.state.supports(Feature::RejectionBackoff) {
         (rejections, rejections + 1)
     } else {
         (streak, 0)

@@ -194,7 +194,7 @@ impl HttpRoute {
 
     /// Returns whether the route has an option that the proxies of nodes below format level 4
     /// would ignore.
-    pub fn has_fourth_level_options(&self) -> bool {
+    pub fn has_extended_options(&self) -> bool {
         self.redirect_to.is_some()
             || !is_default(&self.request_headers)
             || !is_default(&self.response_headers)
@@ -205,8 +205,16 @@ impl HttpRoute {
             || self.backend_tls.is_some()
     }
 
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `has_extended_options`")]
+    pub fn has_fourth_level_options(&self) -> bool {
+        self.has_extended_options()
+    }
+
+    /// Kept for callers of earlier releases. `Op::needs` decides the level.
+    #[doc(hidden)]
     pub fn needs_fourth_level(&self) -> bool {
-        self.has_fourth_level_options() || self.uses_dns_challenge()
+        self.has_extended_options() || self.uses_dns_challenge()
     }
 
     /// Returns the name for the TLS handshake with a task. It is `None` only for a route without

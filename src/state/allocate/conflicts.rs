@@ -1,7 +1,7 @@
 //! Prevents and detects overlaps between overlay subnets and the networks that the hosts use.
 //!
-//! Managers below [`ClusterVersion::THIRD`] drop the hosts' networks from node descriptions, so
-//! this module has no effect until the cluster has reached that format level.
+//! Managers without [`Feature::SubnetChecks`] drop the hosts' networks from node descriptions, so
+//! this module has no effect until the cluster supports that feature.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,13 +10,12 @@ use std::sync::Arc;
 use swarmr_spec::{NetworkId, NodeId};
 
 use super::prefix_set::PrefixSet;
-use crate::State;
 use crate::objects::host_network::{BlockedNetwork, Prefix};
-use crate::objects::level::ClusterVersion;
 use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
 use crate::objects::tunnel;
 use crate::store::find::Named as _;
+use crate::{Feature, State};
 
 /// Ranges that no overlay can use, whatever the hosts report.
 const RESERVED: [(IpAddr, u8, &str); 7] = [
@@ -96,7 +95,7 @@ impl UsedRanges {
 impl State {
     pub(super) fn used_ranges(&self) -> UsedRanges {
         let mut used = UsedRanges::default();
-        if self.level() < ClusterVersion::THIRD {
+        if !self.supports(Feature::SubnetChecks) {
             return used;
         }
         for (address, length, kind) in RESERVED {
@@ -127,7 +126,7 @@ impl State {
     /// Recomputes which networks each node cannot set up. Returns each node whose list changed,
     /// with the node object from before the change.
     pub(crate) fn refresh_blocked_networks(&mut self) -> Vec<(NodeId, Option<Arc<Node>>)> {
-        if self.level() < ClusterVersion::THIRD {
+        if !self.supports(Feature::SubnetChecks) {
             return Vec::new();
         }
         self.renumber_unused_networks();
@@ -181,7 +180,7 @@ impl State {
             let conflict = ranges.find_map(|range| host.conflict(range, dns, peers))?;
             Some((network.id, blocked(network.name(), Some(conflict))))
         });
-        let is_too_old = description.level() < ClusterVersion::THIRD;
+        let is_too_old = !description.supports(Feature::LocalNetworks);
         let local = self.local_networks.values().filter(|_| is_too_old);
         let local = local.map(|network| (network.id, blocked(network.name(), None)));
         overlays.chain(local).collect()

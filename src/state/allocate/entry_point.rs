@@ -5,12 +5,11 @@ use std::net::IpAddr;
 use swarmr_spec::entry_point::EntryPoint;
 use swarmr_spec::service::Protocol;
 
-use crate::State;
 use crate::objects::host_network::Prefix;
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::Rejected;
 use crate::objects::tunnel;
 use crate::store::find::Named as _;
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn ready_port(&self) -> Option<u16> {
@@ -25,7 +24,7 @@ impl State {
         new: &EntryPoint,
     ) -> Result<(), Rejected> {
         if let Some(port) = new.ready_port.filter(|_| new.ready_port != old.ready_port) {
-            self.check_nodes_reach(ClusterVersion::FIFTH, "the readiness endpoint")?;
+            self.check_nodes_support(Feature::ReadinessPort, "the readiness endpoint")?;
             if let Some(user) = self.port_user(Protocol::Tcp, port) {
                 return Err(Rejected::Conflict {
                     problem: format!(

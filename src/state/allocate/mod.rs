@@ -17,13 +17,13 @@ use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, ServiceSpec, TaskId};
 
-use crate::State;
 use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::network::{Holder, Layout, Network};
 use crate::objects::rejected::Rejected;
 use crate::objects::service::Endpoint;
 use crate::objects::task::Task;
+use crate::{Feature, State};
 
 impl Network {
     /// Allocates the next free address to `holder`, or to a returning node its previous gateway
@@ -69,7 +69,7 @@ impl Network {
             return;
         };
         self.held.remove(offset);
-        if level >= ClusterVersion::THIRD {
+        if level.supports(Feature::FormerGateways) {
             self.former_gateways.insert(offset, node);
         }
     }
@@ -327,7 +327,7 @@ impl State {
         meta: crate::objects::meta::Meta,
     ) -> Result<Network, Rejected> {
         let (subnet, subnet6, vni) = self.allocate_network(&spec)?;
-        let layout = Layout::of(&spec, subnet).filter(|_| self.level() >= ClusterVersion::THIRD);
+        let layout = Layout::of(&spec, subnet).filter(|_| self.supports(Feature::AddressLayouts));
         let gateway = layout.map_or(Layout::GATEWAY, |it| it.gateway);
         Ok(Network {
             id,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
-use crate::{ClusterVersion, Service, State};
+use crate::{Feature, Service, State};
 
 impl State {
     /// Returns the overlays on which a service has its names.
@@ -44,7 +44,7 @@ impl State {
             let targets = old.networks().iter().map(|it| &it.target);
             targets.ne(spec.networks().iter().map(|it| &it.target))
         };
-        if self.level() < ClusterVersion::FIFTH
+        if !self.supports(Feature::OutgoingNetworks)
             || !service.specs.values().any(differs)
             || service.job.is_some()
             || self.runs_once(service)

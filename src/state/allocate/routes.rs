@@ -8,15 +8,14 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::service::Protocol;
 use swarmr_spec::{ClusterSpec, NetworkId, ServiceId, ServiceSpec};
 
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::selector::route_id;
 use crate::objects::service::Service;
-use crate::{RouteOwner, State};
+use crate::{Feature, RouteOwner, State};
 
 impl State {
     pub(crate) fn supports_routes(&self) -> bool {
-        self.level() >= ClusterVersion::THIRD
+        self.supports(Feature::Routes)
     }
 
     /// Returns whether a spec has routes, and tasks that can join an overlay.
@@ -159,9 +158,9 @@ impl State {
         for name in route.secrets() {
             self.check_secret_exists(name)?;
         }
-        if route.has_fourth_level_options() {
+        if route.has_extended_options() {
             let feature = format!("the options of route {}", route.address());
-            self.check_nodes_reach(ClusterVersion::FOURTH, &feature)?;
+            self.check_nodes_support(Feature::ExtendedRouteOptions, &feature)?;
         }
         let others = self.routes_for_host(&route.host).into_iter();
         let mut others = others.filter(|(owner, _)| owner.id != id);
@@ -223,7 +222,7 @@ impl State {
         };
         let stored = cluster.spec.routing();
         if stored.proxy_protocol_from.is_empty() && !spec.routing().proxy_protocol_from.is_empty() {
-            self.check_nodes_reach(ClusterVersion::FOURTH, "the PROXY protocol")?;
+            self.check_nodes_support(Feature::ProxyProtocol, "the PROXY protocol")?;
         }
         if let Some(name) = spec.routing().dns_secret()
             && stored.dns_secret() != Some(name)

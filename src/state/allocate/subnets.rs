@@ -9,10 +9,9 @@ use swarmr_spec::subnet6::Subnet6;
 
 use super::conflicts::UsedRanges;
 use super::prefix_set::PrefixSet;
-use crate::State;
 use crate::objects::host_network::Prefix;
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::Rejected;
+use crate::{Feature, State};
 
 /// VNIs of overlay networks: Docker's range.
 const FIRST_VNI: u32 = 4_096;
@@ -133,8 +132,8 @@ impl State {
 
     fn first_free_subnet(&self, used: &UsedRanges, prefix: u8) -> Result<Subnet, Rejected> {
         let pools = self.cluster().map_or(&[][..], |it| &it.address_pools);
-        let has_third_level = self.level() >= ClusterVersion::THIRD;
-        let start = if has_third_level && pools == [DEFAULT_POOL] {
+        let checks_subnets = self.supports(Feature::SubnetChecks);
+        let start = if checks_subnets && pools == [DEFAULT_POOL] {
             DEFAULT_POOL_START
         } else {
             Ipv4Addr::UNSPECIFIED

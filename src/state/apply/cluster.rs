@@ -6,13 +6,12 @@ use swarmr_spec::entry_point::EntryPoint;
 use swarmr_spec::{ClusterSpec, NetworkSpec, Timestamp, UnlockKey};
 
 use super::{Applied, check_version};
-use crate::State;
 use crate::command::{InitCluster, Reply};
 use crate::objects::clock::ClockAdjustment;
 use crate::objects::cluster::{Cluster, JoinTokens};
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl State {
     pub fn init_cluster(&mut self, index: u64, at: Timestamp, init: InitCluster) -> Applied {
@@ -87,7 +86,9 @@ impl State {
             self.touched.mark_all_assignments(index);
         }
         cluster.spec = spec;
-        if cluster.certificate_life() != lifetime && cluster.level >= ClusterVersion::SECOND {
+        if cluster.certificate_life() != lifetime
+            && cluster.level.supports(Feature::CertificateLogIndexes)
+        {
             cluster.certificates_since = index;
             self.touched.mark_all_assignments(index);
         }

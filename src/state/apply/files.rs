@@ -8,16 +8,15 @@ use swarmr_spec::namespace::QuotaResource;
 use swarmr_spec::{Digest, SecretId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, not_found};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::files::{File, FileSpec, Files, payload_digest};
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::release_progress::SavedService;
 use crate::objects::service::Rollout;
 use crate::objects::service::Service;
 use crate::store::file_followers::references_file_by_name;
+use crate::{Feature, State};
 
 /// How many replaced values a secret remembers.
 const REVOKED_MAX: usize = 100;
@@ -386,7 +385,7 @@ impl State {
         let is_used = |spec: &ServiceSpec| {
             mounts_any(spec, &ids) || references_file_by_name(spec, S::FILE_KIND, &name)
         };
-        let keeps_rollback_targets = self.level() >= ClusterVersion::FOURTH;
+        let keeps_rollback_targets = self.supports(Feature::RollbackTargetFiles);
         let services: Vec<String> = self
             .services
             .values()

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use swarmr_spec::{NodeId, Timestamp};
 
 use super::Applied;
-use crate::State;
 use crate::command::{RaiseLevel, Reply};
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl State {
     pub fn raise_level(&mut self, index: u64, at: Timestamp, raise: RaiseLevel) -> Applied {
@@ -31,12 +30,17 @@ impl State {
             self.index_node(id);
         }
         self.rebuild_volume_index();
-        if previous < ClusterVersion::THIRD && raise.level >= ClusterVersion::THIRD {
+        let enables = |feature| !previous.supports(feature) && raise.level.supports(feature);
+        if enables(Feature::NodeAddressChanges) {
             let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
             for id in ids {
                 self.adopt_data_path_addr(id);
             }
+        }
+        if enables(Feature::VolumeBindings) {
             self.bind_existing_volumes(index, at);
+        }
+        if enables(Feature::Routes) {
             self.activate_routes(index, at);
         }
         self.host_networks_changed(index);

@@ -53,11 +53,10 @@ use std::ops::RangeInclusive;
 
 use swarmr_spec::{Nanos, Timestamp};
 
-use crate::State;
 use crate::command::{Command, Op, Reply, ServiceChange};
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 use files::Renewal;
 
 pub(crate) type Applied = Result<Reply, Rejected>;
@@ -205,7 +204,7 @@ impl State {
                     id,
                     spec: *spec,
                     except: BTreeSet::new(),
-                    revokes: self.level() >= ClusterVersion::FIFTH,
+                    revokes: self.supports(Feature::RotationReleases),
                 };
                 let applied = self.renew_file(index, at, |state| &mut state.secrets, renewal);
                 applied.inspect(|_| self.secret_written(index, id))

@@ -11,12 +11,11 @@ use swarmr_spec::{ServiceSpec, Timestamp};
 use super::{Applied, not_found, written_meta};
 use crate::command::Reply;
 use crate::objects::document::DocumentKey;
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::namespace::{Namespace, prefix_of};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::{Rollout, Service};
-use crate::{Node, State};
+use crate::{Feature, Node, State};
 
 /// The most objects that an error lists.
 const LISTED_MAX: usize = 10;
@@ -43,7 +42,7 @@ impl State {
         }
         let incarnation = match self.namespace(name) {
             Some(existing) => existing.incarnation,
-            None if self.level() >= ClusterVersion::FOURTH => index,
+            None if self.supports(Feature::NamespaceIncarnations) => index,
             None => 0,
         };
         let changes_totals = self.namespaces.is_empty() || (spec.adopt && stored.is_none());
@@ -102,7 +101,7 @@ impl State {
         }
         self.namespaces.remove(name);
         self.index_namespace_keys(name);
-        if self.level() >= ClusterVersion::FIFTH {
+        if self.supports(Feature::BuilderRelease) {
             self.release_builders(index, at, name);
         }
         self.change_document(index, at, DocumentKey::new("namespaces", "", name), None);
@@ -175,7 +174,7 @@ impl State {
     fn may_join_namespace(&self, volume: &str) -> bool {
         let is_from_lost_entries =
             |node| self.recovered_at.is_some() && self.copy_record(volume, node).is_some();
-        self.level() >= ClusterVersion::FOURTH
+        self.supports(Feature::VolumeRecords)
             && self.volume_binding(volume).is_none()
             && self.volume_copies(volume).all(is_from_lost_entries)
     }

@@ -7,10 +7,10 @@ use swarmr_spec::network_policy::NetworkPolicySpec;
 use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, not_found, written_meta};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::network_policy::NetworkPolicy;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn write_network_policy(
@@ -23,7 +23,7 @@ impl State {
         let name = spec.name.as_str();
         let stored = self.network_policy(name).map(|it| it.meta);
         let meta = written_meta(Kind::NetworkPolicy, name, stored, version, index, at)?;
-        self.check_nodes_support("network policies")?;
+        self.check_nodes_support(Feature::NetworkPolicies, "network policies")?;
         let namespace = self.namespace_of(name);
         for service in self.services_that_may_match(namespace, &spec.selector) {
             if self.service(service.id).is_some() {

@@ -8,15 +8,14 @@ use swarmr_spec::constraint::Constraint;
 use swarmr_spec::{Availability, Mode, Nanos, NodeId, NodeSpec, Role, ServiceId, Timestamp};
 
 use super::{Applied, check_version, not_found};
-use crate::State;
 use crate::command::{AddNode, NodeObservation, Reply};
 use crate::objects::document::DocumentKey;
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::node::{Node, NodeState, NodeStatus, RaftMember, Shutdown};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::Service;
 use crate::objects::task::{DesiredState, TaskState};
+use crate::{Feature, State};
 
 impl State {
     pub fn add_node(&mut self, index: u64, at: Timestamp, add: AddNode) -> Applied {
@@ -113,7 +112,7 @@ impl State {
             Availability::Active | Availability::Pause => None,
         };
         node.drain_forced = node.drain_deadline.is_some()
-            && self.level() >= ClusterVersion::THIRD
+            && self.supports(Feature::ForcedDrains)
             && drain_limit.map_or(node.drain_forced, |limit| limit == Nanos::ZERO);
         node.meta.write(index, at);
         self.nodes.insert(id, Arc::new(node));
@@ -184,8 +183,8 @@ impl State {
         observations: Vec<NodeObservation>,
     ) -> Applied {
         let mut changed = Vec::with_capacity(observations.len());
-        let follows_addresses = self.level() >= ClusterVersion::THIRD;
-        let follows_engines = self.level() >= ClusterVersion::FOURTH;
+        let follows_addresses = self.supports(Feature::NodeAddressChanges);
+        let follows_engines = self.supports(Feature::EngineOutages);
         for observation in observations {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
@@ -257,7 +256,7 @@ impl State {
     }
 
     pub(super) fn node_fenced(&mut self, index: u64, id: NodeId, since: Timestamp) -> Applied {
-        let fences_unreachable = self.level() >= ClusterVersion::THIRD;
+        let fences_unreachable = self.supports(Feature::DaemonTimeout);
         let node = self
             .nodes
             .get_mut(&id)

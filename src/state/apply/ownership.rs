@@ -4,12 +4,11 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::namespace::short_name;
 
-use crate::State;
 use crate::command::{Op, ServiceAction, ServiceChange};
 use crate::objects::document::{CLAIMS, DocumentKey};
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::volume::VolumeAction;
+use crate::{Feature, State};
 
 impl State {
     /// Rejects an operation that would make a native object contradict its document.
@@ -107,7 +106,7 @@ impl State {
             Op::ChangeVolume {
                 name,
                 action: VolumeAction::Remove { node: Some(node) },
-            } if self.level() >= ClusterVersion::FOURTH && self.is_outdated_copy(name, *node) => {
+            } if self.supports(Feature::ClaimedVolumes) && self.is_outdated_copy(name, *node) => {
                 return Ok(());
             }
             Op::ChangeVolume {

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use swarmr_spec::{NodeId, Role, Timestamp};
 
 use super::{Applied, not_found};
-use crate::State;
 use crate::command::{Recovery, Reply};
 use crate::objects::cluster::FormerManager;
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl State {
     /// Makes the recovering manager the only member of a new Raft group. The other managers keep
@@ -61,11 +60,11 @@ impl State {
         }
         self.index_node(own_id);
         self.rebuild_volume_index();
-        if self.level() >= ClusterVersion::FOURTH {
+        if self.supports(Feature::VolumeRecords) {
             self.recover_volumes(index, at, raft_id);
             self.end_suspensions(index, |_| true);
         }
-        if self.level() >= ClusterVersion::FIFTH {
+        if self.supports(Feature::VolumeReportsAfterRecovery) {
             self.await_volume_reports(own_id);
         }
         self.activate_routes(index, at);

@@ -5,22 +5,21 @@ use std::cmp::Ordering;
 use swarmr_spec::Timestamp;
 
 use super::Applied;
-use crate::State;
 use crate::command::{Reply, TaskReport};
-use crate::objects::level::ClusterVersion;
 use crate::objects::task::{Task, TaskState};
+use crate::{Feature, State};
 
 impl State {
     pub fn report(&mut self, index: u64, at: Timestamp, reports: Vec<TaskReport>) -> Applied {
         // Managers of older releases drop the detail.
-        let keeps_detail = self.level() >= ClusterVersion::THIRD;
+        let keeps_detail = self.supports(Feature::Pods);
         for mut report in reports {
             if let Some(container) = report.container.as_mut().filter(|_| !keeps_detail) {
                 container.detail = None;
             }
             let detail = report.container.as_mut().and_then(|it| it.detail.as_mut());
-            if let Some(detail) = detail.filter(|_| self.level() < ClusterVersion::FOURTH) {
-                detail.downgrade_to_third_level();
+            if let Some(detail) = detail.filter(|_| !self.supports(Feature::TerminationMessages)) {
+                detail.clear_messages_and_ephemeral_containers();
             }
             let own = self.tasks.get(report.task);
             let Some(task) = own.filter(|task| task.node == Some(report.node)) else {

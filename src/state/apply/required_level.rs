@@ -7,8 +7,7 @@ use swarmr_spec::extension::RollingExtension;
 use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
 
-use crate::State;
-use crate::command::{Change, Op, ServiceAction, ServiceChange};
+use crate::command::{Change, DocumentWrite, Op, ServiceAction, ServiceChange};
 use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
@@ -16,12 +15,19 @@ use crate::objects::routing::CertificateChange;
 use crate::objects::volume::VolumeAction;
 use crate::objects::webhook::WebhookFormat;
 use crate::store::find::Named as _;
+use crate::{Feature, State};
 
 impl State {
     /// Returns the cluster's format level, which all managers support.
     pub fn level(&self) -> ClusterVersion {
         let cluster = self.cluster.as_ref();
         cluster.map_or(ClusterVersion::FIRST, |cluster| cluster.level)
+    }
+
+    /// Returns whether the cluster's level has a feature.
+    #[inline]
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.level().supports(feature)
     }
 
     /// Checks that this build supports the state's level.
@@ -85,23 +91,14 @@ impl State {
         }
     }
 
-    /// Rejects a feature that every node must implement, while one of them is below level 3.
-    pub(super) fn check_nodes_support(&self, feature: &str) -> Result<(), Rejected> {
-        self.check_nodes_reach(ClusterVersion::THIRD, feature)
-    }
-
-    /// Rejects a feature that every node must implement, while one of them is below `level`.
-    pub(crate) fn check_nodes_reach(
-        &self,
-        level: ClusterVersion,
-        feature: &str,
-    ) -> Result<(), Rejected> {
+    /// Rejects a feature that every node must implement, while one of them does not.
+    pub(crate) fn check_nodes_support(&self, feature: Feature, name: &str) -> Result<(), Rejected> {
         let mut present = self.nodes().filter(|node| !node.status.has_left());
-        let older = present.find(|node| node.description.level() < level);
+        let older = present.find(|node| !node.description.supports(feature));
         older.map_or(Ok(()), |node| {
             Err(Rejected::Conflict {
                 problem: format!(
-                    "swarmr on node {} is too old for {feature}; upgrade it there or remove the \
+                    "swarmr on node {} is too old for {name}; upgrade it there or remove the \
                      node, then try again",
                     node.name_text()
                 ),
@@ -138,27 +135,113 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 /// identically.
 pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
-    match spec.autoscale() {
-        _ if spec.backup_test().is_some() || spec.is_one_off() => ClusterVersion::FIFTH,
-        _ if spec.is_orphaned() => ClusterVersion::FIFTH,
-        _ if spec.workload().is_some_and(|it| it.job_policy.is_some()) => ClusterVersion::FOURTH,
-        Some(autoscale) if autoscale.pauses() => ClusterVersion::FOURTH,
-        _ if spec.token_audiences().next().is_some() => ClusterVersion::FOURTH,
-        _ if spec.snapshot_command().is_some() => ClusterVersion::FOURTH,
-        _ if spec.named_volumes().any(Mount::has_protection_labels) => ClusterVersion::FOURTH,
-        _ if spec.has_affinity_expressions() => ClusterVersion::FOURTH,
-        _ if spec.limits_scratch_on_disk() => ClusterVersion::FOURTH,
-        _ if spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT => ClusterVersion::FOURTH,
-        _ if spec.routes().iter().any(HttpRoute::needs_fourth_level) => ClusterVersion::FOURTH,
-        _ if spec.uses_routing() || spec.uses_pod_features() || spec.uses_scheduling_features() => {
-            ClusterVersion::THIRD
-        }
-        _ if spec.combines_default_bridge() || spec.replace_after().is_some() || pins_a_volume => {
-            ClusterVersion::THIRD
-        }
-        Some(_) => ClusterVersion::SECOND,
-        None => ClusterVersion::FIRST,
-    }
+    let level = ClusterVersion::required_by(&[
+        (Feature::Drills, spec.backup_test().is_some()),
+        (Feature::OneOffJobs, spec.is_one_off()),
+        (Feature::OrphanedPods, spec.is_orphaned()),
+        (
+            Feature::JobPolicies,
+            spec.workload()
+                .is_some_and(|workload| workload.job_policy.is_some()),
+        ),
+        (
+            Feature::IdlePause,
+            spec.autoscale().is_some_and(|autoscale| autoscale.pauses()),
+        ),
+        (
+            Feature::TokenAudiences,
+            spec.token_audiences().next().is_some(),
+        ),
+        (Feature::VolumeProtection, spec.snapshot_command().is_some()),
+        (
+            Feature::VolumeProtection,
+            spec.named_volumes().any(Mount::has_protection_labels),
+        ),
+        (
+            Feature::AffinityExpressions,
+            spec.has_affinity_expressions(),
+        ),
+        (Feature::ScratchDiskLimits, spec.limits_scratch_on_disk()),
+        (
+            Feature::DrainTimeout,
+            spec.drain_timeout() != RollingExtension::DRAIN_TIMEOUT,
+        ),
+        (Feature::Routes, spec.uses_routing()),
+        (Feature::Pods, spec.uses_pod_features()),
+        (
+            Feature::SchedulingExtensions,
+            spec.uses_scheduling_features(),
+        ),
+        (Feature::LocalNetworks, spec.combines_default_bridge()),
+        (Feature::DelayedReplacement, spec.replace_after().is_some()),
+        (Feature::VolumeBindings, pins_a_volume),
+        (Feature::Autoscaling, spec.autoscale().is_some()),
+    ]);
+    spec.routes()
+        .iter()
+        .map(needs_of_route_options)
+        .fold(level, Ord::max)
+}
+
+fn needs_of_route_options(route: &HttpRoute) -> ClusterVersion {
+    ClusterVersion::required_by(&[
+        (Feature::ExtendedRouteOptions, route.has_extended_options()),
+        (Feature::DnsChallenge, route.uses_dns_challenge()),
+    ])
+}
+
+fn needs_of_cluster(spec: &ClusterSpec) -> ClusterVersion {
+    ClusterVersion::required_by(&[
+        (Feature::ReadinessPort, spec.sets_entry_point()),
+        (Feature::UiHost, spec.routing().ui_host.is_some()),
+        (
+            Feature::VolumeRetention,
+            spec.volume_retention() != ClusterSpec::VOLUME_RETENTION,
+        ),
+        (
+            Feature::DefaultLogDriver,
+            spec.default_log_driver().is_some(),
+        ),
+        (
+            Feature::ProxyProtocol,
+            !spec.routing().proxy_protocol_from.is_empty(),
+        ),
+        (Feature::DnsChallenge, spec.routing().acme_dns.is_some()),
+        (Feature::VolumeProtection, spec.backup_policy().is_some()),
+        (Feature::HostAccess, spec.denies_task_host_access()),
+        (Feature::Routes, spec.sets_routing()),
+        (Feature::KubernetesApi, spec.kubernetes_api().is_some()),
+        (
+            Feature::OperatorLogDestinations,
+            !spec.operator_log_destinations().is_empty(),
+        ),
+        (
+            Feature::DaemonTimeout,
+            spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT,
+        ),
+        (Feature::Autolock, spec.locks_managers()),
+        (Feature::AutomaticManagers, spec.autopilot().is_some()),
+    ])
+}
+
+fn needs_of_documents(write: &DocumentWrite) -> ClusterVersion {
+    let contents = || write.changes.iter().flat_map(|change| &change.content);
+    let level = ClusterVersion::required_by(&[
+        (
+            Feature::TrustedControllers,
+            contents().any(|content| content.by_admin),
+        ),
+        (
+            Feature::PersistentVolumes,
+            contents().any(|content| content.storage.is_some()),
+        ),
+        (
+            Feature::VolumeProtection,
+            contents().any(|content| !content.protection.is_empty()),
+        ),
+        (Feature::KubernetesApi, true),
+    ]);
+    write.effects.iter().map(Op::needs).fold(level, Ord::max)
 }
 
 impl Op {
@@ -166,70 +249,51 @@ impl Op {
     /// here and below have no wildcard arm, so that every new operation must be classified.
     pub fn needs(&self) -> ClusterVersion {
         match self {
-            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.sets_entry_point() || spec.routing().ui_host.is_some() =>
-            {
-                ClusterVersion::FIFTH
+            Self::UpdateCluster {
+                spec, unlock_key, ..
+            } if unlock_key.is_some() => needs_of_cluster(spec).max(Feature::Autolock.level()),
+            Self::UpdateCluster { spec, .. } => needs_of_cluster(spec),
+            Self::ChangeRoot { spec, .. } => {
+                needs_of_cluster(spec).max(Feature::RootRotation.level())
             }
-            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.volume_retention() != ClusterSpec::VOLUME_RETENTION
-                    || spec.default_log_driver().is_some()
-                    || spec.routing().needs_fourth_level()
-                    || spec.backup_policy().is_some() =>
-            {
-                ClusterVersion::FOURTH
+            Self::WriteDocuments(write) => needs_of_documents(write),
+            Self::WriteSelectorService { spec, .. } => {
+                let level = ClusterVersion::required_by(&[
+                    (Feature::ExternalEndpoints, !spec.endpoints.is_empty()),
+                    (Feature::SelectorServices, true),
+                ]);
+                spec.routes
+                    .iter()
+                    .map(needs_of_route_options)
+                    .fold(level, Ord::max)
             }
-            Self::WriteDocuments(write) if write.effects.iter().any(|effect| effect.needs() == ClusterVersion::FIFTH) => ClusterVersion::FIFTH,
-            Self::WriteDocuments(write)
-                if write.changes.iter().flat_map(|change| &change.content).any(|content| content.by_admin) =>
-            {
-                ClusterVersion::FIFTH
-            }
-            Self::WriteDocuments(write)
-                if (write.changes.iter().flat_map(|it| &it.content))
-                    .any(|it| it.storage.is_some() || !it.protection.is_empty()) =>
-            {
-                ClusterVersion::FOURTH
-            }
-            Self::WriteSelectorService { spec, .. } if !spec.endpoints.is_empty() => ClusterVersion::FOURTH,
-            Self::WriteSelectorService { spec, .. } if spec.routes.iter().any(HttpRoute::needs_fourth_level) => ClusterVersion::FOURTH,
-            Self::WriteDocuments(write) if write.effects.iter().any(|it| it.needs() == ClusterVersion::FOURTH) => ClusterVersion::FOURTH,
             Self::ChangeVolume {
                 action: VolumeAction::Undelete { .. } | VolumeAction::Purge,
                 ..
-            } => ClusterVersion::FOURTH,
-            Self::ChangeProtection(change) if change.needs_fifth_level() => ClusterVersion::FIFTH,
-            Self::ChangeProtection(_) | Self::ChangeRelease(_) | Self::NoteBuild { .. } | Self::NoteUpgrade { .. } => ClusterVersion::FOURTH,
-            Self::ChangeCertificates(change) if matches!(**change, CertificateChange::Renew { .. }) => ClusterVersion::FOURTH,
-            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.denies_task_host_access()
-                    || spec.sets_routing() || spec.kubernetes_api().is_some()
-                    || !spec.operator_log_destinations().is_empty()
-                    || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
+            } => Feature::VolumeRetention.level(),
+            Self::ChangeProtection(change) => change.feature().level(),
+            Self::ChangeCertificates(change)
+                if matches!(**change, CertificateChange::Renew { .. }) =>
             {
-                ClusterVersion::THIRD
-            }
-            Self::UpdateCluster {
-                spec, unlock_key, ..
-            } if unlock_key.is_some() || spec.locks_managers() || spec.autopilot().is_some() => {
-                ClusterVersion::SECOND
+                Feature::EarlyRenewal.level()
             }
             Self::CreateWebhook { want, .. }
                 if want.format != WebhookFormat::Json || want.authorization_secret.is_some() =>
             {
-                ClusterVersion::THIRD
+                Feature::WebhookFormats.level()
             }
             Self::CreateClient { namespaces, .. } if !namespaces.is_cluster_wide() => {
-                ClusterVersion::THIRD
+                Feature::Namespaces.level()
             }
             Self::UpdateNode { spec, .. } if spec.taints().next().is_some() => {
-                ClusterVersion::THIRD
+                Feature::Taints.level()
             }
-            Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => ClusterVersion::FOURTH,
+            Self::SetTaskMetadata { metadata, .. } if !metadata.ephemeral_containers.is_empty() => {
+                Feature::EphemeralContainers.level()
+            }
             Self::SteerService { steer, .. } => steer.needs(),
-            Self::Conditional { op, .. } => op.needs().max(ClusterVersion::THIRD),
-            Self::WriteNamespace { spec, .. } if spec.adopt => ClusterVersion::FIFTH,
-            Self::AdvanceRelease(_) => ClusterVersion::FIFTH,
+            Self::Conditional { op, .. } => op.needs().max(Feature::ConditionalWrites.level()),
+            Self::WriteNamespace { spec, .. } if spec.adopt => Feature::StackAdoption.level(),
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {
                 ServiceChange::Spec(spec) => needs_of(spec),
@@ -240,7 +304,6 @@ impl Op {
                 needs.max().unwrap_or_default()
             }
             Self::InitCluster(_)
-            | Self::UpdateCluster { .. }
             | Self::AddNode(_)
             | Self::UpdateNode { .. }
             | Self::RemoveNode { .. }
@@ -262,47 +325,53 @@ impl Op {
             | Self::CreateClient { .. }
             | Self::RemoveClient { .. }
             | Self::Rebalance { .. }
-            | Self::Report(_)
+            | Self::Report(_) => ClusterVersion::FIRST,
             // `RaiseLevel` is proposed only after all managers have confirmed that they support the
             // new level.
-            | Self::RaiseLevel(_) => ClusterVersion::FIRST,
-            Self::Recover(_)
-            | Self::FormerManagerTold { .. }
-            | Self::ChangeRoot { .. }
-            | Self::EndRotation { .. }
-            | Self::CreateToken(_)
-            | Self::RemoveToken { .. }
-            | Self::AddNodeByToken { .. }
-            | Self::SetRegistry { .. }
-            | Self::RemoveRegistry { .. }
-            | Self::NoteRefusals(_)
-            | Self::ScaleServices(_)
-            | Self::ChangeAlerts { .. }
-            | Self::NoteBackup
-            | Self::CreateWebhook { .. }
-            | Self::RemoveWebhook { .. }
-            | Self::NoteDeliveries(_)
-            | Self::NodeShutsDown { .. } => ClusterVersion::SECOND,
-            Self::CreateLocalNetwork { .. }
-            | Self::ReserveAttachment { .. }
-            | Self::ChangeAttachments { .. }
-            | Self::ChangeVolume { .. }
-            | Self::ReportTransfer { .. }
-            | Self::SetClockOffset(_)
-            | Self::ChangeCertificates(_)
-            | Self::FailRollout { .. }
-            | Self::CreateUser { .. }
+            Self::RaiseLevel(_) => ClusterVersion::FIRST,
+            Self::Recover(_) | Self::FormerManagerTold { .. } => Feature::QuorumRecovery.level(),
+            Self::EndRotation { .. } => Feature::RootRotation.level(),
+            Self::CreateToken(_) | Self::RemoveToken { .. } | Self::AddNodeByToken { .. } => {
+                Feature::ExpiringJoinTokens.level()
+            }
+            Self::SetRegistry { .. } | Self::RemoveRegistry { .. } => {
+                Feature::RegistryLogins.level()
+            }
+            Self::NoteRefusals(_) | Self::NoteBackup => Feature::AuditLog.level(),
+            Self::ScaleServices(_) => Feature::Autoscaling.level(),
+            Self::ChangeAlerts { .. } => Feature::Alerts.level(),
+            Self::CreateWebhook { .. } | Self::RemoveWebhook { .. } | Self::NoteDeliveries(_) => {
+                Feature::Webhooks.level()
+            }
+            Self::NodeShutsDown { .. } => Feature::GracefulShutdown.level(),
+            Self::CreateLocalNetwork { .. } => Feature::LocalNetworks.level(),
+            Self::ReserveAttachment { .. } | Self::ChangeAttachments { .. } => {
+                Feature::StandaloneContainers.level()
+            }
+            Self::ChangeVolume { .. } => Feature::VolumeBindings.level(),
+            Self::ReportTransfer { .. } => Feature::VolumeMoves.level(),
+            Self::SetClockOffset(_) => Feature::ClockJumps.level(),
+            Self::ChangeCertificates(_) | Self::FailRollout { .. } => Feature::Routes.level(),
+            Self::CreateUser { .. }
             | Self::UpdateUser { .. }
             | Self::RemoveUser { .. }
             | Self::CreateSession { .. }
-            | Self::RemoveSession { .. }
-            | Self::WriteNamespace { .. }
-            | Self::RemoveNamespace { .. }
-            | Self::WriteSelectorService { .. }
-            | Self::RemoveSelectorService { .. }
-            | Self::WriteNetworkPolicy { .. }
-            | Self::RemoveNetworkPolicy { .. } | Self::WriteDocuments(_) | Self::DeleteTask { .. } | Self::SetTaskMetadata { .. }
-            | Self::NoteSilences(_) => ClusterVersion::THIRD,
+            | Self::RemoveSession { .. } => Feature::Users.level(),
+            Self::WriteNamespace { .. } | Self::RemoveNamespace { .. } => {
+                Feature::Namespaces.level()
+            }
+            Self::RemoveSelectorService { .. } => Feature::SelectorServices.level(),
+            Self::WriteNetworkPolicy { .. } | Self::RemoveNetworkPolicy { .. } => {
+                Feature::NetworkPolicies.level()
+            }
+            Self::DeleteTask { .. } | Self::SetTaskMetadata { .. } => {
+                Feature::KubernetesApi.level()
+            }
+            Self::NoteSilences(_) => Feature::DelayedReplacement.level(),
+            Self::ChangeRelease(_) => Feature::StackHistory.level(),
+            Self::NoteBuild { .. } => Feature::Builds.level(),
+            Self::NoteUpgrade { .. } => Feature::UpgradeRecords.level(),
+            Self::AdvanceRelease(_) => Feature::AtomicReleases.level(),
         }
     }
 }
@@ -323,10 +392,11 @@ impl Change {
             | Self::SetJob { .. }
             | Self::EndRebalance { .. }
             | Self::RollBack { .. } => ClusterVersion::FIRST,
-            Self::BindVolumes { .. }
-            | Self::SetDisplaced { .. }
-            | Self::Reinstate { .. }
-            | Self::Preempt { .. } => ClusterVersion::THIRD,
+            Self::BindVolumes { .. } => Feature::VolumeBindings.level(),
+            Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
+                Feature::DelayedReplacement.level()
+            }
+            Self::Preempt { .. } => Feature::Preemption.level(),
         }
     }
 }
@@ -341,9 +411,8 @@ impl ServiceAction {
             | Self::Restart { .. }
             | Self::Stop
             | Self::Start => ClusterVersion::FIRST,
-            Self::Suspend { .. } | Self::EndSuspension | Self::RemoveRun { .. } => {
-                ClusterVersion::FOURTH
-            }
+            Self::Suspend { .. } | Self::EndSuspension => Feature::ServiceSuspension.level(),
+            Self::RemoveRun { .. } => Feature::JobRunRemoval.level(),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::objects::job::completed_by_run;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::revision::RevisionCause;
 use crate::objects::service::{Previous, Rollout, RolloutState, Service};
-use crate::{ClusterVersion, State, Task};
+use crate::{Feature, State, Task};
 
 /// How long a task that has failed repeatedly must run before it counts as working.
 const STABLE_AFTER: Nanos = Nanos::from_secs(60);
@@ -110,7 +110,7 @@ impl State {
     ) -> Applied {
         let service = self.require_service(id)?;
         let previous = service.healthy_before(&to).filter(|it| {
-            self.level() >= ClusterVersion::FIFTH && self.check_files(&it.spec).is_ok()
+            self.supports(Feature::RollbackAfterRollback) && self.check_files(&it.spec).is_ok()
         });
         let rollback_request = Rollback {
             previous,
@@ -141,7 +141,7 @@ impl State {
 
     /// Records in a service's revisions whether its current spec works, if its tasks show that.
     pub(super) fn record_health(&self, service: &mut Service, at: Timestamp) {
-        if self.level() >= ClusterVersion::FOURTH
+        if self.supports(Feature::RevisionHealth)
             && let Some(is_healthy) = self.health_of(service, at)
         {
             service.record_health(is_healthy);
@@ -185,8 +185,9 @@ impl State {
         // The old task of a routed service serves a little longer than the monitor time.
         let passed = self.tasks_of(service.id).filter(|task| has_passed(task));
         let passed: BTreeSet<_> = passed.map(|task| task.slot).collect();
-        let is_replaced =
-            |task: &Task| self.level() >= ClusterVersion::FIFTH && passed.contains(&task.slot);
+        let is_replaced = |task: &Task| {
+            self.supports(Feature::HealthIgnoresReplacedTasks) && passed.contains(&task.slot)
+        };
         let mut desired = self
             .tasks_of(service.id)
             .filter(|task| task.is_wanted())

@@ -10,12 +10,11 @@ use super::Applied;
 use crate::command::Reply;
 use crate::objects::certificate::Revocation;
 use crate::objects::cluster::JoinTokens;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::rotation::{FormerRoot, RootChange, Rotation};
 use crate::objects::token::with_digest;
-use crate::{DocumentContent, State, token_key_document};
+use crate::{DocumentContent, Feature, State, token_key_document};
 
 /// How long a node that was removed before a root rotation stays revoked after the rotation ends.
 /// Its certificates are all signed by the old root, and this delay gives the remaining nodes time
@@ -111,7 +110,7 @@ impl State {
             }
         }
         cluster.meta.write(index, at);
-        if rotation.is_emergency && cluster.level >= ClusterVersion::FOURTH {
+        if rotation.is_emergency && cluster.level.supports(Feature::EmergencyKeyReplacement) {
             let root_key = cluster.authority.key_pem.clone();
             self.replace_other_keys(index, at, &root_key);
         }
@@ -142,7 +141,7 @@ impl State {
     /// Revokes a removed node for as long as its certificate may be valid. A manager could have
     /// signed further certificates for itself, so it stays revoked until the root is replaced.
     pub(super) fn revoke(&mut self, at: Timestamp, node: &Node) {
-        if self.level() < ClusterVersion::SECOND {
+        if !self.supports(Feature::CertificateRevocation) {
             return;
         }
         let Some(cluster) = &mut self.cluster else {

@@ -8,11 +8,11 @@ use swarmr_spec::selector::SelectorServiceSpec;
 use swarmr_spec::{NetworkId, Timestamp};
 
 use super::{Applied, not_found, written_meta};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::network::{Holder, Network};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::selector::SelectorService;
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn write_selector_service(
@@ -40,7 +40,7 @@ impl State {
                 return Err(Rejected::NameTaken { kind, name });
             }
         }
-        self.check_nodes_support("selector services")?;
+        self.check_nodes_support(Feature::SelectorServices, "selector services")?;
         let network = self.selector_network(&spec.network)?.clone();
         let previous_count = previous
             .as_ref()

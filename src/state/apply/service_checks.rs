@@ -4,9 +4,8 @@ use swarmr_spec::extension::Autoscale;
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec};
 
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl State {
     /// Returns whether a service has this name, ignoring case.
@@ -78,7 +77,7 @@ impl State {
         if !pauses(spec) || self.service(id).is_some_and(|it| pauses(&it.spec)) {
             return Ok(());
         }
-        self.check_nodes_reach(ClusterVersion::FOURTH, "idle=pause")
+        self.check_nodes_support(Feature::IdlePause, "idle=pause")
     }
 
     pub(super) fn check_dependencies(&self, spec: &ServiceSpec) -> Result<(), Rejected> {

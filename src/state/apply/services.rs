@@ -9,10 +9,8 @@ use swarmr_spec::service::Mode;
 use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{Applied, check_version, jobs, not_found};
-use crate::State;
 use crate::command::Reply;
 use crate::objects::job::{Job, completed_by_run};
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::registry_auth::RegistryAuths;
 use crate::objects::rejected::{Kind, Rejected};
@@ -22,6 +20,7 @@ use crate::objects::service::{
     Endpoint, Hold, Previous, Rollout, RolloutState, Service, redeploys,
 };
 use crate::objects::task::DesiredState;
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn create_service(
@@ -39,8 +38,9 @@ impl State {
             });
         }
         // DNS is case-insensitive, so names that differ only in case would collide.
-        let differs_in_case =
-            || self.level() >= ClusterVersion::THIRD && self.has_name_ignoring_case(&spec.name);
+        let differs_in_case = || {
+            self.supports(Feature::CaseInsensitiveNames) && self.has_name_ignoring_case(&spec.name)
+        };
         if self.service_names.contains_key(&spec.name) || differs_in_case() {
             return Err(Rejected::NameTaken {
                 kind: Kind::Service,
@@ -150,7 +150,7 @@ impl State {
                 ..Rollout::started(state, rollout.target, at, message)
             };
         }
-        if !redeploys && self.level() >= ClusterVersion::THIRD {
+        if !redeploys && self.supports(Feature::RolloutStatusReset) {
             // Clear the status of a finished rollout, as Docker does. Docker's CLI stops waiting as
             // soon as it sees a completed update, even an earlier one.
             service.rollout.take_if(|rollout| !rollout.is_unfinished());

@@ -7,12 +7,11 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{TaskId, Timestamp};
 
 use super::{Applied, not_found};
-use crate::State;
 use crate::command::Reply;
-use crate::objects::level::ClusterVersion;
 use crate::objects::pod::TaskMetadata;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::task::{Deletion, DesiredState, Task, TaskState};
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn remove_task(
@@ -41,7 +40,7 @@ impl State {
         } else {
             DesiredState::Remove
         };
-        let is_recorded = self.level() >= ClusterVersion::FOURTH;
+        let is_recorded = self.supports(Feature::TaskDeletionRecords);
         let is_attempt = is_recorded && task.slot.run().is_some() && !task.has_ended();
         let deletion = match task.desired {
             DesiredState::Running if !respect_budget => Some(Deletion::Deleted),

@@ -44,7 +44,6 @@ use swarmr_spec::nullable::is_default;
 use swarmr_spec::service::LogDriver;
 use swarmr_spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId};
 
-use crate::State;
 use crate::objects::certificate::AssignedTrust;
 use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
@@ -55,6 +54,7 @@ use crate::objects::standalone::NodeAttachments;
 use crate::objects::task::Task;
 use crate::objects::tunnel::AssignedTunnel;
 use crate::objects::volume::{AssignedTransfer, AssignedVolume};
+use crate::{Feature, State};
 use network_tables::NetworkTables;
 use spec_counts::SpecCounts;
 use tasks::can_be_omitted;
@@ -324,18 +324,20 @@ impl State {
     ) -> Option<Assignment> {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
-        let has_third_level = cluster.level >= ClusterVersion::THIRD;
+        let supports_host_access = cluster.level.supports(Feature::HostAccess);
         Some(Assignment {
             // Host access stays disabled below the third level, where managers can still be
             // downgraded, because the cluster setting that disables it also requires that level.
-            host_access: has_third_level && !cluster.spec.denies_task_host_access(),
+            host_access: supports_host_access && !cluster.spec.denies_task_host_access(),
             node_addresses: Vec::new(),
             local_networks: self.assigned_local_networks(node, specs),
             attachments: self.attachments.get(&node).cloned(),
             volume_transfers: self.assigned_transfers(node),
             volumes: shared.volumes.get(&node).cloned().unwrap_or_default(),
             protection: self.assigned_protection(node, &shared.protection),
-            volume_retention: (cluster.level >= ClusterVersion::FOURTH)
+            volume_retention: cluster
+                .level
+                .supports(Feature::VolumeRetention)
                 .then(|| cluster.spec.volume_retention()),
             default_log_driver: cluster.spec.default_log_driver(),
             routing: AssignedRouting {
@@ -354,7 +356,7 @@ impl State {
             selectors: Vec::new(),
             policies: Vec::new(),
             has_policies: !self.network_policies.is_empty(),
-            has_namespaces: cluster.level >= ClusterVersion::FOURTH
+            has_namespaces: cluster.level.supports(Feature::IngressIsolation)
                 && self.namespaces().nth(1).is_some(),
             manager_ports: ManagerPorts {
                 api: cluster.spec.remote_api().map(|it| it.port),

@@ -13,14 +13,13 @@ use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
 
 use super::network_tables::NetworkMember;
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::network::{Held, Holder, Network};
 use crate::objects::node::Node;
 use crate::objects::service::Service;
 use crate::objects::standalone::{AttachedContainer, NAME_BYTES_MAX};
 use crate::objects::task::{DesiredState, Slot, Task, TaskState};
+use crate::{Feature, State};
 
 /// Length of a short container ID, which Docker displays and resolves in DNS.
 pub const SHORT_ID: usize = 12;
@@ -223,7 +222,8 @@ impl State {
             encrypted: network.spec.is_encrypted(),
             peer_sources: Vec::new(),
             containers: Vec::new(),
-            definition: (self.level() >= ClusterVersion::THIRD)
+            definition: self
+                .supports(Feature::StandaloneContainers)
                 .then(|| (network.meta, network.spec.clone())),
             peers: Vec::new(),
             services: Vec::new(),
@@ -323,7 +323,7 @@ impl State {
     ) -> NetworkService {
         // The DNS names that the third level adds depend on the cluster's level. Otherwise they
         // would appear and disappear whenever a manager of another release became the leader.
-        let has_new_names = self.level() >= ClusterVersion::THIRD;
+        let has_new_names = self.supports(Feature::ExtendedDns);
         // Relayed published ports are reached through the virtual IP. If no task of a service
         // listens on all of its ports yet, use the tasks that listen on some of them as its
         // backends.

@@ -12,10 +12,9 @@ use swarmr_spec::NodeId;
 
 use super::Assignment;
 use super::splice::{SharedList, Splice, diff_shared, patch_shared, replace_shared};
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::members::{ClusterMember, ClusterMembers};
 use crate::objects::tunnel::TunnelPeer;
+use crate::{Feature, State};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct NodeLists {
@@ -108,7 +107,7 @@ impl State {
     }
 
     pub(super) fn node_addresses(&self) -> Vec<Ipv4Addr> {
-        if self.level() < ClusterVersion::THIRD {
+        if !self.supports(Feature::HostAccess) {
             return Vec::new();
         }
         let addresses = self.nodes().flat_map(|node| {

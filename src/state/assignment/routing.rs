@@ -12,11 +12,10 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId};
 use super::entry_point::AssignedEntryPoint;
 use super::request_share::{request_share, split};
 use super::selectors::AssignedSelector;
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::selector::SelectorService;
 use crate::objects::service::Service;
+use crate::{Feature, State};
 
 /// Everything that a node's proxy needs. It is the same for all nodes that support level 3, and
 /// empty for older ones.
@@ -159,8 +158,8 @@ impl State {
     pub fn can_serve_routes(&self, node: &Node) -> bool {
         let level = node.description.level();
         let mut routes = self.route_index.routes.values().flat_map(|it| it.iter());
-        level >= ClusterVersion::FOURTH
-            || (level >= ClusterVersion::THIRD && routes.all(|it| it.forward_auth.is_none()))
+        level.supports(Feature::ExtendedRouteOptions)
+            || (level.supports(Feature::Routes) && routes.all(|it| it.forward_auth.is_none()))
     }
 
     /// Returns the routing settings if the node has to run a proxy.

@@ -12,9 +12,8 @@ use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec, TaskId};
 
 use super::pods::{AssignedPod, PodContext};
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
+use crate::{Feature, State};
 
 use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
@@ -104,7 +103,7 @@ impl State {
         Some(AssignedSpec {
             revision: service
                 .revision_of(key.1)
-                .filter(|_| self.level() >= ClusterVersion::FOURTH)
+                .filter(|_| self.supports(Feature::AssignedRevisions))
                 .unwrap_or(0),
             pause_policy: service.pause_policy().cloned().map(Box::new),
             service: key.0,
@@ -177,7 +176,7 @@ impl State {
             attachments: task.attachments.to_vec(),
             delay: task
                 .preparation_delay()
-                .filter(|_| node.description.level() >= ClusterVersion::THIRD),
+                .filter(|_| node.description.supports(Feature::RejectionBackoff)),
             pod: self.assigned_pod(task, pods).map(Arc::new),
         }
     }

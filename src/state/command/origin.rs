@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, OperationId};
 
+use crate::Feature;
 use crate::objects::level::ClusterVersion;
 
 /// A client's request to a manager. Internal operations have no origin.
@@ -24,7 +25,7 @@ pub struct Origin {
 impl Origin {
     /// The lowest format level at which commands carry an origin. Older managers would neither
     /// record the origin nor detect retries.
-    pub const LEVEL: ClusterVersion = ClusterVersion::SECOND;
+    pub const LEVEL: ClusterVersion = Feature::RequestOrigins.level();
 }
 
 /// A request that was denied because of the client's role, and that therefore changed nothing.

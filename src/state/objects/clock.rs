@@ -9,7 +9,7 @@ use swarmr_spec::{Nanos, Timestamp};
 
 use super::cluster::Cluster;
 use super::level::ClusterVersion;
-use crate::State;
+use crate::{Feature, State};
 
 /// The offset of cluster time from steady time, and its latest changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct ClockAdjustment {
 impl Cluster {
     /// Raises the format level to `level`, unless it is already higher.
     pub(crate) fn raise_level(&mut self, level: ClusterVersion, at: Timestamp) {
-        if self.level < ClusterVersion::THIRD && level >= ClusterVersion::THIRD {
+        if !self.level.supports(Feature::ClockJumps) && level.supports(Feature::ClockJumps) {
             self.clock.upgraded_at = Some(at);
         }
         self.level = self.level.max(level);

@@ -7,9 +7,8 @@ use swarmr_spec::entry_point::{CANDIDATE_LABEL, CANDIDATES_MAX};
 use swarmr_spec::nullable::is_default;
 
 use super::host_network::{HostAddress, HostNetwork, Prefix};
-use super::level::ClusterVersion;
 use super::node::Node;
-use crate::State;
+use crate::{Feature, State};
 
 /// A node's report about the cluster's floating IP addresses. Empty while there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -40,7 +39,7 @@ impl EligibleNode<'_> {
     /// Returns whether the node has the programs for it.
     pub fn is_equipped(&self) -> bool {
         let description = &self.node.description;
-        description.level() >= ClusterVersion::FIFTH
+        description.supports(Feature::FloatingIps)
             && !description.condition.floating_ips.lacks_keepalived
     }
 }

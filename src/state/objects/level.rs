@@ -11,10 +11,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::feature::Feature;
 use super::node::NodeDescription;
 
 /// A format level. A release needs a new one if it writes anything that the previous release cannot
-/// read, or would interpret differently.
+/// read, or would interpret differently. [`Feature`] lists what each level enables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(u32);
@@ -22,25 +23,27 @@ pub struct ClusterVersion(u32);
 impl ClusterVersion {
     /// The level of releases that predate format levels.
     pub const FIRST: Self = Self(1);
-    /// Adds encryption at rest and autolock, root rotation, certificate revocation, expiring join
-    /// tokens, cluster-wide registry credentials, quorum recovery, the audit log, autoscaling,
-    /// alerts, webhooks and graceful host shutdown.
     pub const SECOND: Self = Self(2);
-    /// Adds subnet allocation that avoids the hosts' networks, node-local networks, standalone
-    /// containers on overlays, changes of node addresses, access from tasks to their host, volume
-    /// bindings and moves, keeping a task when its node returns after being down, clock jumps, HTTP
-    /// routes, users, webhook formats, tasks of several containers, probes, namespaces, selector
-    /// services, network policies, ordered services and preemption.
     pub const THIRD: Self = Self(3);
-    /// Adds the records that nodes keep beside their copies of volumes.
     pub const FOURTH: Self = Self(4);
-    /// Adds the readiness endpoint and floating IP addresses.
     pub const FIFTH: Self = Self(5);
     /// The newest level that this build supports.
     pub const NEWEST: Self = Self::FIFTH;
 
     pub const fn number(self) -> u32 {
         self.0
+    }
+
+    #[inline]
+    pub const fn supports(self, feature: Feature) -> bool {
+        self.0 >= feature.level().0
+    }
+
+    /// Returns the lowest level that supports all features that are marked as used.
+    pub fn required_by(features: &[(Feature, bool)]) -> Self {
+        let used = features.iter().filter(|(_, is_used)| *is_used);
+        let levels = used.map(|(feature, _)| feature.level());
+        levels.max().unwrap_or(Self::FIRST)
     }
 }
 
@@ -94,6 +97,12 @@ impl NodeDescription {
     pub fn level(&self) -> ClusterVersion {
         let release = self.release.as_ref();
         release.map_or(ClusterVersion::FIRST, |release| release.level)
+    }
+
+    /// Returns whether the node's release has a feature.
+    #[inline]
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.level().supports(feature)
     }
 }
 

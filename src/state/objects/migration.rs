@@ -7,10 +7,9 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::extension::dependency::Condition;
 use swarmr_spec::policy::RestartCondition;
 
-use super::level::ClusterVersion;
 use super::service::Service;
 use super::task::{DesiredState, Task, TaskState};
-use crate::State;
+use crate::{Feature, State};
 
 /// Returns whether a task of this spec stays finished after it has exited with 0.
 pub fn can_complete(spec: &ServiceSpec) -> bool {
@@ -41,7 +40,7 @@ impl State {
                 .is_some_and(|it| it.progress.obsolete_migrations.contains(&service.id))
         };
         can_complete(&service.spec)
-            && self.level() >= ClusterVersion::FIFTH
+            && self.supports(Feature::AtomicReleases)
             && self.stack_history(stack).is_some()
             && (self.runs_once(service) || is_obsolete())
     }

@@ -14,6 +14,7 @@ pub mod dependency;
 pub mod document;
 pub mod drain_blocker;
 pub mod drill;
+pub mod feature;
 pub mod fence;
 pub mod files;
 pub mod floating_ip;

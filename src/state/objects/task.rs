@@ -13,11 +13,11 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::container::ContainerId;
 use super::meta::Meta;
-use crate::State;
 use crate::encoding::rare::{DefaultBox, SharedDefault};
 use crate::encoding::text::Text;
 use crate::objects::claims::Claims;
 use crate::objects::usage::Reserved;
+use crate::{Feature, State};
 
 pub use super::quota::QuotaWait;
 pub use super::task_detail::{ContainerPhase, ContainerReport, PreviousContainer, TaskDetail};
@@ -212,7 +212,7 @@ impl State {
     /// Returns the newest task of each of a service's slots. One that is desired comes before all others.
     pub fn newest_tasks(&self, service: ServiceId) -> BTreeMap<Slot, &Task> {
         // One plan can create a task and replace it at once, which gives both the same time.
-        let breaks_ties = self.level() >= super::level::ClusterVersion::FIFTH;
+        let breaks_ties = self.supports(Feature::NewestTaskTieBreak);
         let rank = |task: &Task| {
             (
                 task.is_wanted(),

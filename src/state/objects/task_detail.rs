@@ -34,7 +34,7 @@ impl TaskDetail {
     }
 
     /// Removes the fields that managers below format level 4 drop.
-    pub(crate) fn downgrade_to_third_level(&mut self) {
+    pub(crate) fn clear_messages_and_ephemeral_containers(&mut self) {
         self.ephemeral_containers.clear();
         for container in &mut self.containers {
             container.message.clear();

@@ -8,7 +8,7 @@ use swarmr_client::deploy::{
 use swarmr_compose::{Finding, stack_name};
 use swarmr_http_server::{Body, Query, Refusal};
 
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 
 use super::ROLE;
 use super::draft::{Converted, Draft};
@@ -96,7 +96,7 @@ pub(crate) async fn submit(ui_user: &UiUser, form: &Query) -> Response<Body> {
         let message = format!("invalid stack name: {why}");
         return respond(Outcome::refused(StatusCode::BAD_REQUEST, message));
     }
-    let keeps_history = state.level() >= ClusterVersion::FOURTH;
+    let keeps_history = state.supports(Feature::StackHistory);
     if action != "deploy" || form.get("previewed").is_some() {
         let mut dry_run = run(ui_user, &draft, &converted, form, DeployMode::DryRun).await;
         if let Err(refusal) = dry_run.result {
@@ -191,7 +191,7 @@ async fn run(
     let mut change_log = ChangeLog::new(&log, mode, false);
     let stack = converted.redeployment.stack.clone();
     let source = converted.source.clone();
-    let result = if state.level() >= ClusterVersion::FIFTH {
+    let result = if state.supports(Feature::AtomicReleases) {
         match Plan::deployment(
             &options,
             &ReleaseOptions::default(),

@@ -5,7 +5,7 @@ use maud::html;
 use swarmr_api_types::release_plan::ReleaseOptions;
 use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, RollbackError, roll_back};
 use swarmr_http_server::{Body, Query, Refusal};
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 
 use super::progress::{ProgressLog, Run, carry_out, outdated_preview, refusal_of};
 use super::{ROLE, prefix};
@@ -81,7 +81,7 @@ async fn run(
             message: error.to_string(),
         },
     };
-    let result = if ui_user.api_client.state().level() >= ClusterVersion::FIFTH {
+    let result = if ui_user.api_client.state().supports(Feature::AtomicReleases) {
         let options = ReleaseOptions {
             rollback_to: Some(to),
             ..ReleaseOptions::default()

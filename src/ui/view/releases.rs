@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use swarmr_api_types::release::{self, ReleaseStatus, ReleasedService, StackRelease};
 use swarmr_api_types::uri::encode;
 use swarmr_spec::release::ReleaseSource;
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 
 use super::NotFound;
 use crate::context::ViewContext;
@@ -41,7 +41,7 @@ pub(super) fn list(ctx: &ViewContext, stack: &str) -> Result<RenderedView, NotFo
                 (head(&["Release", "Status", "Author", "Commit", "Time", "Actions"]))
                 tbody { @for release in &releases { (row(ctx, stack, release)) } }
             }
-        } @else if ctx.state.level() < ClusterVersion::FOURTH {
+        } @else if !ctx.state.supports(Feature::StackHistory) {
             p { (NO_HISTORY) }
         } @else {
             p { "None yet. " code { "swarmr stack deploy" } " and the web UI record one whenever they change the stack." }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use swarmr_protocol::load::ProxyStatus;
 use swarmr_proxy::process::Status;
 use swarmr_spec::{NetworkId, ServiceId, TaskId};
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use swarmr_state::assignment::{Assignment, Stamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -111,7 +111,7 @@ impl Submitter {
     ) {
         let mut next = Submitted {
             stamp: assignment.stamp,
-            reports_tasks: assignment.level >= ClusterVersion::FOURTH,
+            reports_tasks: assignment.level.supports(Feature::DrainTimeout),
             ..Submitted::default()
         };
         if let Some(configurator) = &self.configurator {

@@ -11,7 +11,7 @@ use swarmr_spec::extension::{
 use swarmr_spec::file::FileKind;
 use swarmr_spec::service::{Labels, ResourceRequirements};
 use swarmr_spec::{ContainerSpec, ServiceSpec};
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 
 use super::config::TaskConfig;
 
@@ -90,7 +90,7 @@ pub(crate) fn is_plain(config: &TaskConfig) -> bool {
     });
     // While the node can still be downgraded, a subpath is left to the engine, because an older
     // agent would take the sandbox for the task's container.
-    !is_extended && (config.level < ClusterVersion::THIRD || Sandbox::of(spec).is_none())
+    !is_extended && (!config.level.supports(Feature::Pods) || Sandbox::of(spec).is_none())
 }
 
 /// Returns whether any container of the task can read a secret.

@@ -7,6 +7,7 @@ use swarmr_api_types::upgrade::{
     ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact, UpgradePhase,
 };
 use swarmr_spec::NodeId;
+use swarmr_state::Feature;
 
 use super::access::{Access, format_of, identify};
 use super::retry::{is_busy, may_be_restarting, retry};
@@ -16,8 +17,6 @@ use crate::host::artifact::{Architecture, Artifact};
 use crate::host::remote::Shell;
 use crate::output::failure::{Exit, Failure};
 
-/// The format level of the first release that can be upgraded through the cluster.
-const FIRST_LEVEL: u32 = 4;
 const UNCHANGED: &str = "No program has been replaced.";
 
 /// A node that can run its new program.
@@ -135,7 +134,7 @@ pub(super) fn release_level(node: &Node) -> Option<u32> {
 }
 
 fn has_upgrades(node: &Node) -> bool {
-    release_level(node) >= Some(FIRST_LEVEL)
+    release_level(node) >= Some(Feature::UpgradesThroughApi.level().number())
 }
 
 fn needs_ssh(reason: &str) -> Failure {

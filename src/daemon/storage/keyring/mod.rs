@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use swarmr_agent::Vault;
 use swarmr_raft::{Former, Seal, Sealing};
 use swarmr_spec::UnlockKey;
-use swarmr_state::ClusterVersion;
+use swarmr_state::{ClusterVersion, Feature};
 
 use self::keys::{Before, Keys, Stored};
 
@@ -79,7 +79,7 @@ impl std::fmt::Debug for KeyState {
 impl KeyState {
     /// Returns the state for a directory without keys.
     fn without_keys(level: ClusterVersion) -> Self {
-        if level >= ClusterVersion::SECOND {
+        if level.supports(Feature::EncryptionAtRest) {
             Self::Nothing
         } else {
             Self::Disabled

@@ -15,7 +15,7 @@ use swarmr_spec::remote::ClientRole;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{NodeId, Timestamp, image};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{ClusterVersion, Node, State};
+use swarmr_state::{Feature, Node, State};
 
 use crate::context::Api;
 
@@ -102,25 +102,25 @@ fn obstacle(node: &Node, request: &BuildRequest) -> Option<&'static str> {
         Some("is shutting down")
     } else if node.is_engine_down() {
         Some("has no working engine")
-    } else if node.description.level() < required_level(request) {
+    } else if !node.description.supports(required_feature(request)) {
         Some("needs a newer swarmr")
     } else {
         None
     }
 }
 
-fn required_level(request: &BuildRequest) -> ClusterVersion {
+fn required_feature(request: &BuildRequest) -> Feature {
     let stands_alone = request.node_id.is_empty() && request.bases.is_empty();
     if stands_alone && request.contexts.is_empty() && request.ssh.is_empty() {
-        ClusterVersion::FOURTH
+        Feature::Builds
     } else {
-        ClusterVersion::FIFTH
+        Feature::ExtraBuildInputs
     }
 }
 
 /// Returns the ID by which later builds can ask for this builder, which is empty if it is too old.
 pub(super) fn id_for_dependents(node: &Node) -> String {
-    if node.description.level() < ClusterVersion::FIFTH {
+    if !node.description.supports(Feature::ExtraBuildInputs) {
         return String::new();
     }
     node.id.to_string()

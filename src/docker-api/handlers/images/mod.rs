@@ -24,7 +24,7 @@ use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, Node
 use swarmr_control::status::name;
 use swarmr_protocol::image::HeldImage;
 use swarmr_spec::{NodeId, image};
-use swarmr_state::{ClusterVersion, Node};
+use swarmr_state::{Feature, Node};
 
 use crate::HandlerResult;
 use crate::context::Api;
@@ -120,7 +120,7 @@ async fn prune_node(
     node: &Node,
     dry_run: bool,
 ) -> Result<Vec<HeldImage>, NodeRequestError> {
-    if node.description.level() < ClusterVersion::FOURTH {
+    if !node.description.supports(Feature::ImagePruning) {
         return Err(NodeRequestError::new(
             "its version of swarmr is too old; upgrade it",
         ));

@@ -11,7 +11,7 @@ use swarmr_control::status::name;
 use swarmr_protocol::logs::{LogFilter, LogOwner, LogPart, RetainedLog};
 use swarmr_spec::namespace::{DEFAULT, NamespaceRoles};
 use swarmr_spec::{ServiceId, Timestamp};
-use swarmr_state::{ClusterVersion, Node, Service, State, Task};
+use swarmr_state::{Feature, Node, Service, State, Task};
 
 use super::CONCURRENCY;
 use super::entry::{Entry, EntryDecoder, Origin};
@@ -133,7 +133,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, containers: &Containers) -> L
     let state = api.control.local_state();
     let nodes = state
         .nodes()
-        .filter(|it| it.description.level() >= ClusterVersion::FOURTH);
+        .filter(|node| node.description.supports(Feature::RetainedLogs));
     let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
     let mut results = stream::iter(nodes)
         .map(|node| {

@@ -26,7 +26,7 @@ use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::{BindCause, Binding, CopyRecord, VolumeAction};
-use swarmr_state::{ClusterVersion, Op, State};
+use swarmr_state::{Feature, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -240,7 +240,7 @@ impl ArchiveTransfer {
             stopped: Vec::new(),
             suspending_manager: api
                 .here()
-                .filter(|_| state.level() >= ClusterVersion::FOURTH),
+                .filter(|_| state.supports(Feature::ServiceSuspension)),
             lost_node: None,
             binding: state.volume_binding(name).cloned(),
         })

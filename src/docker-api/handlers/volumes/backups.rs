@@ -18,7 +18,7 @@ use swarmr_state::objects::protection::{
     Destination, DestinationAccess, ProtectionChange, RestoredBackup,
 };
 use swarmr_state::objects::volume::VolumeAction;
-use swarmr_state::{ClusterVersion, State};
+use swarmr_state::{Feature, State};
 
 use super::archive::{ArchiveTransfer, check_name, internal, out_of_order, restore_node};
 use super::deletion::change;
@@ -202,7 +202,7 @@ pub(crate) async fn restore(api: &Api, req: &BufferedRequest, name: &str) -> Han
 /// If this fails, a later restore at worst asks which lineage is meant.
 async fn record_restore(api: &Api, name: String, node: NodeId, backup: Option<RestoredBackup>) {
     let state = api.control.local_state();
-    if state.level() >= ClusterVersion::FIFTH
+    if state.supports(Feature::RestoreRecords)
         && state.volume_node(&name).is_none_or(|bound| bound == node)
         && let Err(error) = api
             .propose(operation(ProtectionChange::BackupRestored { name, backup }))
@@ -249,7 +249,7 @@ fn choose_node(
             "node {hostname} does not respond. If it is gone, run `swarmr node rm --force {hostname}` and \
              restore again"
         ),
-        Some(node) if node.description.level() < ClusterVersion::FOURTH => {
+        Some(node) if !node.description.supports(Feature::VolumeProtection) => {
             format!("the swarmr on node {hostname} is too old to restore it; upgrade that node")
         }
         _ => return Ok(node),

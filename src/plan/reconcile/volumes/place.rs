@@ -7,7 +7,7 @@ use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{NodeId, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity as VolumeAffinity, VolumeProblem, VolumeUse};
-use swarmr_state::{ClusterVersion, State, Task};
+use swarmr_state::{Feature, State, Task};
 
 use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile::node_loss;
@@ -278,7 +278,7 @@ fn wait_for_brief_outage(reconciler: &mut ServiceReconciler<'_>, node: NodeId) -
     };
     if until <= reconciler.now
         || node.is_drained()
-        || reconciler.state.level() < ClusterVersion::THIRD
+        || !reconciler.state.supports(Feature::VolumeBindings)
     {
         return None;
     }

@@ -10,7 +10,7 @@ use crate::objects::protection::{
     BackupOutcome, BackupRun, BackupStatus, CopyBackup, RestoredBackup, VolumeProtection,
 };
 use crate::objects::rejected::{Kind, Rejected};
-use crate::{ClusterVersion, State};
+use crate::{Feature, State};
 
 impl BackupStatus {
     /// Makes a run due. It replaces an earlier one, and takes over its verification.
@@ -35,7 +35,7 @@ impl BackupStatus {
         at: Timestamp,
         run: u64,
         outcome: BackupOutcome,
-        is_fifth_level: bool,
+        records_snapshot: bool,
     ) {
         if !self.awaits(run) {
             return;
@@ -51,7 +51,7 @@ impl BackupStatus {
                 self.last_success = Some(snapshot_at);
                 if verified {
                     self.last_verified = Some(at);
-                    self.verified_snapshot = is_fifth_level.then_some(snapshot_at);
+                    self.verified_snapshot = records_snapshot.then_some(snapshot_at);
                 }
                 self.warning = warning;
                 self.error = None;
@@ -108,7 +108,7 @@ impl State {
         };
         if self.start_scheduled_cluster_backup(index, at, &policy.destination, verify) {
             self.start_volume_backup(index, at, name, &policy.destination, verify);
-            let is_recorded = self.level() >= ClusterVersion::FIFTH;
+            let is_recorded = self.supports(Feature::BackupRunDetails);
             self.edit_protection(name, |record| record.backup.is_scheduled = is_recorded);
         }
     }
@@ -125,7 +125,7 @@ impl State {
             .start_cluster_backup(index, at, destination, verify)
             .is_ok();
         if is_started
-            && self.level() >= ClusterVersion::FIFTH
+            && self.supports(Feature::BackupRunDetails)
             && let Some(stored) = self.destinations.get_mut(destination)
         {
             Arc::make_mut(stored).cluster_backup.is_scheduled = true;
@@ -230,12 +230,12 @@ impl State {
         run: u64,
         outcome: BackupOutcome,
     ) {
-        let is_fifth_level = self.level() >= ClusterVersion::FIFTH;
+        let records_snapshot = self.supports(Feature::BackupRunDetails);
         let Some(stored) = self.destinations.get_mut(destination) else {
             return;
         };
         let status = &mut Arc::make_mut(stored).cluster_backup;
-        status.record(at, run, outcome, is_fifth_level);
+        status.record(at, run, outcome, records_snapshot);
         if status.completed_run == run {
             let taken_at = status.last_success.map(|it| it.min(at));
             self.backed_up_at = self.backed_up_at.max(taken_at);
@@ -254,9 +254,9 @@ impl State {
         if self.unbound_protection(name).is_some() {
             self.record_copy_backup(at, node, name, run, outcome);
         } else {
-            let is_fifth_level = self.level() >= ClusterVersion::FIFTH;
+            let records_snapshot = self.supports(Feature::BackupRunDetails);
             self.edit_protection(name, |record| {
-                record.backup.record(at, run, outcome, is_fifth_level)
+                record.backup.record(at, run, outcome, records_snapshot)
             });
         }
         self.mark_source_assignment(index, name);

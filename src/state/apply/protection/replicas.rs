@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use swarmr_spec::{NodeId, Timestamp};
 
-use crate::State;
 use crate::apply::not_found;
 use crate::apply::volumes::volume_error;
-use crate::objects::level::ClusterVersion;
 use crate::objects::protection::{ProtectionReport, Replica};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::volume::{BindCause, Binding, VolumeProblem};
+use crate::{Feature, State};
 
 impl State {
     /// Rejects a request that needs a snapshot of a volume, if its node cannot take one now.
@@ -31,8 +30,8 @@ impl State {
             let problem = self.volume_wait(name, node, problem).to_string();
             return Err(Rejected::Conflict { problem });
         }
-        let level = self.node(node).map(|it| it.description.level());
-        if level < Some(ClusterVersion::FOURTH) {
+        let source = self.node(node);
+        if !source.is_some_and(|source| source.description.supports(Feature::VolumeProtection)) {
             let problem = format!(
                 "the swarmr on node {} is too old to take snapshots; upgrade that node",
                 self.volume_host(name, node)
@@ -110,7 +109,7 @@ impl State {
         // After a volume has joined the group or was restored, the holder has no snapshot of the whole
         // group, but it still has that of the other volumes.
         let has_grown = BTreeSet::from_iter(volumes.iter().map(recorded)).len() > 1;
-        let tracks_failures = self.level() >= ClusterVersion::FIFTH;
+        let tracks_failures = self.supports(Feature::ReplicaFailureTracking);
         let advice =
             |state: &Self, name: &str| (state.volume_remedy(name), state.loss_advice(name));
         let earlier_advice: Vec<_> = volumes.iter().map(|name| advice(self, name)).collect();

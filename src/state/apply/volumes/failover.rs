@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use swarmr_spec::{NodeId, Timestamp};
 
 use super::volume_error;
-use crate::State;
 use crate::apply::not_found;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::protection::{Failover, FailoverPlan, VolumeProtection};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::volume::{BindCause, BindProgress, CopyRecord};
+use crate::{Feature, State};
 
 impl State {
     /// Returns what a failover to `node`, or to the usable replica with the newest snapshot, would
@@ -161,7 +160,7 @@ impl State {
             let problem = format!("node {hostname} takes no tasks; it must be ready and active");
             return Err(volume_error(volume, problem));
         }
-        if target.description.level() < ClusterVersion::FOURTH {
+        if !target.description.supports(Feature::VolumeProtection) {
             let problem = format!("the swarmr on node {hostname} is too old; upgrade that node");
             return Err(volume_error(volume, problem));
         }
@@ -256,7 +255,9 @@ impl State {
             let newer_backup = self
                 .protection(name)
                 .and_then(|record| record.backed_up_at())
-                .filter(|time| *time > plan.snapshot_at && self.level() >= ClusterVersion::FIFTH);
+                .filter(|time| {
+                    *time > plan.snapshot_at && self.supports(Feature::VolumeLossAdvice)
+                });
             let progress = BindProgress::Used;
             self.bind(index, at, name, plan.to, BindCause::Failover, progress);
             self.edit_volume(index, at, name, |volume| {

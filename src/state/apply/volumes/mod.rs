@@ -17,9 +17,7 @@ use imbl::OrdMap;
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
 use super::{Applied, not_found};
-use crate::State;
 use crate::command::Reply;
-use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::node::Node;
 use crate::objects::rejected::{Kind, Rejected};
@@ -27,6 +25,7 @@ use crate::objects::task::{Task, TaskState};
 use crate::objects::volume::{
     Affinity, BindCause, BindProgress, Binding, CopyRecord, NodeVolume, Volume, VolumeAction,
 };
+use crate::{Feature, State};
 
 impl State {
     pub(super) fn change_volume(
@@ -57,7 +56,7 @@ impl State {
                     if matches!(action, VolumeAction::Restore { .. }) {
                         self.check_replicas_renewable(name, node)?;
                         // The request may yet fail, so later levels leave this to `ContentReplaced`.
-                        if self.level() < ClusterVersion::FIFTH {
+                        if !self.supports(Feature::RestoreRecords) {
                             self.supersede_replicas(index, at, name);
                         }
                     }
@@ -161,7 +160,7 @@ impl State {
         let is_in_use = |node: &NodeId| {
             let stays = self.node(*node).is_some_and(|it| it.takes_tasks());
             // A task may be waiting on the node for a volume that has disappeared.
-            let is_missing = self.level() >= ClusterVersion::FIFTH
+            let is_missing = self.supports(Feature::MissingVolumeRelease)
                 && self.volume_node(name) == Some(*node)
                 && self.is_volume_missing(name);
             stays && !is_missing && self.is_volume_mounted_on(name, *node)
@@ -319,7 +318,7 @@ impl State {
         if old != new {
             self.index_copies(id, old, new);
         }
-        if self.level() < ClusterVersion::THIRD {
+        if !self.supports(Feature::VolumeBindings) {
             return;
         }
         if old != new {

@@ -7,10 +7,8 @@ use std::sync::Arc;
 use swarmr_spec::{Availability, Nanos, NodeId, Timestamp};
 
 use super::volume_error;
-use crate::State;
 use crate::apply::{Applied, not_found};
 use crate::command::Reply;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::usage::Reserved;
@@ -18,6 +16,7 @@ use crate::objects::volume::{
     Affinity, BindCause, BindProgress, CopyRecord, MoveResult, Pass, TransferReport,
     TransferStatus, VolumeMove,
 };
+use crate::{Feature, State};
 
 /// How long after the tasks were asked to stop the target may keep retrying a failing final copy.
 /// After that the move is abandoned, so that the tasks can run again.
@@ -166,7 +165,7 @@ impl State {
                 "its data is on node {hostname}, which is not ready. Bring the node back, or give up the \
                  data with `swarmr volume release {name}`"
             ),
-            Some(node) if node.description.level() < ClusterVersion::THIRD => {
+            Some(node) if !node.description.supports(Feature::VolumeMoves) => {
                 format!("the swarmr on node {hostname} is too old to send it; upgrade that node")
             }
             Some(_) if self.is_network_volume(name) => {
@@ -196,7 +195,7 @@ impl State {
                 format!("node {hostname} takes no tasks; choose a node that is ready and active");
             return Err(volume_error(name, problem));
         }
-        if target.description.level() < ClusterVersion::THIRD {
+        if !target.description.supports(Feature::VolumeMoves) {
             let problem = format!(
                 "the swarmr on node {hostname} is too old to receive it; upgrade that node"
             );
@@ -209,7 +208,7 @@ impl State {
             let kind = match self.copy_record(member, target.id) {
                 Some(CopyRecord::Released) => Some("a released copy"),
                 Some(CopyRecord::Restored) => Some("a restored copy"),
-                _ if has_own && self.level() >= ClusterVersion::FOURTH => {
+                _ if has_own && self.supports(Feature::VolumeRecords) => {
                     Some("other data under this name")
                 }
                 _ => None,
@@ -373,7 +372,7 @@ impl State {
     fn complete_move(&mut self, index: u64, at: Timestamp, volume_move: &VolumeMove) {
         let keeps_records = self
             .node(volume_move.to)
-            .is_some_and(|it| it.description.level() >= ClusterVersion::FOURTH);
+            .is_some_and(|node| node.description.supports(Feature::VolumeRecords));
         for name in volume_move.volumes.keys() {
             let identity = self.volume_binding(name).and_then(|it| it.identity);
             self.bind(

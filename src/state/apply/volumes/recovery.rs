@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use swarmr_spec::{NodeId, Timestamp};
 
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::volume::{
     Affinity, BindCause, BindProgress, CopyRecord, NodeVolume, VolumeProblem, VolumeUse, VolumeWait,
 };
+use crate::{Feature, State};
 
 impl State {
     /// Marks every binding as restored, and ends the moves in progress. They may have finished in
@@ -41,7 +40,7 @@ impl State {
                 let is_current = id == recovering && node.description.volumes.is_some();
                 // Older releases never list their volumes.
                 node.has_unreported_volumes =
-                    !is_current && node.description.level() >= ClusterVersion::THIRD;
+                    !is_current && node.description.supports(Feature::VolumeBindings);
             }
         }
     }

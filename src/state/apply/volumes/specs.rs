@@ -6,11 +6,10 @@ use swarmr_spec::taint::TaintEffect;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::volume_error;
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::volume::{Affinity, BindCause, BindProgress, VolumeUse};
+use crate::{Feature, State};
 
 impl State {
     /// Rejects a spec whose tasks could not run on the node that has their volumes' data. An update
@@ -26,7 +25,7 @@ impl State {
             old.named_volumes().eq(spec.named_volumes())
                 && old.task_template.constraints() == spec.task_template.constraints()
         });
-        if is_unchanged || self.level() < ClusterVersion::THIRD {
+        if is_unchanged || !self.supports(Feature::VolumeBindings) {
             return Ok(());
         }
         for uses in self.slot_volumes(id, spec) {

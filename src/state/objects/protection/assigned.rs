@@ -9,9 +9,8 @@ use swarmr_spec::protection::{Retention, SnapshotCommand};
 use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
-use crate::objects::level::ClusterVersion;
 use crate::objects::volume::{AssignedImage, images_of};
-use crate::{ServiceFeature, State};
+use crate::{Feature, ServiceFeature, State};
 
 /// One node's part in replicas and backups. Empty below format level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,7 +234,7 @@ impl State {
         let has_all_copies = targets
             .clone()
             .all(|target| record.snapshot_on(target).is_some());
-        let pacing_window = if has_all_copies && self.level() >= ClusterVersion::FIFTH {
+        let pacing_window = if has_all_copies && self.supports(Feature::ReplicationPacing) {
             pacing_window(policy.every, policy.auto_failover)
         } else {
             Nanos::ZERO

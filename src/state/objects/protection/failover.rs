@@ -6,9 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
 
 use super::VolumeProtection;
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::NodeState;
-use crate::{ServiceFeature, State};
+use crate::{Feature, ServiceFeature, State};
 
 /// What a failover would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl State {
     /// Returns the services that would follow each replicated volume in a failover.
     pub(super) fn replica_followers(&self) -> BTreeMap<String, BTreeSet<ServiceId>> {
         let mut followers: BTreeMap<String, BTreeSet<ServiceId>> = BTreeMap::new();
-        if self.level() < ClusterVersion::FIFTH
+        if !self.supports(Feature::ReplicaFollowers)
             || self.protections().all(|it| it.replicas.is_empty())
         {
             return followers;

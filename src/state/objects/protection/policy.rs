@@ -6,9 +6,8 @@ use swarmr_spec::NodeId;
 use swarmr_spec::protection::{BackupPolicy, ProtectionSpec, ReplicationPolicy};
 
 use super::{DestinationAccess, VolumeProtection};
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
+use crate::{Feature, State};
 
 impl VolumeProtection {
     /// Returns its settings, without those that it gets from its group or the cluster.
@@ -114,7 +113,7 @@ impl State {
                 && self.newer_copy(name).is_none()
         };
         let is_capable =
-            node.description.level() >= ClusterVersion::FOURTH && !node.status.has_left();
+            node.description.supports(Feature::VolumeProtection) && !node.status.has_left();
         (is_capable && self.group_members(volume).all(is_settled)).then_some(node.id)
     }
 }

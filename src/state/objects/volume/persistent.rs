@@ -12,11 +12,10 @@ use swarmr_spec::NodeId;
 use swarmr_spec::constraint::Constraint;
 
 use super::usage::{Affinity, VolumeUse};
-use crate::State;
 use crate::objects::document::{Document, DocumentKey, PERSISTENT_VOLUMES};
-use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::task::Task;
+use crate::{Feature, State};
 
 /// The storage of a claim or a PersistentVolume. A claim that gets a local volume has none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +70,7 @@ impl PersistentVolume {
             let facts = node.facts();
             let holds = |it: &Option<Constraint>| it.as_ref().is_some_and(|it| it.holds(&facts));
             // An older agent would mount an empty local volume instead.
-            node.description.level() >= ClusterVersion::FOURTH && constraints.iter().all(holds)
+            node.description.supports(Feature::PersistentVolumes) && constraints.iter().all(holds)
         }
     }
 

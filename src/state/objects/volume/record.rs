@@ -13,8 +13,7 @@ use swarmr_spec::{NodeId, Timestamp};
 
 use super::{BindCause, BindProgress, Binding, NamespaceIdentity, Volume};
 use crate::objects::document::CLAIMS;
-use crate::objects::level::ClusterVersion;
-use crate::{Document, Service, ServiceFeature, State};
+use crate::{Document, Feature, Service, ServiceFeature, State};
 
 /// Copies by node and name, each with the service or claim that needs it.
 type CopyOwners = BTreeMap<(NodeId, String), Option<String>>;
@@ -253,7 +252,7 @@ impl State {
         mut copies: CopyOwners,
         volumes: impl Iterator<Item = &'a Arc<Volume>>,
     ) -> BTreeMap<NodeId, Vec<AssignedVolume>> {
-        if self.level() < ClusterVersion::FOURTH {
+        if !self.supports(Feature::VolumeRecords) {
             return BTreeMap::new();
         }
         for volume in volumes {

@@ -13,8 +13,7 @@ use swarmr_spec::extension::PullPolicy;
 use swarmr_spec::nullable::is_default;
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
-use crate::State;
-use crate::objects::level::ClusterVersion;
+use crate::{Feature, State};
 
 /// A move in progress. Volumes that a task mounts together move together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,7 +162,7 @@ impl State {
         volume: &'a str,
         node: NodeId,
     ) -> Vec<(ServiceId, &'a ServiceSpec)> {
-        if node != volume_move.to || self.level() < ClusterVersion::FOURTH {
+        if node != volume_move.to || !self.supports(Feature::IncomingSpecs) {
             return Vec::new();
         }
         self.volume_tasks(volume)

@@ -10,11 +10,10 @@ use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::volume::NameScope;
 use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
 
-use crate::State;
 use crate::objects::document::{CLAIMS, Document, DocumentKey};
-use crate::objects::level::ClusterVersion;
 use crate::objects::service::Service;
 use crate::objects::task::{Slot, Task};
+use crate::{Feature, State};
 
 /// Maximum number of a service's slots whose volume names are computed before those slots have
 /// tasks.
@@ -182,7 +181,7 @@ impl State {
 
     /// Returns whether a claim that is not being deleted needs a volume. That counts from format level 4.
     pub(crate) fn is_claimed(&self, volume: &str) -> bool {
-        self.level() >= ClusterVersion::FOURTH
+        self.supports(Feature::ClaimedVolumes)
             && self
                 .local_claim(volume)
                 .is_some_and(|it| !it.content.deleting)
@@ -252,7 +251,7 @@ impl State {
             return Affinity::None;
         }
         let scope = mount.name_scope();
-        if scope == NameScope::Node || self.level() < ClusterVersion::THIRD {
+        if scope == NameScope::Node || !self.supports(Feature::VolumeBindings) {
             return Affinity::Preferred;
         }
         let by_default = !mount.read_only

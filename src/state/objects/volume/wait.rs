@@ -5,9 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Availability, NodeId};
 
-use crate::State;
-use crate::objects::level::ClusterVersion;
 use crate::objects::task::NodeRejection;
+use crate::{Feature, State};
 
 /// The start of [`VolumeWait::volume`] for a PersistentVolume. No local volume's name has a slash.
 const PERSISTENT: &str = "pv/";
@@ -70,7 +69,7 @@ pub enum VolumeProblem {
 impl State {
     pub fn volume_wait(&self, name: &str, node: NodeId, problem: VolumeProblem) -> VolumeWait {
         let persistent = self.claim_of(name).and_then(|it| it.claimed_volume());
-        let is_loss = self.level() >= ClusterVersion::FIFTH
+        let is_loss = self.supports(Feature::VolumeLossAdvice)
             && persistent.is_none()
             && self.volume_node(name) == Some(node)
             && matches!(

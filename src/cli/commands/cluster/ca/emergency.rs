@@ -3,6 +3,7 @@
 use swarmr_api_types::client::Client;
 use swarmr_api_types::{Node, Swarm};
 use swarmr_spec::Role;
+use swarmr_state::Feature;
 
 use crate::commands::cluster::{get_swarm, token};
 use crate::connect::context::Context;
@@ -30,7 +31,9 @@ pub(super) async fn confirm(
                 .swarmr
                 .as_ref()
                 .and_then(|it| it.release.as_ref())
-                .is_none_or(|it| it.level < 4)
+                .is_none_or(|release| {
+                    release.level < Feature::EmergencyKeyReplacement.level().number()
+                })
     };
     if swarm.spec.holds_level() || nodes.iter().any(is_old) {
         context.say(

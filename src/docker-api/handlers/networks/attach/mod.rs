@@ -19,7 +19,7 @@ use swarmr_http_server::request::BufferedRequest;
 use swarmr_protocol::attachment::{AttachError, ReservedAttachment};
 use swarmr_spec::RequestId;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_state::ClusterVersion;
+use swarmr_state::Feature;
 use swarmr_state::objects::standalone::AttachRequest;
 
 use self::body::{CreateBody, fill_endpoint, requested_addresses};
@@ -188,7 +188,7 @@ async fn reserve(
     // check. The managers check the level too.
     if catalog
         .level()
-        .is_some_and(|level| level < ClusterVersion::THIRD)
+        .is_some_and(|level| !level.supports(Feature::StandaloneContainers))
     {
         return match catalog.find(name)? {
             None => Ok(None),
