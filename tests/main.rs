@@ -11,6 +11,7 @@ mod cli;
 mod cluster;
 mod dependencies;
 mod formats;
+mod levels;
 mod limits;
 mod links;
 mod page;
