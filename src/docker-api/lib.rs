@@ -1,7 +1,7 @@
 //! The HTTP server: Docker's Engine API, plus swarmr's own endpoints under `/swarmr/v1/`.
 //!
 //! `server` accepts and routes a request, and `admit` decodes and validates its body. One of the
-//! `handlers` serves it through [`swarmr_control`], or `engine` forwards it to the local engine.
+//! `handlers` serves it through [`swarmr_control`], or [`swarmr_engine_client`] forwards it to an engine.
 //! The routes and JSON types are in [`swarmr_api_types`], from which `openapi` builds the description.
 
 mod admit;

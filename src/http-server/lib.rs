@@ -2,22 +2,26 @@
 //!
 //! `connections` limits and serves connections, and `tls` listens for remote ones. `request`,
 //! `query`, `reply` and `error` are the parts of an exchange. `in_process` lets one front end call
-//! Docker's API, and `browser` identifies the users of the web UI.
+//! Docker's API, and `browser` identifies the users of the web UI. `filters` and `instant` parse
+//! query parameters, and `unique` JSON bodies.
 
 pub mod browser;
 pub mod chunked;
 pub mod connections;
 pub mod error;
+pub mod filters;
 pub mod half_close;
 pub mod hop;
 pub mod identity;
 pub mod in_process;
+pub mod instant;
 pub mod logs;
 pub mod password;
 pub mod query;
 pub mod reply;
 pub mod request;
 pub mod tls;
+pub mod unique;
 pub mod upload;
 
 pub use browser::{PATH as PAGE, SignInError, UiHandler, UiRequest, is_of_another_page};

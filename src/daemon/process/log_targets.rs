@@ -52,6 +52,10 @@ const MOVED: &[(&str, &str)] = &[
         "swarmr_docker_api::handlers::containers::list",
     ),
     (
+        "swarmr::api::engine::translate",
+        "swarmr_engine_client::translate",
+    ),
+    (
         "swarmr::api::events::engines",
         "swarmr_docker_api::handlers::events::engines",
     ),
@@ -136,6 +140,10 @@ const MOVED: &[(&str, &str)] = &[
     ("swarmr::manager::twin", "swarmr_manager::clone_detection"),
     ("swarmr::page", "swarmr_ui"),
     ("swarmr_docker_api::engine::hop", "swarmr_http_server::hop"),
+    (
+        "swarmr_docker_api::engine::translate",
+        "swarmr_engine_client::translate",
+    ),
     ("swarmr_docker_api::http", "swarmr_http_server"),
     (
         "swarmr_docker_api::server::tls::listener",

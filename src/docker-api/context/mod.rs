@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
+use swarmr_engine_client::Engine;
 use swarmr_spec::NodeId;
 
 use self::image_warnings::PendingWarnings;
 pub(crate) use self::policy::PolicyState;
-use crate::engine::Engine;
 use crate::http::request_metrics::Requests;
 
 /// The context of a handler: the caller's `RequestContext`, plus the state that only the Docker API

@@ -7,7 +7,9 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::hop::{empty, wants_upgrade};
 use swarmr_http_server::query::Query;
 use swarmr_http_server::upload::Upload;
 use swarmr_net::inside::Inside;
@@ -17,7 +19,6 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{Engine, empty, wants_upgrade};
 use crate::HandlerResult;
 
 /// Limits concurrent forwarded connections on this node. More would use up the QUIC streams that a

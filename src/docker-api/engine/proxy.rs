@@ -13,7 +13,9 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::Value;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::{Query, split_version};
 use swarmr_http_server::reply;
 use swarmr_http_server::upload::Upload;
@@ -24,8 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::usage::{self, UsageSource};
-use super::{Engine, build, connect};
-use crate::http::filters::Filters;
+use super::{build, connect};
 use crate::{Body, HandlerResult};
 
 /// Deadline for the request's headers. A manager opens a stream only when it has a request to send.

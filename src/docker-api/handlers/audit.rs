@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord, operation as outcome};
 use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::instant::instant;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_state::Record;
@@ -12,7 +13,6 @@ use swarmr_state::audit::log::AuditLog;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::instant::instant;
 
 /// Number of records returned by default.
 const DEFAULT_LIMIT: usize = 100;

@@ -7,6 +7,7 @@ use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
 use swarmr_api_types::host_of;
 use swarmr_api_types::route::filters;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_net::identity::Ca;
@@ -17,7 +18,6 @@ use swarmr_state::{Cluster, Op};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::http::lenient;
 
 /// Maximum lifetime of a client certificate, the same as that of the cluster's root.

@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use swarmr_api_types::destination::{StoredBackup, render};
 use swarmr_control::backups::{self, Selector};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::State;
@@ -11,7 +12,6 @@ use swarmr_state::objects::protection::{Destination, ProtectionChange};
 
 use super::volumes::protection::{operation, request};
 use crate::context::Api;
-use crate::http::instant::instant;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn list(api: &Api) -> HandlerResult {

@@ -8,6 +8,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::{Created, Renewed};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_spec::file::FileId;
@@ -15,7 +16,6 @@ use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
 use swarmr_state::{File, FileSpec, FindError, Op, State};
 
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::{HandlerResult, admit};
 
 /// The differences between secrets and configs.

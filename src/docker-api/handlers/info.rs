@@ -10,6 +10,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::EngineVersion;
 use swarmr_api_types::namespace::NAMESPACE_HEADER;
 use swarmr_api_types::version::{Component, Platform};
+use swarmr_engine_client::versions::request::docker_arch;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_spec::ClusterSpec;
@@ -18,7 +19,6 @@ use swarmr_spec::service::Labels;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::engine::versions::request::docker_arch;
 
 /// Deadline for the engine's response, which `docker info` waits for. A busy engine is slow.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);

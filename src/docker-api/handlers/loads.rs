@@ -10,6 +10,7 @@ use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage, Tra
 use swarmr_control::compute;
 use swarmr_control::status::name;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::instant::instant;
 use swarmr_http_server::query::Query;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -23,7 +24,6 @@ use swarmr_state::{Node, State, Task};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::instant::instant;
 
 /// Number of nodes whose history is queried concurrently.
 const CONCURRENCY: usize = 32;

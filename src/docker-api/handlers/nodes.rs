@@ -7,13 +7,13 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::trust::Roots;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_spec::{Autopilot, Nanos, Role, parse};
 use swarmr_state::{Named as _, Node, Op, State};
 
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {

@@ -8,6 +8,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::route::filters;
 use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_state::{State, Task};
@@ -15,7 +16,6 @@ use swarmr_state::{State, Task};
 use super::services::docker_wait;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::Filters;
 
 const TASK_STATES: [&str; 14] = [
     "running",

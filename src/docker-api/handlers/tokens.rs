@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use swarmr_api_types::route::filters;
 use swarmr_api_types::token::{TokenCreate, render};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::{Nanos, Timestamp, TokenId};
@@ -12,7 +13,6 @@ use swarmr_state::{Op, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::http::lenient;
 
 const MAX_LABEL_BYTES: usize = 200;

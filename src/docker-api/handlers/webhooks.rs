@@ -5,12 +5,12 @@ use swarmr_api_types::route::filters;
 use swarmr_api_types::webhook::{Webhook, WebhookTested, render};
 use swarmr_control::webhooks::send_test;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_state::Op;
 
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn list(api: &Api, req: &BufferedRequest) -> HandlerResult {

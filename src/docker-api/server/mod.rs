@@ -20,6 +20,7 @@ use swarmr_control::daemon::Control;
 use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
 use swarmr_control::request::traces::Traced;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::connections::IDLE_DEADLINE;
 use swarmr_http_server::connections::{Connections, Owner, Slot, limits};
 use swarmr_http_server::error::ApiError;
@@ -41,7 +42,6 @@ use self::tls::Peer;
 use self::ui::{ListenerRequests, RequestOrigin};
 use crate::Body;
 use crate::context::Api;
-use crate::engine::Engine;
 use crate::handlers::metrics;
 use crate::http::headers::{add_headers, request_id};
 

@@ -3,8 +3,7 @@
 use hyper::{Method, Request};
 use swarmr_api_types::route::Route;
 use swarmr_api_types::uri::segments;
-
-use crate::engine::wants_upgrade;
+use swarmr_http_server::hop::wants_upgrade;
 
 /// `path` has no version.
 pub(super) fn is_stream<B>(request: &Request<B>, route: &Route, path: &str) -> bool {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{maybe_done, try_join};
 use swarmr_api_types::build::BuildEvent;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::ApiError;
 use swarmr_io::protobuf::{Message, bytes_field, integer_field};
 use swarmr_spec::Digest;
@@ -21,7 +22,6 @@ use super::session::{Services, Session};
 use super::sources::{self, Sources};
 use super::ssh::SshRelay;
 use super::{BuildContext, BuildJob, EventSender, Progress, failed, images, parse_id};
-use crate::engine::Engine;
 
 /// Deadline for the rest of the output, once the result is known.
 const OUTPUT_DEADLINE: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(super) struct BuildKit<'a> {
 
 impl BuildKit<'_> {
     pub(super) async fn build(&self, context: BuildContext) -> Result<Digest, ApiError> {
-        let root = match self.engine.last_root.load_full() {
+        let root = match self.engine.last_root() {
             Some(root) => root,
             None => self.read_root().await?,
         };
@@ -74,7 +74,7 @@ impl BuildKit<'_> {
         let info = images::get(self.engine, "/info").await?;
         let root = info["DockerRootDir"].as_str().unwrap_or("/var/lib/docker");
         let root = Arc::new(PathBuf::from(root));
-        self.engine.last_root.store(Some(root.clone()));
+        self.engine.set_last_root(root.clone());
         Ok(root)
     }
 

@@ -8,7 +8,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use swarmr_api_types::build::BuildRequest;
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::{Engine, boxed};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::hop::empty;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_io::credential;
@@ -18,7 +20,6 @@ use super::{
     BuildContext, BuildJob, EventSender, MAX_MESSAGE_BYTES, Progress, failed, images, memory,
     parse_id, session, successful_lines, unsupported,
 };
-use crate::engine::{Engine, boxed, empty};
 
 /// One message of the response to `POST /build`.
 #[derive(Default, Deserialize)]

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use swarmr_api_types::build::dockerfile::Inputs;
 use swarmr_api_types::build::{BuildRequest, CACHE_NAMESPACE_ARG, NamedContext};
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_spec::constraint::canonical_architecture;
 
 use super::files::Files;
 use super::{BuildJob, failed, images, unsupported};
-use crate::engine::Engine;
 
 /// The version of Docker 23, whose frontend is the first with additional contexts.
 const NAMED_CONTEXTS: ApiVersion = ApiVersion::new(1, 42);

@@ -13,6 +13,8 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, TE, UPGRAD
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use swarmr_api_types::uri::{decode, encode};
+use swarmr_engine_client::{Engine, EngineError};
+use swarmr_http_server::hop::empty;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_io::pipe::Pipe;
 use swarmr_io::protobuf::grpc_body;
@@ -20,7 +22,6 @@ use tokio::time::timeout;
 
 use super::MAX_MESSAGE_BYTES;
 use crate::Body;
-use crate::engine::{Engine, EngineError, empty};
 
 pub(super) const OPEN_DEADLINE: Duration = Duration::from_secs(30);
 /// An error's trailers contain the Dockerfile, and a request for files has a header for each pattern.
@@ -88,7 +89,7 @@ impl Control {
     }
 
     async fn connect_natively(engine: &Engine) -> Result<Self, EngineError> {
-        let control = Self::handshake(engine, engine.transport.connect().await?).await?;
+        let control = Self::handshake(engine, engine.connect().await?).await?;
         let probe = control.unary("ListWorkers", Vec::new()).await;
         probe.map_err(|error| engine.broken(error))?;
         Ok(control)

@@ -9,12 +9,12 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::{ApiError, engine_message};
 use swarmr_spec::service::Platform;
 use swarmr_spec::{Digest, build, image};
 
 use super::{BuildJob, Image, failed, parse_id, session};
-use crate::engine::Engine;
 
 const CALL_DEADLINE: Duration = Duration::from_secs(60);
 

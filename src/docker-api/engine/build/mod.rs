@@ -32,6 +32,7 @@ use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde::{Deserialize, Serialize};
 use swarmr_api_types::build::{BuildEvent, BuildRequest, BuiltImage, MAX_REQUEST_BYTES};
+use swarmr_engine_client::{Engine, boxed};
 use swarmr_http_server::error::{ApiError, engine_message};
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
@@ -47,8 +48,6 @@ pub(crate) use self::events::EventSender;
 use self::grpc::Control;
 use self::lines::Lines;
 pub(crate) use self::progress::Progress;
-use super::transport::Transport;
-use super::{Engine, boxed};
 use crate::{Body, HandlerResult};
 
 const MAX_RUNNING: usize = 4;
@@ -87,7 +86,7 @@ pub(crate) async fn run(
     context: BuildContext,
     events: &EventSender,
 ) -> Result<Image, ApiError> {
-    if matches!(engine.transport, Transport::Local(_)) {
+    if engine.is_local() {
         return run_locally(&engine, job, context, events).await;
     }
     let mut line = serde_json::to_vec(&job).map_err(reply::unencodable)?;

@@ -13,6 +13,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde::Deserialize;
 use swarmr_api_types::build::{BuildSecret, DEFAULT_SSH_AGENT};
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::ApiError;
 use swarmr_io::credential;
 use swarmr_io::protobuf::{Message, bytes_field, integer_field};
@@ -26,7 +27,6 @@ use super::grpc::{self, CallError, Control, MAX_HEADER_BYTES, Messages, OPEN_DEA
 use super::ssh::SshRelay;
 use super::{BuildJob, file_sync};
 use crate::Body;
-use crate::engine::Engine;
 
 const BUFFER_BYTES: usize = 32 << 10;
 

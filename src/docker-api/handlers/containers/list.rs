@@ -9,7 +9,9 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 use swarmr_api_types::uri::encode;
 use swarmr_control::status::name;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::{ApiError, engine_message};
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::{ApiVersion, Query};
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
@@ -21,9 +23,7 @@ use swarmr_state::{Node, State};
 use super::{ENGINE_DEADLINE, Target, location, target};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::engine::Engine;
 use crate::handlers::networks::{Catalog, Translation};
-use crate::http::filters::Filters;
 
 /// Deadline for another node to list its containers.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);

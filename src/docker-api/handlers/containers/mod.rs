@@ -14,6 +14,7 @@ use http_body_util::BodyExt as _;
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
@@ -34,7 +35,7 @@ use self::location::{ContainerLocation, Found};
 use super::networks::{self, Catalog, Translation};
 use super::volumes;
 use crate::context::Api;
-use crate::engine::{Engine, connect};
+use crate::engine::connect;
 use crate::{Body, HandlerResult};
 
 /// Deadline for an engine to list its containers or inspect one.

@@ -12,6 +12,8 @@ use hyper::body::Incoming;
 use serde::Deserialize;
 use swarmr_api_types::uri::encode;
 use swarmr_control::daemon::Control;
+use swarmr_engine_client::Engine;
+use swarmr_http_server::instant::seconds;
 use swarmr_spec::container::LABEL_SANDBOX;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use tokio::time::{Interval, interval, sleep};
@@ -19,8 +21,6 @@ use tokio::time::{Interval, interval, sleep};
 use super::filter::EventFilter;
 use super::order::SourceMessage;
 use crate::context::Api;
-use crate::engine::Engine;
-use crate::http::instant::seconds;
 
 /// Deadline for an engine to start its stream.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);

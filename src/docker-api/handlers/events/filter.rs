@@ -7,10 +7,9 @@ use swarmr_control::events::changes::{
 };
 use swarmr_control::events::hub::Interest;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::{Filters, has_label};
 use swarmr_http_server::query::Query;
 use swarmr_spec::Timestamp;
-
-use crate::http::filters::{Filters, has_label};
 
 /// Event types that Docker does not have. Docker's clients may not understand them, so they are
 /// sent only if requested explicitly.

@@ -20,6 +20,7 @@ use swarmr_api_types::event::DROPPED_HEADER;
 use swarmr_control::events::audience;
 use swarmr_control::events::hub::Reader;
 use swarmr_control::request::RequestContext;
+use swarmr_http_server::instant::{instant, seconds};
 use swarmr_http_server::request::BufferedRequest;
 use tokio::time::{Instant, sleep_until};
 
@@ -29,7 +30,6 @@ use self::order::{Dropped, SourceMessage, ordered};
 use swarmr_api_types::Event;
 
 use crate::context::Api;
-use crate::http::instant::{instant, seconds};
 use crate::{Body, HandlerResult};
 
 /// Deadline for all engines to start sending their past events.

@@ -1,13 +1,13 @@
 //! The log of one container of a task, for other front ends.
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use swarmr_http_server::instant::seconds;
 use swarmr_http_server::logs::{ContainerLog, ContainerLogQuery, LogError};
 use swarmr_http_server::query::Query;
 
 use super::selection::{Selected, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
-use crate::http::instant::seconds;
 
 /// Opens the log. Returns `None` if the container no longer exists.
 pub(crate) async fn of_container(

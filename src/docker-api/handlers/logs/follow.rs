@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream, SelectAll, Stream};
 use swarmr_api_types::format::escape_controls;
+use swarmr_http_server::instant::seconds;
 use swarmr_http_server::logs::LogSubject;
 use swarmr_spec::{Nanos, TaskId};
 use swarmr_state::State;
@@ -18,7 +19,6 @@ use tokio::time::sleep;
 use super::entry::{Entry, Origin};
 use super::selection::may_write;
 use super::source::{Entries, Extent, Missing, Reader, Source, SourcedEntry};
-use crate::http::instant::seconds;
 
 /// Retry delay for a log that was interrupted or is not readable yet.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use hyper::StatusCode;
 use regex_lite::Regex;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::instant::{instant, seconds};
 use swarmr_http_server::logs::LogSubject;
 use swarmr_http_server::query::Query;
 use swarmr_http_server::request::BufferedRequest;
@@ -24,7 +25,6 @@ use super::source::{Extent, Missing, Reader, Source};
 use super::{CONCURRENCY, LogRequest, check_streams};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::instant::{instant, seconds};
 
 pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let query = &req.query;

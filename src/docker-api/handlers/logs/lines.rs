@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use swarmr_http_server::instant::seconds;
 use swarmr_http_server::logs::LogSubject;
 use swarmr_http_server::logs::{LogLine, LogQuery};
 use swarmr_http_server::query::Query;
@@ -24,7 +25,6 @@ use super::retained::{self, Listing, Range, Retained, Scope};
 use super::selection::{Containers, Selection};
 use super::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
-use crate::http::instant::seconds;
 
 /// Deadline for reading the tails of all logs.
 const DEADLINE: Duration = Duration::from_secs(5);

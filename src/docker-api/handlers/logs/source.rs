@@ -14,6 +14,7 @@ use swarmr_api_types::task_detail::CONTAINER_DETAIL;
 use swarmr_api_types::uri::encode;
 use swarmr_control::daemon::Control;
 use swarmr_control::status::name;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::query::Query;
 use swarmr_spec::namespace::NamespaceRoles;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
@@ -23,7 +24,6 @@ use swarmr_state::{State, Task};
 use super::entry::{Entry, EntryDecoder, Origin};
 use super::selection::{Containers, Selected, Selection, spec_of};
 use crate::context::Api;
-use crate::engine::Engine;
 
 /// Deadline for an engine to start a stream.
 const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(5);

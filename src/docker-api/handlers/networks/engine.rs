@@ -8,6 +8,7 @@ use serde_json::Value;
 use swarmr_access::Denied;
 use swarmr_api_types as wire;
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::versions::complete_network;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::engine_network::local_network_id;
@@ -16,7 +17,6 @@ use swarmr_state::AnyNetwork;
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::engine::versions::complete_network;
 
 pub(super) const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 /// The label that marks an engine network as the local implementation of a cluster overlay.

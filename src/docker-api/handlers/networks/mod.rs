@@ -12,6 +12,7 @@ use hyper::StatusCode;
 use swarmr_api_types::format::escape_controls;
 use swarmr_api_types::route::filters;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
@@ -34,7 +35,6 @@ use swarmr_spec::validate::network_warnings;
 use swarmr_state::{AnyNetwork, Op, Rejected, State};
 
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::http::lenient;
 use crate::{HandlerResult, admit};
 

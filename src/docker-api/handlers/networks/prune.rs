@@ -8,6 +8,8 @@ use swarmr_api_types::route::filters;
 use swarmr_api_types::uri::encode;
 use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::{Filters, has_label};
+use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::namespace::DEFAULT;
@@ -19,8 +21,6 @@ use super::catalog::in_use;
 use super::engine::{ENGINE_DEADLINE, engine_networks};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::{Filters, has_label};
-use crate::http::instant::instant;
 
 /// Removes unused networks: first the cluster's, then the engine's own.
 pub(crate) async fn prune(api: &Api, req: &BufferedRequest) -> HandlerResult {

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use swarmr_http_server::filters::Filters;
 use swarmr_spec::engine_network::LABEL_REQUESTED_DNS;
 use swarmr_state::AnyNetwork;
 
 use super::Catalog;
-use crate::http::filters::Filters;
 
 /// The names and ids of the cluster's networks, by the names of their engine networks.
 #[derive(Debug)]

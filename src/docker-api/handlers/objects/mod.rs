@@ -10,6 +10,7 @@ use swarmr_api_types::route::filters;
 use swarmr_api_types::route::object::{ObjectAction, ObjectKind};
 use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::namespace::NamespaceSpec;
@@ -21,7 +22,6 @@ use swarmr_state::{Op, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::http::lenient;
 
 /// The spec of an object that is addressed by its name.

@@ -23,6 +23,7 @@ use swarmr_api_types::uri::encode;
 use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
 use swarmr_control::{admission, compute};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_http_server::{chunked, reply};
 use swarmr_spec::network::is_nodes_own;
@@ -38,7 +39,6 @@ use super::images::{REGISTRY_AUTH, resolve_forced_update};
 use super::volumes;
 use crate::admit::AdmittedService;
 use crate::context::Api;
-use crate::http::filters::Filters;
 use crate::http::lenient;
 use crate::{HandlerResult, admit};
 

@@ -18,6 +18,7 @@ use swarmr_api_types::route::volume_action::Verb;
 use swarmr_api_types::volume::{Volume, VolumeList, render, render_all};
 use swarmr_control::compute;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::NodeId;
@@ -27,7 +28,6 @@ use swarmr_state::{Op, Rejected, State};
 
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::Filters;
 
 pub(crate) use prune::{ANONYMOUS_ONLY_SINCE, prune};
 pub(crate) use warnings::warnings;

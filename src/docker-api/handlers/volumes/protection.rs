@@ -9,6 +9,7 @@ use swarmr_api_types::protection::{
 use swarmr_control::compute;
 use swarmr_control::volumes::{refused, wait_for_report};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::instant::instant;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
 use swarmr_spec::parse::ParseError;
@@ -19,7 +20,6 @@ use swarmr_state::{Op, Reply, State};
 use super::node;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::instant::instant;
 use crate::http::lenient;
 
 pub(crate) async fn update(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {

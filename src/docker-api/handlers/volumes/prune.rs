@@ -8,6 +8,7 @@ use hyper::Method;
 use hyper::header::HeaderMap;
 use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
+use swarmr_http_server::filters::{Filters, has_label};
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_http_server::request::BufferedRequest;
@@ -16,7 +17,6 @@ use swarmr_spec::service::Labels;
 use super::deletion::remove_local;
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::http::filters::{Filters, has_label};
 
 pub(crate) const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
 /// Deadline for deleting one volume. It is long because the engine walks every file.

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use swarmr_http_server::error::ApiError;
 
-use super::unique::Unique;
 use keys::{canonical, is_map};
 
+pub(crate) use swarmr_http_server::unique::as_sent;
 pub(crate) use swarmr_spec::nullable::is_trivial;
 
 /// Enumerations for which Go clients send the empty string when they are not set.
@@ -28,24 +28,6 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
     match as_sent(bytes)? {
         Value::Object(map) => normalise("", map).map(Value::Object),
         other => Ok(other),
-    }
-}
-
-/// Parses an object without normalizing its keys.
-pub(crate) fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
-    if bytes.iter().all(u8::is_ascii_whitespace) {
-        return Err(ApiError::bad_request(
-            "invalid JSON: the request has no body",
-        ));
-    }
-    let Unique(value) = serde_json::from_slice(bytes)
-        .map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))?;
-    match value {
-        Value::Object(map) => Ok(Value::Object(map)),
-        other => Err(ApiError::bad_request(format!(
-            "invalid JSON: got {}, expected an object",
-            kind_of(&other)
-        ))),
     }
 }
 
@@ -133,17 +115,6 @@ fn nulls_as_empty(mut value: Value) -> Value {
         .filter(|it| it.is_null())
         .for_each(|it| *it = Value::from(""));
     value
-}
-
-const fn kind_of(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "null",
-        Value::Bool(_) => "a boolean",
-        Value::Number(_) => "a number",
-        Value::String(_) => "a string",
-        Value::Array(_) => "a list",
-        Value::Object(_) => "an object",
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use swarmr_access::{Denied, Policy, volume_names};
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::Engine;
 use swarmr_http_server::error::ApiError;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{ServiceSpec, TaskId};
@@ -11,7 +12,6 @@ use swarmr_state::{Service, State, Task};
 use super::super::location::has_container;
 use super::{inspect, volumes};
 use crate::context::Api;
-use crate::engine::Engine;
 
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 

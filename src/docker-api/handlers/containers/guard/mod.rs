@@ -12,6 +12,7 @@ use hyper::{Method, Request, Response};
 use serde_json::Value;
 use swarmr_api_types::route::endpoint::BodyCheck;
 use swarmr_api_types::uri::{encode, segments};
+use swarmr_engine_client::{Engine, EngineError};
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::{ApiVersion, Query};
 use swarmr_http_server::request::BufferedRequest;
@@ -20,7 +21,6 @@ use swarmr_spec::remote::ClientRole;
 
 use crate::Body;
 use crate::context::Api;
-use crate::engine::{Engine, EngineError};
 use crate::http::lenient;
 
 /// Deadline for inspecting an object on an engine.

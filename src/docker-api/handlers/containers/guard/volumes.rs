@@ -3,12 +3,12 @@
 use hyper::StatusCode;
 use swarmr_api_types::uri::encode;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::{ApiVersion, Query};
 
 use super::inspect;
 use crate::context::{Api, PolicyState};
 use crate::handlers::volumes::ANONYMOUS_ONLY_SINCE;
-use crate::http::filters::Filters;
 
 /// Authorizes creating or removing a volume.
 pub(super) async fn change(api: &Api, name: &str) -> Result<(), ApiError> {

@@ -7,13 +7,12 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use serde_json::{Map, Value};
+use swarmr_engine_client::json_path::{at, entry, object, text};
+use swarmr_engine_client::versions::{copy_mac_address_to_container, is_primary};
 use swarmr_http_server::error::ApiError;
 use swarmr_net::overlay::mac_of;
 use swarmr_protocol::attachment::ReservedAttachment;
 use swarmr_spec::engine_network::LABEL_REQUESTED_DNS;
-
-use crate::engine::versions::{copy_mac_address_to_container, is_primary};
-use crate::http::json_path::{at, entry, object, text};
 
 const MODE: [&str; 2] = ["HostConfig", "NetworkMode"];
 const NAME_SERVERS: [&str; 2] = ["HostConfig", "Dns"];
@@ -158,10 +157,10 @@ pub(super) fn fill_endpoint(endpoint: &mut Value, attachment: &ReservedAttachmen
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmr_engine_client::json_path::field;
     use swarmr_protocol::attachment::OverlayAddress;
 
     use super::*;
-    use crate::http::json_path::field;
 
     fn overlay() -> ReservedAttachment {
         let address = OverlayAddress {

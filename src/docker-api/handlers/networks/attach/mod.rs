@@ -12,6 +12,8 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
+use swarmr_engine_client::json_path::{entry, field, text};
+use swarmr_engine_client::versions::Gap;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::{ApiVersion, Query};
 use swarmr_http_server::reply;
@@ -27,8 +29,6 @@ use super::Catalog;
 use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine};
 use crate::HandlerResult;
 use crate::context::Api;
-use crate::engine::versions::Gap;
-use crate::http::json_path::{entry, field, text};
 use crate::http::lenient;
 
 /// From this version on, a container can be created on several networks, each with its own MAC

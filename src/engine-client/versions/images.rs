@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Gap;
-use crate::http::json_path::{is_set, items, object};
+use crate::json_path::{is_set, items, object};
 
 /// The placeholder that API versions before 1.43 list for an image without a name.
 const PLACEHOLDERS: [(&str, &str); 2] = [
@@ -13,7 +13,7 @@ const PLACEHOLDERS: [(&str, &str); 2] = [
 
 /// Translates an image list across `gap`. `disk_usage` is the engine's response to `GET
 /// /system/df`, passed if the list lacks the shared sizes.
-pub(in crate::engine) fn translate_list(gap: Gap, list: &mut Value, disk_usage: Option<&Value>) {
+pub(crate) fn translate_list(gap: Gap, list: &mut Value, disk_usage: Option<&Value>) {
     for image in list.as_array_mut().into_iter().flatten() {
         let is_unnamed = PLACEHOLDERS
             .iter()
@@ -40,7 +40,7 @@ pub(in crate::engine) fn translate_list(gap: Gap, list: &mut Value, disk_usage: 
 }
 
 /// Sets each image's number of containers, which engines before API 1.51 give as -1.
-pub(in crate::engine) fn count_containers(list: &mut Value, containers: &[Value]) {
+pub(crate) fn count_containers(list: &mut Value, containers: &[Value]) {
     for image in list.as_array_mut().into_iter().flatten() {
         let count = containers
             .iter()

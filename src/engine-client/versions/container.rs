@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 use swarmr_http_server::error::ApiError;
 
 use super::Gap;
-use crate::http::json_path::{at, entry, is_set, items, object, text};
+use crate::json_path::{at, entry, is_set, items, object, text};
 
 const MOUNTS: [&str; 2] = ["HostConfig", "Mounts"];
 const ENDPOINTS: [&str; 2] = ["NetworkingConfig", "EndpointsConfig"];
@@ -45,7 +45,7 @@ pub(super) fn check_endpoint(gap: Gap, settings: &Value) -> Result<(), ApiError>
 }
 
 /// Whether `network` is the one that the network mode `mode` selects.
-pub(crate) fn is_primary(mode: &str, network: &str) -> bool {
+pub fn is_primary(mode: &str, network: &str) -> bool {
     match mode {
         "" | "default" | "bridge" => matches!(network, "default" | "bridge"),
         mode => network == mode,
@@ -54,7 +54,7 @@ pub(crate) fn is_primary(mode: &str, network: &str) -> bool {
 
 /// Copies the primary network's MAC address to the container's settings, where API versions before
 /// 1.44 expect it.
-pub(crate) fn copy_mac_address_to_container(body: &mut Value) {
+pub fn copy_mac_address_to_container(body: &mut Value) {
     let mode = text(body, &["HostConfig", "NetworkMode"]);
     let is_alone = endpoints(body).count() == 1;
     let primary = endpoints(body).find(|(network, _)| is_alone || is_primary(mode, network));

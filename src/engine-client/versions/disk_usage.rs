@@ -5,7 +5,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::Query;
 
 use super::Gap;
-use crate::http::json_path::{items, object};
+use crate::json_path::{items, object};
 
 /// For each object type: its value in the `type` parameter, the response key of its list (before
 /// API 1.52), and the response key of its summary (from 1.52 on).
@@ -16,11 +16,7 @@ const KINDS: [(&str, &str, &str); 4] = [
     ("build-cache", "BuildCache", "BuildCacheUsage"),
 ];
 
-pub(in crate::engine) fn translate(
-    gap: Gap,
-    query: &Query,
-    usage: &mut Value,
-) -> Result<(), ApiError> {
+pub(crate) fn translate(gap: Gap, query: &Query, usage: &mut Value) -> Result<(), ApiError> {
     let requested_kinds: Vec<&str> = query.all("type").collect();
     let is_known = |kind: &&str| KINDS.iter().any(|(known, ..)| known == kind);
     if let Some(unknown) = requested_kinds

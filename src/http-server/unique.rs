@@ -7,10 +7,41 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Seq
 use serde_json::{Map, Number, Value};
 use swarmr_spec::budget::{Budget, ITEM_BYTES};
 
+use crate::error::ApiError;
+
+/// Parses an object without normalizing its keys.
+pub fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
+    if bytes.iter().all(u8::is_ascii_whitespace) {
+        return Err(ApiError::bad_request(
+            "invalid JSON: the request has no body",
+        ));
+    }
+    let Unique(value) = serde_json::from_slice(bytes)
+        .map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))?;
+    match value {
+        Value::Object(map) => Ok(Value::Object(map)),
+        other => Err(ApiError::bad_request(format!(
+            "invalid JSON: got {}, expected an object",
+            kind_of(&other)
+        ))),
+    }
+}
+
+const fn kind_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "a boolean",
+        Value::Number(_) => "a number",
+        Value::String(_) => "a string",
+        Value::Array(_) => "a list",
+        Value::Object(_) => "an object",
+    }
+}
+
 /// Any JSON value without duplicate keys, whose structure fits in a request's [`Budget`]. The error
 /// names the duplicate.
 #[derive(Debug)]
-pub(crate) struct Unique(pub(crate) Value);
+struct Unique(Value);
 
 impl<'de> Deserialize<'de> for Unique {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -10,15 +10,15 @@ use swarmr_api_types::uri::encode;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::{ApiVersion, Query};
 use swarmr_http_server::reply;
+use swarmr_http_server::unique;
+use swarmr_http_server::{Body, HandlerResult};
 use tokio::time::timeout;
 
 use super::versions::{
     Endpoint, Gap, complete_network, disk_usage, images, translate_body, translate_query,
 };
 use super::{Engine, Outgoing, empty};
-use crate::http::json_path::{at, is_set};
-use crate::http::lenient;
-use crate::{Body, HandlerResult};
+use crate::json_path::{at, is_set};
 
 /// Deadline for the additional requests of a translation. An engine waits up to 10 s to resize an exec that has not
 /// started.
@@ -42,7 +42,7 @@ impl Engine {
             request.query = Some(translated);
         }
         // Forward an unparsable body unchanged, so that the engine reports the error.
-        let sent = json.and_then(|bytes| lenient::as_sent(&bytes).ok());
+        let sent = json.and_then(|bytes| unique::as_sent(&bytes).ok());
         if let Some(sent) = &sent {
             let mut body = sent.clone();
             translate_body(gap, endpoint, &mut body)?;
@@ -125,7 +125,7 @@ impl Engine {
     }
 
     /// Returns the engine's untranslated response to `GET /system/df`.
-    pub(crate) async fn disk_usage(&self) -> Result<Value, ApiError> {
+    pub async fn disk_usage(&self) -> Result<Value, ApiError> {
         let request = self.ask(
             Method::GET,
             "/system/df",

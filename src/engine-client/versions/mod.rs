@@ -7,11 +7,11 @@
 mod container;
 pub(crate) mod disk_usage;
 pub(crate) mod images;
-pub(crate) mod request;
+pub mod request;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::container::{copy_mac_address_to_container, is_primary};
+pub use self::container::{copy_mac_address_to_container, is_primary};
 pub(super) use self::request::{translate_body, translate_query};
 use serde_json::Value;
 use swarmr_api_types::uri::segments;
@@ -20,13 +20,13 @@ use swarmr_http_server::query::ApiVersion;
 
 /// The API version that a client used, and the version in which its request is sent to the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Gap {
+pub struct Gap {
     client: ApiVersion,
     engine: ApiVersion,
 }
 
 impl Gap {
-    pub(crate) const fn new(client: ApiVersion, engine: ApiVersion) -> Self {
+    pub const fn new(client: ApiVersion, engine: ApiVersion) -> Self {
         Self { client, engine }
     }
 
@@ -43,7 +43,7 @@ impl Gap {
 
     /// Rejects the feature `what`, introduced in API 1.`minor`, if the engine is too old and would
     /// ignore it.
-    pub(crate) fn require(self, minor: u32, what: &str) -> Result<(), ApiError> {
+    pub fn require(self, minor: u32, what: &str) -> Result<(), ApiError> {
         if !self.lacks(minor) {
             return Ok(());
         }
@@ -74,7 +74,7 @@ const fn first_release(minor: u32) -> &'static str {
 
 /// Adds `EnableIPv4: true` to a network that lacks the field. Before API 1.48 every network has
 /// IPv4, but a newer client would read the missing field as `false`.
-pub(crate) fn complete_network(network: &mut Value) {
+pub fn complete_network(network: &mut Value) {
     if let Some(fields) = network.as_object_mut() {
         fields.entry("EnableIPv4").or_insert(true.into());
     }

@@ -4,17 +4,18 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::service::Labels;
+
+use crate::error::ApiError;
 
 /// The filters of one request. An object must match every key, with at least one of that key's
 /// values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
+pub struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
     /// Parses filters like [`read`](Self::read), and rejects keys that are not in `allowed`.
-    pub(crate) fn parse(text: Option<&str>, allowed: &[&str]) -> Result<Self, ApiError> {
+    pub fn parse(text: Option<&str>, allowed: &[&str]) -> Result<Self, ApiError> {
         let filters = Self::read(text)?;
         match filters
             .0
@@ -31,7 +32,7 @@ impl Filters {
 
     /// Parses `{"key": {"value": true}}` or `{"key": ["value"]}`. A missing or empty parameter
     /// means no filters.
-    pub(crate) fn read(text: Option<&str>) -> Result<Self, ApiError> {
+    pub fn read(text: Option<&str>) -> Result<Self, ApiError> {
         let text = text.unwrap_or_default().trim();
         if text.is_empty() || text == "null" {
             return Ok(Self::default());
@@ -52,28 +53,28 @@ impl Filters {
     }
 
     /// Returns the values of a key, or an empty slice if the key is absent.
-    pub(crate) fn values(&self, key: &str) -> &[String] {
+    pub fn values(&self, key: &str) -> &[String] {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn has(&self, key: &str) -> bool {
+    pub fn has(&self, key: &str) -> bool {
         !self.values(key).is_empty()
     }
 
     /// Returns whether the key is absent or one of its values satisfies `fits`.
-    pub(crate) fn fits(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
+    pub fn fits(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
         let values = self.values(key);
         values.is_empty() || values.iter().any(|value| fits(value))
     }
 
     /// Returns whether the key is absent or one of its values is a prefix of `text`.
-    pub(crate) fn matches_prefix(&self, key: &str, text: &str) -> bool {
+    pub fn matches_prefix(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| text.starts_with(value))
     }
 
     /// Returns whether the key is absent or one of its values is a substring of `text`. `^` and `$`
     /// anchor the value, as in `^web$`.
-    pub(crate) fn matches_substring(&self, key: &str, text: &str) -> bool {
+    pub fn matches_substring(&self, key: &str, text: &str) -> bool {
         self.fits(key, |value| {
             let (part, is_anchored) = match value.strip_prefix('^') {
                 Some(part) => (part, true),
@@ -90,14 +91,14 @@ impl Filters {
 
     /// Returns whether `labels` match all of the key's values, each of the form `name` or
     /// `name=value`.
-    pub(crate) fn matches_labels(&self, key: &str, labels: &Labels) -> bool {
+    pub fn matches_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key)
             .iter()
             .all(|label_filter| has_label(labels, label_filter))
     }
 
     /// Like `matches_labels`, but for swarm objects, where Docker treats `name=` as `name`.
-    pub(crate) fn matches_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
+    pub fn matches_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key).iter().all(|label_filter| {
             let name = label_filter
                 .strip_suffix('=')
@@ -106,9 +107,9 @@ impl Filters {
         })
     }
 
-    /// Like [`check_allowed_values`](Self::check_words), but it accepts any case and drops empty values, as
+    /// Like [`check_allowed_values`](Self::check_allowed_values), but it accepts any case and drops empty values, as
     /// Docker does for enumerations.
-    pub(crate) fn read_enum(&mut self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
+    pub fn read_enum(&mut self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
         if let Some(values) = self.0.get_mut(key) {
             values.retain(|value| !value.is_empty());
             values
@@ -119,7 +120,7 @@ impl Filters {
     }
 
     /// Checks that every value of the key is one of `allowed`.
-    pub(crate) fn check_allowed_values(&self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
+    pub fn check_allowed_values(&self, key: &str, allowed: &[&str]) -> Result<(), ApiError> {
         match self
             .values(key)
             .iter()
@@ -134,7 +135,7 @@ impl Filters {
     }
 
     /// Parses a boolean filter. Returns `None` if the key is absent.
-    pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
+    pub fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
         match self.values(key) {
             [] => Ok(None),
             [value] if matches!(value.as_str(), "1" | "true" | "True") => Ok(Some(true)),
@@ -147,12 +148,12 @@ impl Filters {
     }
 
     /// Removes a key and returns its values.
-    pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
+    pub fn take(&mut self, key: &str) -> Vec<String> {
         self.0.remove(key).unwrap_or_default()
     }
 
     /// Adds a value to a key.
-    pub(crate) fn add(&mut self, key: &str, value: &str) {
+    pub fn add(&mut self, key: &str, value: &str) {
         self.0
             .entry(key.to_owned())
             .or_default()
@@ -160,7 +161,7 @@ impl Filters {
     }
 
     /// Serializes the filters as JSON, in the encoding that every engine accepts.
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let map: BTreeMap<&str, BTreeMap<&str, bool>> = self
             .0
             .iter()
@@ -174,7 +175,7 @@ impl Filters {
 }
 
 /// Returns whether `labels` contain `label_filter`, which is `name` or `name=value`.
-pub(crate) fn has_label(labels: &Labels, label_filter: &str) -> bool {
+pub fn has_label(labels: &Labels, label_filter: &str) -> bool {
     match label_filter.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|has| has == value),
         None => labels.contains_key(label_filter),

@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::Query;
 
 use super::{Endpoint, Gap, container};
-use crate::http::filters::Filters;
-use crate::http::json_path::{at, entry, is_set};
+use crate::json_path::{at, entry, is_set};
 
 /// Returns the query that the engine must get in place of the client's, if they differ.
-pub(in crate::engine) fn translate_query(
+pub(crate) fn translate_query(
     gap: Gap,
     endpoint: &Endpoint,
     query: &Query,
@@ -68,7 +68,7 @@ pub(in crate::engine) fn translate_query(
         }
         Endpoint::VolumeUpdate => gap.require(42, "updating a volume")?,
         // This handles an old client with a new engine. A new client with an old engine takes
-        // several requests; see `volumes::prune`.
+        // several requests; see `docker-api/handlers/volumes/prune.rs`.
         Endpoint::VolumePrune if gap.imposes(42) => {
             let mut filters = Filters::read(query.get("filters"))?;
             if !filters.has("all") {
@@ -82,7 +82,7 @@ pub(in crate::engine) fn translate_query(
 }
 
 /// Rewrites `body` so that it means to the engine what it means to the client.
-pub(in crate::engine) fn translate_body(
+pub(crate) fn translate_body(
     gap: Gap,
     endpoint: &Endpoint,
     body: &mut Value,
@@ -111,7 +111,7 @@ pub(in crate::engine) fn translate_body(
 }
 
 /// Returns the CPU architecture as `docker version` names it.
-pub(crate) const fn docker_arch() -> &'static str {
+pub const fn docker_arch() -> &'static str {
     if cfg!(target_arch = "x86_64") {
         "amd64"
     } else if cfg!(target_arch = "aarch64") {

@@ -1,11 +1,12 @@
 //! Timestamps in query parameters.
 
-use swarmr_http_server::error::ApiError;
 use swarmr_spec::Timestamp;
+
+use crate::error::ApiError;
 
 /// Parses a `since` or `until` value: Unix time in seconds with an optional fraction, RFC 3339, or
 /// a duration before now, such as `10m`.
-pub(crate) fn instant(text: &str, now: Timestamp) -> Result<Timestamp, ApiError> {
+pub fn instant(text: &str, now: Timestamp) -> Result<Timestamp, ApiError> {
     unix_time(text)
         .or_else(|| text.parse().ok())
         .or_else(|| parse_duration_nanos(text).map(|nanos| Timestamp(now.0.saturating_sub(nanos))))
@@ -51,7 +52,7 @@ fn parse_duration_nanos(text: &str) -> Option<i64> {
 }
 
 /// Formats a timestamp for an engine: Unix time in seconds, with nine decimal places.
-pub(crate) fn seconds(at: Timestamp) -> String {
+pub fn seconds(at: Timestamp) -> String {
     let seconds = at.0.div_euclid(1_000_000_000);
     let nanos = at.0.rem_euclid(1_000_000_000);
     format!("{seconds}.{nanos:09}")

@@ -2,21 +2,21 @@
 
 use serde_json::{Map, Value};
 
-pub(crate) fn field<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
+pub fn field<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
     let mut fields = value.as_object()?.iter();
     fields.find_map(|(name, value)| name.eq_ignore_ascii_case(key).then_some(value))
 }
 
-pub(crate) fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
+pub fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
     path.iter().try_fold(value, |value, key| field(value, key))
 }
 
-pub(crate) fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
+pub fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
     at(value, path).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// The value at `path`, which is created if it is missing.
-pub(crate) fn entry<'a>(value: &'a mut Value, path: &[&str]) -> &'a mut Value {
+pub fn entry<'a>(value: &'a mut Value, path: &[&str]) -> &'a mut Value {
     path.iter().fold(value, |value, key| {
         let fields = object(value);
         let known = fields.keys().find(|name| name.eq_ignore_ascii_case(key));
@@ -26,7 +26,7 @@ pub(crate) fn entry<'a>(value: &'a mut Value, path: &[&str]) -> &'a mut Value {
 }
 
 /// `value` as an object; `null` becomes an empty one.
-pub(crate) fn object(value: &mut Value) -> &mut Map<String, Value> {
+pub fn object(value: &mut Value) -> &mut Map<String, Value> {
     match value {
         Value::Object(fields) => fields,
         other => {
@@ -37,14 +37,14 @@ pub(crate) fn object(value: &mut Value) -> &mut Map<String, Value> {
 }
 
 /// The elements of the array at `path`; none if there is no array.
-pub(crate) fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
+pub fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
     at(value, path)
         .and_then(Value::as_array)
         .map_or(&[], Vec::as_slice)
 }
 
 /// Whether the value at `path` differs from its type's zero value, which Go clients send for "unset".
-pub(crate) fn is_set(value: &Value, path: &[&str]) -> bool {
+pub fn is_set(value: &Value, path: &[&str]) -> bool {
     match at(value, path) {
         None | Some(Value::Null) => false,
         Some(Value::Bool(flag)) => *flag,
