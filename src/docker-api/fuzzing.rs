@@ -4,12 +4,12 @@ use serde_json::Value;
 use swarmr_access::Denied;
 use swarmr_api_types::network::NetworkCreate;
 use swarmr_api_types::uri::segments;
+use swarmr_builder::Progress;
 use swarmr_http_server::filters::Filters;
 use swarmr_http_server::query::{Query, split_version};
 use swarmr_state::encoding::round_trip::again_in_json;
 
 use crate::admit;
-use crate::engine::build::Progress;
 use crate::http::lenient;
 
 pub use crate::handlers::logs::fuzzing::log;

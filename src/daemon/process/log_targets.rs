@@ -55,6 +55,7 @@ const MOVED: &[(&str, &str)] = &[
         "swarmr::api::engine::translate",
         "swarmr_engine_client::translate",
     ),
+    ("swarmr::api::engine::build", "swarmr_builder"),
     (
         "swarmr::api::events::engines",
         "swarmr_docker_api::handlers::events::engines",
@@ -139,6 +140,7 @@ const MOVED: &[(&str, &str)] = &[
     ("swarmr::manager::machine", "swarmr_manager::state_machine"),
     ("swarmr::manager::twin", "swarmr_manager::clone_detection"),
     ("swarmr::page", "swarmr_ui"),
+    ("swarmr_docker_api::engine::build", "swarmr_builder"),
     ("swarmr_docker_api::engine::hop", "swarmr_http_server::hop"),
     (
         "swarmr_docker_api::engine::translate",
@@ -223,6 +225,24 @@ mod tests {
                 assert!(enabled!(target: "swarmr_agent::session", Level::WARN));
             },
         );
+    }
+
+    #[test]
+    fn filters_for_the_api_match_the_builder_and_the_engine_client() {
+        for target in [
+            "swarmr::api",
+            "swarmr_docker_api",
+            "swarmr_docker_api::engine",
+        ] {
+            with_filter(&format!("{target}=debug"), || {
+                assert!(enabled!(target: "swarmr_builder::session", Level::DEBUG));
+                assert!(enabled!(target: "swarmr_engine_client::translate", Level::DEBUG));
+            });
+        }
+        with_filter("swarmr_docker_api::engine::build::session=debug", || {
+            assert!(enabled!(target: "swarmr_builder::session", Level::DEBUG));
+            assert!(!enabled!(target: "swarmr_builder::grpc", Level::ERROR));
+        });
     }
 
     #[test]

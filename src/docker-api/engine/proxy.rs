@@ -25,8 +25,8 @@ use swarmr_spec::ClusterId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::connect;
 use super::usage::{self, UsageSource};
-use super::{build, connect};
 use crate::{Body, HandlerResult};
 
 /// Deadline for the request's headers. A manager opens a stream only when it has a request to send.
@@ -130,7 +130,7 @@ impl EngineProxy {
         })?;
         // Use the full ID, so that the container that was checked is the one that is used.
         let path = match engine_request {
-            EngineRequest::Build => return build::serve(&self.engine, request).await,
+            EngineRequest::Build => return swarmr_builder::serve(&self.engine, request).await,
             EngineRequest::Load => return reply::ok(&self.usage_source()?.load()),
             EngineRequest::LoadHistory => return usage::history(self.usage_source()?, uri.query()),
             EngineRequest::List | EngineRequest::Events => {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use swarmr_api_types::build::{BuildEvent, BuiltImage};
+use swarmr_builder::EventSender;
 use tokio::time::timeout;
 
 use crate::context::Api;
-use crate::engine::build::EventSender;
 
 /// A longer wait shows its reason.
 const QUIET_WAIT: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use swarmr_access::Policy;
 use swarmr_api_types::build::{
     BuildEvent, BuildRequest, BuildSecret, BuiltImage, MAX_REQUEST_BYTES,
 };
+use swarmr_builder::{BuildContext, BuildJob, EventSender, Image, run};
 use swarmr_control::status::name;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::upload::Upload;
@@ -22,7 +23,6 @@ use swarmr_state::objects::registry::Credential;
 use swarmr_state::{Node, State};
 
 use crate::context::Api;
-use crate::engine::build::{BuildContext, BuildJob, EventSender, Image, run};
 use crate::{HandlerResult, admit};
 
 pub(crate) async fn create(api: &Api, request: Request<Upload>) -> HandlerResult {

@@ -9,23 +9,22 @@ use hyper::Response;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_api_types::build::{BuildEvent, BuiltImage};
+use swarmr_http_server::Body;
 use swarmr_http_server::error::ApiError;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-
-use crate::Body;
 
 const QUEUE_CAPACITY: usize = 64;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a receiver may leave the response unread before it counts as gone.
 const STALL_DEADLINE: Duration = Duration::from_secs(300);
 
-#[derive(Clone)]
-pub(crate) struct EventSender(mpsc::Sender<BuildEvent>);
+#[derive(Debug, Clone)]
+pub struct EventSender(mpsc::Sender<BuildEvent>);
 
 impl EventSender {
     /// Returns a sender and the response that it fills.
-    pub(crate) fn open() -> (Self, Response<Body>) {
+    pub fn open() -> (Self, Response<Body>) {
         let (sender, mut receiver) = mpsc::channel(QUEUE_CAPACITY);
         let frames = stream::poll_fn(move |context| {
             let event = receiver.poll_recv(context);
@@ -39,7 +38,7 @@ impl EventSender {
     }
 
     /// Waits until the receiver has room. [`Self::while_connected`] notices if it has gone.
-    pub(crate) async fn send(&self, event: BuildEvent) {
+    pub async fn send(&self, event: BuildEvent) {
         let _ = self.0.send(event).await;
     }
 
@@ -49,12 +48,12 @@ impl EventSender {
         }
     }
 
-    pub(crate) async fn output(&self, line: impl Into<String>) {
+    pub async fn output(&self, line: impl Into<String>) {
         self.send(BuildEvent::Output { line: line.into() }).await;
     }
 
     /// Runs `work` and sends heartbeats meanwhile. Cancels it if the receiver disconnects or stalls.
-    pub(crate) async fn while_connected<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn while_connected<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let heartbeats = async {
             loop {
                 sleep(HEARTBEAT_INTERVAL).await;
@@ -72,7 +71,7 @@ impl EventSender {
     }
 
     /// Sends the last event.
-    pub(crate) async fn finish(self, result: Result<BuiltImage, ApiError>) {
+    pub async fn finish(self, result: Result<BuiltImage, ApiError>) {
         let last = match result {
             Ok(image) => BuildEvent::Built(image),
             Err(error) => BuildEvent::Failed {

@@ -1,6 +1,7 @@
 //! The body of a build's request: a line of parameters, and then the context's archive, which
 //! managers pass on as it arrives.
 
+use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::StatusCode;
 use hyper::body::Frame;
 use swarmr_api_types::build::MAX_CONTEXT_BYTES;
+use swarmr_http_server::Body;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::request;
 use swarmr_http_server::upload::Upload;
@@ -17,14 +19,13 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::lines::{Lines, ReadError};
-use crate::Body;
 
 /// How long the sender may pause, so that an abandoned upload does not occupy a builder.
 const IDLE_DEADLINE: Duration = Duration::from_secs(120);
 /// How long the rest of an upload is discarded after the build has been refused or has failed.
 const DISCARD_DEADLINE: Duration = Duration::from_secs(30);
 
-pub(crate) struct BuildContext {
+pub struct BuildContext {
     /// `None` once the body has ended.
     upload: Option<Lines>,
     received: u64,
@@ -33,7 +34,7 @@ pub(crate) struct BuildContext {
 
 impl BuildContext {
     /// Returns the line of parameters, and the context that follows it.
-    pub(crate) async fn read(upload: Upload, limit: usize) -> Result<(Bytes, Self), ApiError> {
+    pub async fn read(upload: Upload, limit: usize) -> Result<(Bytes, Self), ApiError> {
         let mut lines = Lines::new(upload.map_err(Into::into).boxed_unsync());
         let line = timeout(request::DEADLINE, lines.next_line(limit)).await;
         let context = Self::new(lines);
@@ -60,11 +61,11 @@ impl BuildContext {
 
     /// Returns the cell that gets the reason if the upload fails. Its receiver only sees a broken
     /// connection.
-    pub(crate) fn failure(&self) -> Arc<OnceLock<ApiError>> {
+    pub fn failure(&self) -> Arc<OnceLock<ApiError>> {
         self.failure.clone()
     }
 
-    pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
         let Some(upload) = &mut self.upload else {
             return Ok(None);
         };
@@ -99,6 +100,13 @@ impl BuildContext {
         let chunks = stream::iter(prefix.map(Ok)).chain(archive);
         let frames = chunks.map(|chunk| chunk.map(Frame::data));
         StreamBody::new(frames).map_err(Into::into).boxed_unsync()
+    }
+}
+
+impl fmt::Debug for BuildContext {
+    /// Leaves out the upload, which may hold secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BuildContext").finish_non_exhaustive()
     }
 }
 

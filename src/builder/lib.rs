@@ -4,6 +4,8 @@
 //! `files`), turns the parameters into options (`frontend`), and calls the engine (`grpc`). The engine
 //! calls back through `session` (`file_sync`, `ssh`) and reports to `progress`, while `memory` limits
 //! its steps. `classic` and `fake` serve the engines without BuildKit.
+//!
+//! [`run`] and [`serve`] box their futures, because an `async fn` is compiled in the crate that polls it.
 
 mod buildkit;
 mod classic;
@@ -28,6 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -37,18 +40,18 @@ use swarmr_http_server::error::{ApiError, engine_message};
 use swarmr_http_server::query::ApiVersion;
 use swarmr_http_server::reply;
 use swarmr_http_server::upload::Upload;
+use swarmr_http_server::{Body, HandlerResult};
 use swarmr_spec::Digest;
 use swarmr_spec::service::Platform;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::buildkit::BuildKit;
-pub(crate) use self::context::BuildContext;
-pub(crate) use self::events::EventSender;
+pub use self::context::BuildContext;
+pub use self::events::EventSender;
 use self::grpc::Control;
 use self::lines::Lines;
-pub(crate) use self::progress::Progress;
-use crate::{Body, HandlerResult};
+pub use self::progress::Progress;
 
 const MAX_RUNNING: usize = 4;
 const MAX_WAITING: usize = 16;
@@ -64,23 +67,32 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// What a manager sends to the builder, in place of the client's request.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(crate) struct BuildJob {
+pub struct BuildJob {
     /// With the final name and namespace, and with the cluster's registry credentials.
-    pub(crate) request: BuildRequest,
+    pub request: BuildRequest,
     /// The cluster's credential helpers by registry, which the builder runs.
-    pub(crate) credential_helpers: BTreeMap<String, String>,
+    pub credential_helpers: BTreeMap<String, String>,
 }
 
 /// An image that an engine has built and tagged.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Image {
-    pub(crate) id: Digest,
-    pub(crate) platform: Platform,
+pub struct Image {
+    pub id: Digest,
+    pub platform: Platform,
 }
 
 /// Runs a build on the engine of this or another node, and passes its output on to `events`.
 /// Dropping the future cancels the build.
-pub(crate) async fn run(
+pub fn run(
+    engine: Arc<Engine>,
+    job: BuildJob,
+    context: BuildContext,
+    events: &EventSender,
+) -> BoxFuture<'_, Result<Image, ApiError>> {
+    Box::pin(run_on_node(engine, job, context, events))
+}
+
+async fn run_on_node(
     engine: Arc<Engine>,
     job: BuildJob,
     context: BuildContext,
@@ -124,7 +136,11 @@ pub(crate) async fn run(
 }
 
 /// Serves a manager's request to build on this node.
-pub(super) async fn serve(engine: &Arc<Engine>, request: Request<Upload>) -> HandlerResult {
+pub fn serve(engine: &Arc<Engine>, request: Request<Upload>) -> BoxFuture<'_, HandlerResult> {
+    Box::pin(serve_manager(engine, request))
+}
+
+async fn serve_manager(engine: &Arc<Engine>, request: Request<Upload>) -> HandlerResult {
     // The manager has added credentials to the client's parameters.
     let (line, context) = BuildContext::read(request.into_body(), 2 * MAX_REQUEST_BYTES).await?;
     let job: BuildJob = serde_json::from_slice(&line).map_err(|_| {

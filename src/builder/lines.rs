@@ -2,8 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
-
-use crate::Body;
+use swarmr_http_server::Body;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {

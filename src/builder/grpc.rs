@@ -14,6 +14,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use swarmr_api_types::uri::{decode, encode};
 use swarmr_engine_client::{Engine, EngineError};
+use swarmr_http_server::Body;
 use swarmr_http_server::hop::empty;
 use swarmr_http_server::query::ApiVersion;
 use swarmr_io::pipe::Pipe;
@@ -21,7 +22,6 @@ use swarmr_io::protobuf::grpc_body;
 use tokio::time::timeout;
 
 use super::MAX_MESSAGE_BYTES;
-use crate::Body;
 
 pub(super) const OPEN_DEADLINE: Duration = Duration::from_secs(30);
 /// An error's trailers contain the Dockerfile, and a request for files has a header for each pattern.

@@ -41,7 +41,7 @@ pub(super) mod field {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// The steps that have started, by digest.
     steps: BTreeMap<String, Step>,
     /// Output of the classic builder, which has no steps.
@@ -69,7 +69,7 @@ impl Progress {
     }
 
     /// Adds a `StatusResponse`. Parts that are malformed are skipped.
-    pub(crate) fn add_status(&mut self, status: &[u8]) {
+    pub fn add_status(&mut self, status: &[u8]) {
         let status = Message::decode(status).unwrap_or_default();
         let parts = |number: u64| status.repeated(number).filter_map(Message::decode);
         // A step's output belongs between its start and its end, which can all be in one status.
@@ -100,7 +100,7 @@ impl Progress {
     }
 
     /// Returns the remaining events, including lines that never ended.
-    pub(crate) fn finish(mut self) -> Vec<BuildEvent> {
+    pub fn finish(mut self) -> Vec<BuildEvent> {
         for step in self.steps.values_mut() {
             self.events.extend(step.flush());
         }

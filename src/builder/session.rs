@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde::Deserialize;
 use swarmr_api_types::build::{BuildSecret, DEFAULT_SSH_AGENT};
 use swarmr_engine_client::Engine;
+use swarmr_http_server::Body;
 use swarmr_http_server::error::ApiError;
 use swarmr_io::credential;
 use swarmr_io::protobuf::{Message, bytes_field, integer_field};
@@ -26,7 +27,6 @@ use super::files::Files;
 use super::grpc::{self, CallError, Control, MAX_HEADER_BYTES, Messages, OPEN_DEADLINE, Outgoing};
 use super::ssh::SshRelay;
 use super::{BuildJob, file_sync};
-use crate::Body;
 
 const BUFFER_BYTES: usize = 32 << 10;
 
