@@ -198,9 +198,16 @@ fn pure_code_has_no_io_clock_or_random_order() {
 
 #[test]
 fn front_ends_write_only_through_the_request_context() {
-    let found = ["src/docker-api", "src/kube-api", "src/ui"]
-        .map(|it| uses(it, &["control.propose("]))
-        .concat();
+    let found = [
+        "src/builder",
+        "src/docker-api",
+        "src/engine-client",
+        "src/kube-api",
+        "src/logs",
+        "src/ui",
+    ]
+    .map(|it| uses(it, &["control.propose("]))
+    .concat();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 

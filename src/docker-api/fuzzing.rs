@@ -12,7 +12,7 @@ use swarmr_state::encoding::round_trip::again_in_json;
 use crate::admit;
 use crate::http::lenient;
 
-pub use crate::handlers::logs::fuzzing::log;
+pub use swarmr_logs::fuzzing::log;
 
 /// Authorizes the body of an operator's engine request, given the directories that operators may mount.
 type Authorize = fn(&mut Value, &[String]) -> Result<(), Denied>;

@@ -79,14 +79,9 @@ mod tests {
             .collect();
         let mut read = BTreeSet::new();
         let api = Path::new(env!("CARGO_MANIFEST_DIR"));
-        // The parameters that are translated there belong to the engine's own endpoints.
-        let is_handler = |file: &PathBuf| {
-            let is_engine = ["engine/versions", "engine/translate.rs"]
-                .iter()
-                .any(|it| file.starts_with(api.join(it)));
-            !is_engine && file.extension().is_some_and(|it| it == "rs")
-        };
-        for file in files(api).into_iter().filter(is_handler) {
+        let crates = [".", "../builder", "../logs"].map(|path| files(&api.join(path)));
+        let is_code = |file: &PathBuf| file.extension().is_some_and(|extension| extension == "rs");
+        for file in crates.into_iter().flatten().filter(is_code) {
             let text = fs::read_to_string(&file).unwrap();
             let code = text.split("#[cfg(test)]").next().unwrap();
             for call in ["query.get(\"", "strict_flag(\"", "loose_flag(\""] {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use swarmr_control::request::RequestContext;
 use swarmr_control::request::caller::Caller;
 use swarmr_engine_client::Engine;
+use swarmr_logs::LogContext;
 use swarmr_spec::NodeId;
 
 use self::image_warnings::PendingWarnings;
@@ -27,6 +28,13 @@ pub struct Api {
 }
 
 impl Api {
+    pub(crate) fn logs(&self) -> LogContext {
+        LogContext {
+            request: self.request.clone(),
+            engine: self.engine.clone(),
+        }
+    }
+
     /// Returns this node's ID if the caller's container operations cover the whole cluster. Returns
     /// `None` if the caller is a task, because tools such as Portainer run an agent on each node
     /// and merge the container lists themselves.

@@ -13,7 +13,6 @@ pub(crate) mod files;
 pub(crate) mod images;
 pub(crate) mod info;
 pub(crate) mod loads;
-pub(crate) mod logs;
 pub(crate) mod metrics;
 pub(crate) mod networks;
 pub(crate) mod nodes;

@@ -24,8 +24,8 @@ use super::{Server, idempotency, streams, ui};
 use crate::handlers::services::{self, actions};
 use crate::handlers::{
     audit, backup, builds, clients, containers, destinations, doctor, drills, events, files,
-    images, info, loads, logs, metrics, networks, nodes, objects, registries, releases, routes,
-    swarm, tasks, tokens, upgrades, users, volumes, webhooks,
+    images, info, loads, metrics, networks, nodes, objects, registries, releases, routes, swarm,
+    tasks, tokens, upgrades, users, volumes, webhooks,
 };
 use crate::http::stale;
 use crate::{HandlerResult, openapi};
@@ -173,7 +173,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ServiceRun(name) => services::run_now(api, &name).await,
         Route::ServiceOneOff(name) => Box::pin(services::one_off::create(api, req, &name)).await,
         Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
-        Route::ServiceLogs(name) => logs::of_service(api, req, &name).await,
+        Route::ServiceLogs(name) => api.logs().of_service(req, &name).await,
         Route::StackStatus(stack) => releases::status(api, &stack).await,
         Route::StackPlan(stack) => Box::pin(releases::preview(api, req, &stack)).await,
         Route::StackApply(stack) => Box::pin(releases::apply(api, req, &stack)).await,
@@ -187,7 +187,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::ContainerList => containers::list(api, req).await,
         Route::TaskList => tasks::list(api, req).await,
         Route::TaskInspect(name) => tasks::inspect(api, &name).await,
-        Route::TaskLogs(name) => logs::of_task(api, req, &name).await,
+        Route::TaskLogs(name) => api.logs().of_task(req, &name).await,
         Route::NetworkList => networks::list(api, req).await,
         Route::NetworkCreate => networks::create(api, req).await,
         Route::NetworkPrune => networks::prune(api, req).await,
@@ -211,7 +211,7 @@ async fn handle(api: &Server, req: &BufferedRequest, route: Route) -> HandlerRes
         Route::Load => loads::show(api, req).await,
         Route::NetworkDoctor => doctor::examine(api, req).await,
         Route::ImagePrune => images::prune(api, req).await,
-        Route::LogHistory => logs::history(api, req).await,
+        Route::LogHistory => api.logs().history(req).await,
         Route::ImageList => images::list(api).await,
         Route::ImageRemove(name) => images::remove(api, &name).await,
         Route::VolumeList => volumes::list(api, req).await,

@@ -21,7 +21,7 @@ use swarmr_http_server::upload::Upload;
 use tokio::io::duplex;
 
 use crate::HandlerResult;
-use crate::handlers::{logs, services};
+use crate::handlers::services;
 use crate::server::{self, RequestSource, Server};
 
 /// Buffer size of an in-process connection, in each direction.
@@ -59,7 +59,8 @@ impl Backend for Server {
     }
 
     async fn last_lines(&self, caller: &Caller, query: &LogQuery) -> Vec<LogLine> {
-        logs::last_lines(&self.for_caller(caller.clone()), query).await
+        let logs = self.for_caller(caller.clone()).logs();
+        logs.last_lines(query).await
     }
 
     fn follow_lines(
@@ -68,11 +69,13 @@ impl Backend for Server {
         query: &LogQuery,
         since: Timestamp,
     ) -> BoxStream<'static, LogLine> {
-        logs::follow_lines(&self.for_caller(caller.clone()), query, since)
+        let logs = self.for_caller(caller.clone()).logs();
+        logs.follow_lines(query, since)
     }
 
     async fn all_lines(&self, caller: &Caller, query: &LogQuery) -> BoxStream<'static, Bytes> {
-        logs::all_lines(&self.for_caller(caller.clone()), query).await
+        let logs = self.for_caller(caller.clone()).logs();
+        logs.all_lines(query).await
     }
 
     async fn container_log(
@@ -80,7 +83,8 @@ impl Backend for Server {
         caller: &Caller,
         query: &ContainerLogQuery,
     ) -> Result<Option<ContainerLog>, LogError> {
-        logs::of_container(&self.for_caller(caller.clone()), query).await
+        let logs = self.for_caller(caller.clone()).logs();
+        logs.of_container(query).await
     }
 
     fn spawn(&self, work: BoxFuture<'static, ()>) {

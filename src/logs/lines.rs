@@ -24,7 +24,7 @@ use super::merge::{Log, merge};
 use super::retained::{self, Listing, Range, Retained, Scope};
 use super::selection::{Containers, Selection};
 use super::source::{Extent, Missing, Reader, Source};
-use crate::context::Api;
+use crate::context::LogContext;
 
 /// Deadline for reading the tails of all logs.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -46,10 +46,10 @@ fn scope(query: &LogQuery) -> Scope {
 }
 
 /// Returns the last matching lines in time order.
-pub(crate) async fn last_lines(api: &Api, query: &LogQuery) -> Vec<LogLine> {
-    let mut sources = sources(api, query);
+pub(crate) async fn last_lines(context: &LogContext, query: &LogQuery) -> Vec<LogLine> {
+    let mut sources = sources(context, query);
     let mut search = Search {
-        reader: reader(api, query),
+        reader: reader(context, query),
         text: query.text.to_lowercase(),
         most: query.most,
         is_single_log: sources.len() == 1,
@@ -57,7 +57,7 @@ pub(crate) async fn last_lines(api: &Api, query: &LogQuery) -> Vec<LogLine> {
     };
     let mut listing = Listing::default();
     if !query.previous {
-        listing = retained::list(api, &scope(query), &search.reader.selection.containers).await;
+        listing = retained::list(context, &scope(query), &search.reader.selection.containers).await;
     }
     let retained: BTreeSet<String> = listing
         .logs
@@ -82,14 +82,14 @@ pub(crate) async fn last_lines(api: &Api, query: &LogQuery) -> Vec<LogLine> {
 
 /// Streams the matching lines from a given time on. Lines of different tasks may be out of order.
 pub(crate) fn follow_lines(
-    api: &Api,
+    context: &LogContext,
     query: &LogQuery,
     since: Timestamp,
 ) -> BoxStream<'static, LogLine> {
     if query.previous {
         return stream::empty().boxed();
     }
-    let reader = reader(api, query);
+    let reader = reader(context, query);
     let extent = Extent {
         since: Some(seconds(since)),
         // Limit the backlog, in case the start time is long ago.
@@ -97,13 +97,13 @@ pub(crate) fn follow_lines(
         follow: true,
         ..Extent::default()
     };
-    let logs = subjects_to_follow(&api.local_state(), &query.subjects).into_iter();
+    let logs = subjects_to_follow(&context.local_state(), &query.subjects).into_iter();
     let logs = logs.map(|subject| {
         let reader = reader.clone();
         let extent = extent.clone();
         follow(subject, MAX_TASKS, reader, extent).boxed()
     });
-    let control = api.control.clone();
+    let control = context.control.clone();
     let text = query.text.to_lowercase();
     let sourced = stream::select_all(logs.collect::<Vec<_>>());
     let scope = scope(query);
@@ -119,12 +119,12 @@ pub(crate) fn follow_lines(
 }
 
 /// Streams the complete logs as `TIME NAME TEXT`.
-pub(crate) async fn all_lines(api: &Api, query: &LogQuery) -> BoxStream<'static, Bytes> {
-    let reader = reader(api, query);
+pub(crate) async fn all_lines(context: &LogContext, query: &LogQuery) -> BoxStream<'static, Bytes> {
+    let reader = reader(context, query);
     let opened = history::open(
-        api,
+        context,
         &reader,
-        sources(api, query),
+        sources(context, query),
         &scope(query),
         Range::default(),
     )
@@ -148,13 +148,13 @@ fn selection(query: &LogQuery) -> Selection {
     }
 }
 
-fn reader(api: &Api, query: &LogQuery) -> Reader {
+fn reader(context: &LogContext, query: &LogQuery) -> Reader {
     let streams = Query::parse(Some("stdout=1&stderr=1"));
-    Reader::new(api, &streams, selection(query))
+    Reader::new(context, &streams, selection(query))
 }
 
-fn sources(api: &Api, query: &LogQuery) -> Vec<Source> {
-    let state = api.local_state();
+fn sources(context: &LogContext, query: &LogQuery) -> Vec<Source> {
+    let state = context.local_state();
     let tasks = newest(&state, &query.subjects).into_iter();
     let selection = selection(query);
     let scope = scope(query);

@@ -7,21 +7,21 @@ use swarmr_http_server::query::Query;
 
 use super::selection::{Selected, Selection};
 use super::source::{Extent, Missing, Reader, Source};
-use crate::context::Api;
+use crate::context::LogContext;
 
 /// Opens the log. Returns `None` if the container no longer exists.
 pub(crate) async fn of_container(
-    api: &Api,
+    context: &LogContext,
     query: &ContainerLogQuery,
 ) -> Result<Option<ContainerLog>, LogError> {
-    let state = api.control.local_state();
+    let state = context.control.local_state();
     let selection = Selection::default();
     let container = Selected {
         name: &query.name,
         id: &query.id,
     };
     let source = Source::new(&state, &query.task, container, &selection);
-    let reader = Reader::new(api, &Query::parse(Some("stdout=1&stderr=1")), selection);
+    let reader = Reader::new(context, &Query::parse(Some("stdout=1&stderr=1")), selection);
     if !reader.may_read(&state, &query.task) {
         return Ok(None);
     }

@@ -1,10 +1,11 @@
 //! Logs of services and tasks on any node. They are read from the engines and merged in time order,
-//! with details that identify each line's task.
+//! with details that identify each line's task. All front ends read them through [`LogContext`].
 
 mod container;
+mod context;
 mod entry;
 mod follow;
-pub(crate) mod fuzzing;
+pub mod fuzzing;
 mod history;
 mod lines;
 mod merge;
@@ -19,28 +20,25 @@ use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 use swarmr_http_server::error::ApiError;
+use swarmr_http_server::logs::LogSubject;
 use swarmr_http_server::query::{ApiVersion, Query};
 use swarmr_http_server::request::BufferedRequest;
+use swarmr_http_server::{Body, HandlerResult};
 
-pub(crate) use self::container::of_container;
+pub use self::context::LogContext;
 use self::entry::Style;
-pub(crate) use self::history::history;
-pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
 use self::merge::Log;
 use self::selection::{Containers, Selection, spec_of};
 use self::source::{Extent, Missing, Reader, Source};
-use crate::context::Api;
-use crate::{Body, HandlerResult};
-use swarmr_http_server::logs::LogSubject;
 
 /// Number of logs that are opened concurrently.
 const CONCURRENCY: usize = 64;
 /// The first API version in which the content type distinguishes multiplexed from raw streams.
 const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
 
-pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+async fn of_service(context: &LogContext, req: &BufferedRequest, name: &str) -> HandlerResult {
     check_streams(&req.query)?;
-    let state = api.read().await?;
+    let state = context.read().await?;
     let service = state.find_service(name)?;
     let selection = Selection::read(&req.query)?;
     let subject = format!("service {}", service.name());
@@ -52,9 +50,9 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
     if selection.previous && sources.is_empty() {
         return Err(no_previous(&subject));
     }
-    let request = LogRequest::read(api, req, sources, selection);
+    let request = LogRequest::read(context, req, sources, selection);
     if request.extent.follow {
-        return Ok(request.follow(api, LogSubject::Service(service.id)));
+        return Ok(request.follow(context, LogSubject::Service(service.id)));
     }
     let (logs, missing) = request.open().await;
     let missing = missing.into_iter().filter_map(|(name, why)| match why {
@@ -63,12 +61,12 @@ pub(crate) async fn of_service(api: &Api, req: &BufferedRequest, name: &str) -> 
         Missing::Unreadable(why) => Some(format!("{name}: {why}")),
     });
     let merged = merge::merge(logs, request.style, missing.collect()).await;
-    Ok(request.stream_response(api, merged))
+    Ok(request.stream_response(context, merged))
 }
 
-pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> HandlerResult {
+async fn of_task(context: &LogContext, req: &BufferedRequest, name: &str) -> HandlerResult {
     check_streams(&req.query)?;
-    let state = api.read().await?;
+    let state = context.read().await?;
     let task = state.find_task(name)?;
     let selection = Selection::read(&req.query)?;
     let subject = format!("task {}", task.id);
@@ -84,9 +82,9 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
         let why = format!("{subject} has no {which} yet, so it has no log");
         return Err(ApiError::new(StatusCode::NOT_FOUND, why));
     }
-    let request = LogRequest::read(api, req, sources, selection);
+    let request = LogRequest::read(context, req, sources, selection);
     if request.extent.follow {
-        return Ok(request.follow(api, LogSubject::Task(task.id)));
+        return Ok(request.follow(context, LogSubject::Task(task.id)));
     }
     let (logs, mut missing) = request.open().await;
     // The logs of the other containers remain if that of an init container was removed.
@@ -101,7 +99,7 @@ pub(crate) async fn of_task(api: &Api, req: &BufferedRequest, name: &str) -> Han
         ))),
         None => {
             let merged = merge::merge(logs, request.style, Vec::new()).await;
-            Ok(request.stream_response(api, merged))
+            Ok(request.stream_response(context, merged))
         }
     }
 }
@@ -133,7 +131,12 @@ struct LogRequest {
 }
 
 impl LogRequest {
-    fn read(api: &Api, req: &BufferedRequest, sources: Vec<Source>, selection: Selection) -> Self {
+    fn read(
+        context: &LogContext,
+        req: &BufferedRequest,
+        sources: Vec<Source>,
+        selection: Selection,
+    ) -> Self {
         let query = &req.query;
         let text = |name: &str| query.get(name).map(str::to_owned);
         // The lines of all containers are framed, because only their details tell them apart.
@@ -141,7 +144,7 @@ impl LogRequest {
         // A previous container writes nothing more.
         let follow = query.loose_flag("follow") && !selection.previous;
         Self {
-            reader: Reader::new(api, query, selection),
+            reader: Reader::new(context, query, selection),
             extent: Extent {
                 since: text("since"),
                 until: text("until"),
@@ -183,22 +186,22 @@ impl LogRequest {
         }
     }
 
-    fn follow(&self, api: &Api, subject: LogSubject) -> Response<Body> {
+    fn follow(&self, context: &LogContext, subject: LogSubject) -> Response<Body> {
         let reader = self.reader.clone();
         let extent = self.extent.clone();
         let style = self.style;
         let entries = follow::follow(subject, usize::MAX, reader, extent);
         let chunks = entries.map(move |it| style.write(&it.entry, &it.source.details));
-        self.stream_response(api, chunks)
+        self.stream_response(context, chunks)
     }
 
     /// Builds a response that streams `chunks` until they end or the server shuts down.
     fn stream_response(
         &self,
-        api: &Api,
+        context: &LogContext,
         chunks: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Response<Body> {
-        let shutdown = api.engine.shutdown().cancelled_owned();
+        let shutdown = context.engine.shutdown().cancelled_owned();
         let chunks = chunks.take_until(Box::pin(shutdown));
         let body: Body = StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk)))).boxed_unsync();
         let mut response = Response::new(body);

@@ -23,7 +23,7 @@ use swarmr_state::{State, Task};
 
 use super::entry::{Entry, EntryDecoder, Origin};
 use super::selection::{Containers, Selected, Selection, spec_of};
-use crate::context::Api;
+use crate::context::LogContext;
 
 /// Deadline for an engine to start a stream.
 const RESPONSE_START_DEADLINE: Duration = Duration::from_secs(5);
@@ -137,15 +137,15 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(api: &Api, query: &Query, selection: Selection) -> Self {
+    pub(super) fn new(context: &LogContext, query: &Query, selection: Selection) -> Self {
         let flag = |name: &str| format!("{name}={}", u8::from(query.loose_flag(name)));
         Self {
-            engine: api.engine.clone(),
-            control: api.control.clone(),
-            here: api.here(),
+            engine: context.engine.clone(),
+            control: context.control.clone(),
+            here: context.here(),
             streams: format!("{}&{}", flag("stdout"), flag("stderr")),
             selection,
-            namespaces: api.caller.namespaces().cloned(),
+            namespaces: context.caller.namespaces().cloned(),
         }
     }
 

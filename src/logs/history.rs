@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use hyper::StatusCode;
 use regex_lite::Regex;
+use swarmr_http_server::HandlerResult;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::instant::{instant, seconds};
 use swarmr_http_server::logs::LogSubject;
@@ -23,16 +24,15 @@ use super::retained::{self, Range, Scope};
 use super::selection::Selection;
 use super::source::{Extent, Missing, Reader, Source};
 use super::{CONCURRENCY, LogRequest, check_streams};
-use crate::HandlerResult;
-use crate::context::Api;
+use crate::context::LogContext;
 
-pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
+pub(crate) async fn history(context: &LogContext, req: &BufferedRequest) -> HandlerResult {
     let query = &req.query;
     check_streams(query)?;
-    let state = api.read().await?;
+    let state = context.read().await?;
     let scope = read_scope(&state, query)?;
     let pattern = read_pattern(query)?;
-    let now = api.control.now();
+    let now = context.control.now();
     let mut range = read_range(query, now)?;
     let selection = Selection::read(query)?;
     let services = services_in(&state, &scope);
@@ -48,7 +48,7 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
         .flat_map(|task| Source::of_task(&state, task, &selection))
         .collect();
 
-    let mut request = LogRequest::read(api, req, Vec::new(), selection);
+    let mut request = LogRequest::read(context, req, Vec::new(), selection);
     // Retained entries are always framed, even those of a terminal.
     request.style.is_raw = false;
     request.style.details = query.loose_flag("details");
@@ -56,7 +56,7 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
     if follows {
         range.until = Some(now);
     }
-    let opened = open(api, &request.reader, sources, &scope, range).await;
+    let opened = open(context, &request.reader, sources, &scope, range).await;
     if services.is_empty() && opened.logs.is_empty() {
         return Err(not_found(&scope, &opened.missing));
     }
@@ -66,7 +66,9 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
         .map(|log| log.matching(pattern.clone()))
         .collect();
     if !follows {
-        return Ok(request.stream_response(api, merge(logs, request.style, opened.missing).await));
+        return Ok(
+            request.stream_response(context, merge(logs, request.style, opened.missing).await)
+        );
     }
     // A message from the daemon would make clients disconnect.
     let notice = (!opened.missing.is_empty()).then(|| Entry {
@@ -77,7 +79,7 @@ pub(crate) async fn history(api: &Api, req: &BufferedRequest) -> HandlerResult {
     let notice = stream::iter(notice.map(|entry| request.style.write(&entry, "")));
     let past = merge(logs, request.style, Vec::new()).await;
     let future = follow_from(&request, &services, scope, pattern, now + Nanos(1));
-    Ok(request.stream_response(api, past.chain(notice).chain(future)))
+    Ok(request.stream_response(context, past.chain(notice).chain(future)))
 }
 
 /// The logs to merge, and a description of each that could not be read.
@@ -90,7 +92,7 @@ pub(super) struct OpenLogs {
 /// Opens the logs of existing containers, and then finds the retained ones. In the opposite order, a
 /// container that is removed in between would be missed.
 pub(super) async fn open(
-    api: &Api,
+    context: &LogContext,
     reader: &Reader,
     sources: Vec<Source>,
     scope: &Scope,
@@ -109,7 +111,7 @@ pub(super) async fn open(
     let containers = &reader.selection.containers;
     let mut listing = retained::Listing::default();
     if !reader.selection.previous {
-        listing = retained::list(api, scope, containers).await;
+        listing = retained::list(context, scope, containers).await;
     }
     let retained = listing
         .logs

@@ -17,7 +17,7 @@ use super::CONCURRENCY;
 use super::entry::{Entry, EntryDecoder, Origin};
 use super::selection::Containers;
 use super::source::{Entries, task_details};
-use crate::context::Api;
+use crate::context::LogContext;
 
 /// The services and stacks whose logs are read, by name. They may have been removed.
 #[derive(Debug, Clone, Default)]
@@ -119,7 +119,7 @@ pub(super) struct UnreachableNode {
 }
 
 /// Lists the logs on all nodes that the caller may read.
-pub(super) async fn list(api: &Api, scope: &Scope, containers: &Containers) -> Listing {
+pub(super) async fn list(context: &LogContext, scope: &Scope, containers: &Containers) -> Listing {
     let mut listing = Listing::default();
     let names: Vec<String> = scope
         .services
@@ -130,7 +130,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, containers: &Containers) -> L
     if names.is_empty() {
         return listing;
     }
-    let state = api.control.local_state();
+    let state = context.control.local_state();
     let nodes = state
         .nodes()
         .filter(|node| node.description.supports(Feature::RetainedLogs));
@@ -138,20 +138,20 @@ pub(super) async fn list(api: &Api, scope: &Scope, containers: &Containers) -> L
     let mut results = stream::iter(nodes)
         .map(|node| {
             let filter = LogFilter::Named(names.clone());
-            async move { (api.control.retained_logs(&node, filter).await, node) }
+            async move { (context.control.retained_logs(&node, filter).await, node) }
         })
         .buffered(CONCURRENCY);
     while let Some((result, node)) = results.next().await {
         match result {
             Ok(mut logs) => {
                 logs.retain(|log| {
-                    let roles = api.caller.namespaces();
+                    let roles = context.caller.namespaces();
                     scope.includes(&state, &log.owner)
                         && is_selected(&state, containers, &log.owner)
                         && roles.is_none_or(|roles| may_read(&state, roles, log))
                 });
                 listing.logs.extend(logs.into_iter().map(|log| Retained {
-                    control: api.control.clone(),
+                    control: context.control.clone(),
                     node: node.clone(),
                     log,
                 }));
