@@ -136,7 +136,8 @@ pub mod api {
     pub mod control {
         pub use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
         pub use swarmr_control::daemon::{
-            Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
+            ConditionControl, Control, ImageControl, InitRequest, JoinRequest, LifecycleError,
+            RestoreRequest, StandaloneControl,
         };
         pub use swarmr_io::pipe::{Duplex, Pipe};
         pub use swarmr_protocol::status::{

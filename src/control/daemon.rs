@@ -37,6 +37,9 @@ use tokio::sync::watch;
 use crate::node_metrics::NodeMetrics;
 
 /// The operations that the daemon provides to the API.
+///
+/// A new operation goes into a trait for its subject, such as [`ImageControl`]. A provided method
+/// returns that trait, because a supertrait would break existing implementations.
 #[async_trait]
 pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// Returns this node's cluster membership, without any I/O.
@@ -186,18 +189,9 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         Vec::new()
     }
 
-    /// Returns whether this node's engine has real images, which the fake one does not.
-    fn shares_images(&self) -> bool {
-        false
-    }
-
-    /// Returns an unnamed file with the verified archive of the image of `source`, one of `holders`.
-    async fn image_archive(
-        &self,
-        _source: &ImageHolder,
-        _holders: &[ImageHolder],
-    ) -> std::io::Result<std::fs::File> {
-        Err(std::io::ErrorKind::Unsupported.into())
+    /// Returns the operations on built images.
+    fn built_images(&self) -> &dyn ImageControl {
+        &Defaults
     }
 
     /// Returns those of `paths` that do not exist on a node.
@@ -235,23 +229,6 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         _node: &Node,
         _dry_run: bool,
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
-        Ok(Vec::new())
-    }
-
-    /// Has a node make room for a build of the image `name`. The build is worth trying even if that fails.
-    async fn prepare_build(&self, _node: &Node, _name: &str) {}
-
-    /// Returns once a second node has a namespace's new build, unless the cluster has only one.
-    async fn copy_build(&self, _reference: &str, _namespace: &str) -> Result<(), NodeRequestError> {
-        Ok(())
-    }
-
-    /// Copies the images that services need and that only `node` has to other nodes. Returns, within
-    /// seconds, those that would still be lost with it.
-    async fn hand_over_images(
-        &self,
-        _node: NodeId,
-    ) -> Result<Vec<StrandedImage>, NodeRequestError> {
         Ok(Vec::new())
     }
 
@@ -351,13 +328,9 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         None
     }
 
-    /// Records the outcome of an attempt of a background activity. An error is a problem of this node
-    /// until an attempt succeeds. `activity` completes the phrase "it keeps failing at".
-    fn record_attempt(&self, _activity: &str, _error: Option<&str>) {}
-
-    /// Returns this node's own problems, which the cluster may not have been able to record.
-    fn condition(&self) -> Condition {
-        Condition::default()
+    /// Returns the record of this node's own problems.
+    fn conditions(&self) -> &dyn ConditionControl {
+        &Defaults
     }
 
     /// Returns the loops that keep failing, if this node is the leader.
@@ -415,6 +388,60 @@ impl NodeRequestError {
 pub(crate) fn is_leader(consensus: &Consensus, standing: &LocalNodeState) -> bool {
     matches!(standing, LocalNodeState::Member { node, .. } if consensus.leader == Some(*node))
 }
+
+/// Makes room for built images, and copies them to other nodes and to backups.
+#[async_trait]
+pub trait ImageControl: Send + Sync {
+    /// Returns whether this node's engine has real images, which the fake one does not.
+    fn shares_images(&self) -> bool {
+        false
+    }
+
+    /// Returns an unnamed file with the verified archive of the image of `source`, one of `holders`.
+    async fn image_archive(
+        &self,
+        _source: &ImageHolder,
+        _holders: &[ImageHolder],
+    ) -> std::io::Result<std::fs::File> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+
+    /// Has a node make room for a build of the image `name`. The build is worth trying even if that fails.
+    async fn prepare_build(&self, _node: &Node, _name: &str) {}
+
+    /// Returns once a second node has a namespace's new build, unless the cluster has only one.
+    async fn copy_build(&self, _reference: &str, _namespace: &str) -> Result<(), NodeRequestError> {
+        Ok(())
+    }
+
+    /// Copies the images that services need and that only `node` has to other nodes. Returns, within
+    /// seconds, those that would still be lost with it.
+    async fn hand_over_images(
+        &self,
+        _node: NodeId,
+    ) -> Result<Vec<StrandedImage>, NodeRequestError> {
+        Ok(Vec::new())
+    }
+}
+
+/// Records and reports this node's own problems.
+pub trait ConditionControl: Send + Sync {
+    /// Records the outcome of an attempt of a background activity. An error is a problem of this node
+    /// until an attempt succeeds. `activity` completes the phrase "it keeps failing at".
+    fn record_attempt(&self, _activity: &str, _error: Option<&str>) {}
+
+    /// Returns this node's own problems, which the cluster may not have been able to record.
+    fn condition(&self) -> Condition {
+        Condition::default()
+    }
+}
+
+/// The defaults, for a [`Control`] that does not implement a subject.
+struct Defaults;
+
+impl ImageControl for Defaults {}
+
+impl ConditionControl for Defaults {}
 
 /// Attaches containers that are not tasks to the cluster's networks.
 #[async_trait]

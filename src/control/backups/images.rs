@@ -103,7 +103,7 @@ impl<'a> ImageRun<'a> {
         destination: &Destination,
         verify: bool,
     ) -> Result<(), ImageError> {
-        if !self.control.shares_images() {
+        if !self.control.built_images().shares_images() {
             return Ok(());
         }
         self.earlier = match self.repository.list().await {
@@ -206,7 +206,11 @@ impl<'a> ImageRun<'a> {
             self.earlier = Some(Vec::new());
         }
         let unreadable = |error| ImageError::Export(reference.to_owned(), error);
-        let archive = self.control.image_archive(source, holders).await;
+        let archive = self
+            .control
+            .built_images()
+            .image_archive(source, holders)
+            .await;
         let archive = archive.map_err(unreadable)?;
         let label = BackupLabel {
             time: self.control.now(),

@@ -53,7 +53,7 @@ async fn run(control: &dyn Control) {
             || !Leftovers::find(&state, None).is_empty();
         drop(state);
         if !has_work {
-            control.record_attempt(ACTIVITY, None);
+            control.conditions().record_attempt(ACTIVITY, None);
             let delay = next.map(|next| (next - now).to_std());
             tokio::select! {
                 changed = states.changed() => if changed.is_err() { return },
@@ -63,10 +63,12 @@ async fn run(control: &dyn Control) {
             && let Err(error) = Box::pin(pass(control, now)).await
         {
             tracing::warn!(%error, "cannot run a drill, or remove its objects");
-            control.record_attempt(ACTIVITY, Some(&error.to_string()));
+            control
+                .conditions()
+                .record_attempt(ACTIVITY, Some(&error.to_string()));
             sleep(RETRY_DELAY).await;
         } else {
-            control.record_attempt(ACTIVITY, None);
+            control.conditions().record_attempt(ACTIVITY, None);
         }
         sleep(PASS_INTERVAL).await;
     }

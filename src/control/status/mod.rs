@@ -100,7 +100,11 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
         let recorded = node
             .filter(|node| !node.is_down())
             .map(|node| &node.description.condition);
-        conditions::describe_unrecorded(context.control.condition(), recorded, &mut report);
+        conditions::describe_unrecorded(
+            context.control.conditions().condition(),
+            recorded,
+            &mut report,
+        );
     }
     // Only a worker adds its own renewal failure, because a manager's report already covers all
     // nodes.

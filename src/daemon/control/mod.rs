@@ -19,7 +19,8 @@ use swarmr_api_types::service::Settled;
 use swarmr_control::compute;
 use swarmr_control::daemon::NodeRequestError;
 use swarmr_control::daemon::{
-    Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
+    ConditionControl, Control, ImageControl, InitRequest, JoinRequest, LifecycleError,
+    RestoreRequest, StandaloneControl,
 };
 use swarmr_control::node_metrics::NodeMetrics;
 use swarmr_io::http::Target;
@@ -319,18 +320,8 @@ impl Control for Daemon {
         }
     }
 
-    fn shares_images(&self) -> bool {
-        self.local_node().is_ok_and(|it| it.agent.shares_images())
-    }
-
-    async fn image_archive(
-        &self,
-        source: &ImageHolder,
-        holders: &[ImageHolder],
-    ) -> std::io::Result<std::fs::File> {
-        let local_node = self.local_node().map_err(std::io::Error::other)?;
-        let archives = local_node.agent.image_archives()?;
-        archives.write(source, holders).await
+    fn built_images(&self) -> &dyn ImageControl {
+        self
     }
 
     async fn missing_paths(
@@ -355,24 +346,6 @@ impl Control for Daemon {
     ) -> Result<Vec<HeldImage>, NodeRequestError> {
         let local_node = self.local_node().map_err(NodeRequestError::new)?;
         nodes::prune_images(&local_node, node, dry_run).await
-    }
-
-    async fn prepare_build(&self, node: &swarmr_state::Node, name: &str) {
-        if let Ok(local_node) = self.local_node() {
-            nodes::prepare_build(&local_node, node, name).await;
-        }
-    }
-
-    async fn copy_build(&self, reference: &str, namespace: &str) -> Result<(), NodeRequestError> {
-        let local_node = self.local_node().map_err(NodeRequestError::new)?;
-        let copied = local_node.copy_build(reference, namespace).await;
-        copied.map_err(NodeRequestError::new)
-    }
-
-    async fn hand_over_images(&self, node: NodeId) -> Result<Vec<StrandedImage>, NodeRequestError> {
-        let local_node = self.local_node().map_err(NodeRequestError::new)?;
-        let stranded = local_node.hand_over_images(node).await;
-        stranded.map_err(NodeRequestError::new)
     }
 
     async fn retained_logs(
@@ -507,16 +480,8 @@ impl Control for Daemon {
         decision.map(|decision| decision.to_string())
     }
 
-    fn record_attempt(&self, activity: &str, error: Option<&str>) {
-        if let Some(node) = self.node.borrow().as_ref() {
-            node.agent.record_attempt(activity, error);
-        }
-    }
-
-    fn condition(&self) -> Condition {
-        let node = self.node.borrow().clone();
-        node.map(|node| node.agent.describe().condition)
-            .unwrap_or_default()
+    fn conditions(&self) -> &dyn ConditionControl {
+        self
     }
 
     fn failing_loops(&self) -> Vec<FailingLoop> {
@@ -549,5 +514,55 @@ impl Control for Daemon {
     fn consensus(&self) -> Consensus {
         let manager = self.manager();
         manager.map(|it| consensus::of(&it)).unwrap_or_default()
+    }
+}
+
+#[async_trait]
+impl ImageControl for Daemon {
+    fn shares_images(&self) -> bool {
+        self.local_node()
+            .is_ok_and(|node| node.agent.shares_images())
+    }
+
+    async fn image_archive(
+        &self,
+        source: &ImageHolder,
+        holders: &[ImageHolder],
+    ) -> std::io::Result<std::fs::File> {
+        let local_node = self.local_node().map_err(std::io::Error::other)?;
+        let archives = local_node.agent.image_archives()?;
+        archives.write(source, holders).await
+    }
+
+    async fn prepare_build(&self, node: &swarmr_state::Node, name: &str) {
+        if let Ok(local_node) = self.local_node() {
+            nodes::prepare_build(&local_node, node, name).await;
+        }
+    }
+
+    async fn copy_build(&self, reference: &str, namespace: &str) -> Result<(), NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        let copied = local_node.copy_build(reference, namespace).await;
+        copied.map_err(NodeRequestError::new)
+    }
+
+    async fn hand_over_images(&self, node: NodeId) -> Result<Vec<StrandedImage>, NodeRequestError> {
+        let local_node = self.local_node().map_err(NodeRequestError::new)?;
+        let stranded = local_node.hand_over_images(node).await;
+        stranded.map_err(NodeRequestError::new)
+    }
+}
+
+impl ConditionControl for Daemon {
+    fn record_attempt(&self, activity: &str, error: Option<&str>) {
+        if let Some(node) = self.node.borrow().as_ref() {
+            node.agent.record_attempt(activity, error);
+        }
+    }
+
+    fn condition(&self) -> Condition {
+        let node = self.node.borrow().clone();
+        node.map(|node| node.agent.describe().condition)
+            .unwrap_or_default()
     }
 }

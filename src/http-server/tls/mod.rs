@@ -168,14 +168,14 @@ pub async fn follow<F: TlsFrontEnd>(
             }
             retry = None;
             if desired != current {
-                context.control.record_attempt(&activity, None);
+                context.control.conditions().record_attempt(&activity, None);
             }
             if let Some(desired) = &desired {
                 match desired.bind().await {
                     Ok((socket, acceptor)) => {
                         let address = SocketAddr::new(desired.ip, desired.settings.0);
                         tracing::info!(%address, "listening for {}", spec.clients);
-                        context.control.record_attempt(&activity, None);
+                        context.control.conditions().record_attempt(&activity, None);
                         let stop = context.shutdown.child_token();
                         let roles = [ClientRole::Viewer, ClientRole::Operator, ClientRole::Admin];
                         let pools = roles.map(|role| (role, Connections::new((spec.known)(role))));
@@ -194,6 +194,7 @@ pub async fn follow<F: TlsFrontEnd>(
                         tracing::warn!(%error, "cannot listen for {}", spec.clients);
                         context
                             .control
+                            .conditions()
                             .record_attempt(&activity, Some(&error.to_string()));
                         retry = Some(Instant::now() + BIND_RETRY_DELAY);
                     }

@@ -72,7 +72,10 @@ pub(crate) async fn run(api: Arc<Api>) {
         };
         let _ = timeout(FOLLOWER_INTERVAL, created).await;
         Box::pin(run_while_enabled(&api)).await;
-        api.context.control.record_attempt(ACTIVITY, None);
+        api.context
+            .control
+            .conditions()
+            .record_attempt(ACTIVITY, None);
     }
 }
 
@@ -94,7 +97,10 @@ async fn run_while_enabled(api: &Api) {
         }
         let leader = api.context.control.consensus().leader;
         if leader.is_none() || leader != api.context.here() {
-            api.context.control.record_attempt(ACTIVITY, None);
+            api.context
+                .control
+                .conditions()
+                .record_attempt(ACTIVITY, None);
             settled = None;
             settled_services = None;
             sleep(FOLLOWER_INTERVAL).await;
@@ -183,6 +189,7 @@ async fn run_leader_pass(
     }
     api.context
         .control
+        .conditions()
         .record_attempt(ACTIVITY, failure.as_deref());
     if failure.is_some() {
         (RETRY_DELAY, Duration::ZERO)

@@ -19,7 +19,7 @@ pub(super) async fn to_second_node(
     events: &EventSender,
 ) -> BuiltImage {
     let reference = image.reference.clone();
-    let mut copying = api.control.copy_build(&reference, namespace);
+    let mut copying = api.control.built_images().copy_build(&reference, namespace);
     let copied = match timeout(QUIET_WAIT, &mut copying).await {
         Ok(copied) => copied,
         Err(_) => {

@@ -138,7 +138,10 @@ impl Build {
         };
         let upload_failure = context.failure();
         let namespace = job.request.namespace.clone();
-        api.control.prepare_build(&self.builder, &self.name).await;
+        api.control
+            .built_images()
+            .prepare_build(&self.builder, &self.name)
+            .await;
         match run(engine, job, context, &self.events).await {
             Ok(image) => {
                 Ok(copy::to_second_node(api, self.describe(image), &namespace, &self.events).await)

@@ -25,7 +25,7 @@ pub(crate) async fn hand_over(api: &Api, name: &str) -> HandlerResult {
         Some((node, _)) if name == "self" => node,
         _ => api.read().await?.find_node(name)?.id,
     };
-    let stranded = api.control.hand_over_images(node).await;
+    let stranded = api.control.built_images().hand_over_images(node).await;
     let stranded = stranded
         .map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
     let is_copying = stranded.iter().any(|it| it.cause == StrandedCause::Copying);

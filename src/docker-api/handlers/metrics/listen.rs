@@ -46,12 +46,13 @@ pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
             match TcpListener::bind(address).await {
                 Ok(listener) => {
                     tracing::info!(%address, "serving /metrics");
-                    api.control.record_attempt(ACTIVITY, None);
+                    api.control.conditions().record_attempt(ACTIVITY, None);
                     return accept(&api, &tasks, listener).await;
                 }
                 Err(error) => {
                     tracing::warn!(%address, %error, "cannot serve /metrics on this address");
                     api.control
+                        .conditions()
                         .record_attempt(ACTIVITY, Some(&format!("{address}: {error}")));
                     sleep(BIND_RETRY_DELAY).await;
                 }

@@ -37,7 +37,7 @@ pub(crate) async fn listen(
     loop {
         let needs_listener = listener.is_none() && has_users(&api);
         if !needs_listener {
-            api.control.record_attempt(ACTIVITY, None);
+            api.control.conditions().record_attempt(ACTIVITY, None);
         }
         tokio::select! {
             () = api.shutdown.cancelled() => return,
@@ -46,7 +46,7 @@ pub(crate) async fn listen(
                 Ok(open) => listener = Some(open),
                 Err(error) => {
                     tracing::warn!(%error, "cannot open a local port for the web UI");
-                    api.control.record_attempt(ACTIVITY, Some(&error.to_string()));
+                    api.control.conditions().record_attempt(ACTIVITY, Some(&error.to_string()));
                     next_try = Instant::now() + BIND_RETRY_DELAY;
                 }
             },
