@@ -26,6 +26,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _};
 
+use swarmr_client::api;
+
 use self::commands::{
     audit, backup, build, client, cluster, events, file, image, import, load, namespace, network,
     node, operation, ps, registry, route, selector, service, stack, status, system, ui, uninstall,
@@ -306,7 +308,7 @@ async fn dispatch(
         Command::Openapi => {
             let document = match openapi {
                 Some(build) => build(),
-                None => context.get(&["swarmr", "v1", "openapi.json"], &[]).await?,
+                None => context.call(api::system::openapi()).await?,
             };
             system::openapi(context, &document)
         }

@@ -2,10 +2,12 @@
 //! the daemon and, where necessary, the local engine. The web UI uses it too. Each request has its
 //! own connection and a deadline.
 //!
+//! `api` declares the endpoints, `request` calls them, and `update` retries after version conflicts.
 //! `connection` and `ssh` have the transports, `exchange` sends a request, and `streamed` reads long responses.
 //! `write` adds idempotency keys, `stale` reads without a quorum, and `deploy` deploys stacks.
 //! `protection` has the requests for backups and replicas, and `builds` starts builds.
 
+pub mod api;
 mod builds;
 mod connection;
 pub mod deploy;
@@ -16,10 +18,12 @@ mod json;
 mod one_off;
 mod protection;
 mod releases;
+mod request;
 mod ssh;
 mod stale;
 mod streamed;
 mod target;
+mod update;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -46,10 +50,12 @@ pub use self::error::ClientError;
 use self::error::{decode, error_from_response};
 use self::exchange::Content;
 pub use self::one_off::OneOffJob;
+pub use self::request::Request;
 pub use self::ssh::{SshAddress, SshAddressError, serve_relay, socket_directory};
 use self::stale::Stale;
 pub use self::streamed::Streamed;
 pub use self::target::{filters, target};
+pub use self::update::{Edit, Object, swarm_update};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, BackupKey};
 
 /// Header that carries a request's ID from the CLI to the container.
@@ -137,7 +143,7 @@ impl Client {
 
     /// Checks that the server responds.
     pub async fn ping(&self) -> Result<(), ClientError> {
-        self.exchange(Method::GET, "/_ping", None).await.map(drop)
+        self.execute(api::system::ping()).await
     }
 
     pub async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, ClientError> {

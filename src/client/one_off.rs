@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::error::decode;
 use crate::exchange::Content;
-use crate::{Client, ClientError, Streamed, target};
+use crate::{Client, ClientError, Streamed, api};
 
 const SILENT_PERIOD: Duration = Duration::from_secs(10);
 /// Periods are counted, because a single deadline would also pass while this process is suspended.
@@ -31,7 +31,7 @@ impl Client {
         service: &str,
         command: &OneOffCommand,
     ) -> Result<OneOffJob, ClientError> {
-        let target = target(&["swarmr", "v1", "services", service, "one-off"], &[]);
+        let target = api::services::one_off(service).target();
         let body = serde_json::to_vec(command).map_err(|error| self.broken(false, error.into()))?;
         let sent = self.send(Method::POST, &target, Some(Content::json(body)));
         let response = self.run_with_timeout(false, sent).await?;

@@ -16,9 +16,8 @@ use swarmr_api_types::volume_archive::VolumeRestored;
 
 use crate::error::decode;
 use crate::exchange::Content;
-use crate::{Client, ClientError, target};
+use crate::{Client, ClientError, api};
 
-const DESTINATIONS: &str = "/swarmr/v1/backup-destinations";
 /// The least deadline of a request for which the daemon runs restic. It exceeds the daemon's own,
 /// whose error gives the reason.
 const RESTIC_DEADLINE: Duration = Duration::from_secs(900);
@@ -26,22 +25,24 @@ const RESTIC_DEADLINE: Duration = Duration::from_secs(900);
 impl Client {
     /// Lists the places that tasks write to and the built images, with their last backups and replicas.
     pub async fn coverage(&self) -> Result<Vec<Coverage>, ClientError> {
-        self.get("/swarmr/v1/coverage?images=true").await
+        let request = api::backups::coverage().query(&[("images", "true")]);
+        self.call(request).await
     }
 
     /// Like [`Self::coverage`] without the images, so no node is asked.
     pub async fn mount_coverage(&self) -> Result<Vec<Coverage>, ClientError> {
-        self.get("/swarmr/v1/coverage").await
+        self.call(api::backups::coverage()).await
     }
 
     pub async fn destinations(&self) -> Result<Vec<Destination>, ClientError> {
-        self.get(DESTINATIONS).await
+        self.call(api::destinations::list()).await
     }
 
     /// Creates a destination, after the daemon has tested it.
     pub async fn create_destination(&self, create: &DestinationCreate) -> Result<(), ClientError> {
         let client = self.with_restic_deadline();
-        client.post_bytes(DESTINATIONS, create).await.map(drop)
+        let request = api::destinations::create().json(create);
+        client.execute(request).await
     }
 
     /// Changes the credentials of a destination, after the daemon has tested them.
@@ -50,14 +51,13 @@ impl Client {
         name: &str,
         update: &DestinationUpdate,
     ) -> Result<(), ClientError> {
-        let target = destination_target(name, "update", &[]);
         let client = self.with_restic_deadline();
-        client.post_bytes(&target, update).await.map(drop)
+        let request = api::destinations::update(name).json(update);
+        client.execute(request).await
     }
 
     pub async fn remove_destination(&self, name: &str) -> Result<(), ClientError> {
-        let target = target(&["swarmr", "v1", "backup-destinations", name], &[]);
-        self.delete(&target).await
+        self.execute(api::destinations::remove(name)).await
     }
 
     /// Starts a backup of the cluster's state. [`Destination::cluster_backup`] shows its progress.
@@ -66,8 +66,9 @@ impl Client {
         destination: &str,
         verify: bool,
     ) -> Result<Requested, ClientError> {
-        let target = destination_target(destination, "backups", &[("verify", flag(verify))]);
-        decode(&target, &self.post_empty(&target).await?)
+        let request =
+            api::destinations::request_backup(destination).query(&[("verify", flag(verify))]);
+        self.call(request).await
     }
 
     /// Lists the backups of the cluster's state, oldest first.
@@ -75,14 +76,15 @@ impl Client {
         &self,
         destination: &str,
     ) -> Result<Vec<StoredBackup>, ClientError> {
-        let target = destination_target(destination, "backups", &[]);
-        self.with_restic_deadline().get(&target).await
+        let request = api::destinations::backups(destination);
+        self.with_restic_deadline().call(request).await
     }
 
     /// Restores a cluster from a destination's location, with the daemon's node as its manager.
     pub async fn restore_cluster(&self, restore: &ClusterRestore) -> Result<Restored, ClientError> {
         let client = self.with_restic_deadline();
-        client.post("/swarmr/v1/restore-backup", restore).await
+        let request = api::backups::restore_from_location().json(restore);
+        client.call(request).await
     }
 
     pub async fn update_volume(
@@ -90,14 +92,12 @@ impl Client {
         name: &str,
         update: &VolumeUpdate,
     ) -> Result<(), ClientError> {
-        let target = volume_target(name, "update", &[]);
-        self.post_bytes(&target, update).await.map(drop)
+        self.execute(api::volumes::update(name).json(update)).await
     }
 
     /// Has every replica of a volume updated now.
     pub async fn request_sync(&self, volume: &str) -> Result<Requested, ClientError> {
-        let target = volume_target(volume, "sync", &[]);
-        decode(&target, &self.post_empty(&target).await?)
+        self.call(api::volumes::sync(volume)).await
     }
 
     /// Returns what a failover would do, and changes nothing.
@@ -108,7 +108,8 @@ impl Client {
         force: bool,
     ) -> Result<FailoverPlan, ClientError> {
         let query = [("node", node.unwrap_or_default()), ("force", flag(force))];
-        self.get(&volume_target(volume, "failover", &query)).await
+        let request = api::volumes::plan_failover(volume).query(&query);
+        self.call(request).await
     }
 
     /// Starts the failover of `plan`. It is refused if it would lose more than the plan states.
@@ -125,8 +126,8 @@ impl Client {
             ("not-before", not_before.as_str()),
             ("force", flag(force)),
         ];
-        let target = volume_target(volume, "failover", &query);
-        decode(&target, &self.post_empty(&target).await?)
+        let request = api::volumes::fail_over(volume).query(&query);
+        self.call(request).await
     }
 
     /// Starts a backup of a volume to the destination in its policy.
@@ -135,8 +136,8 @@ impl Client {
         volume: &str,
         verify: bool,
     ) -> Result<Requested, ClientError> {
-        let target = volume_target(volume, "backups", &[("verify", flag(verify))]);
-        decode(&target, &self.post_empty(&target).await?)
+        let request = api::volumes::request_backup(volume).query(&[("verify", flag(verify))]);
+        self.call(request).await
     }
 
     /// Lists the backups of a volume, oldest first. By default the destination is that of its policy.
@@ -146,8 +147,8 @@ impl Client {
         destination: Option<&str>,
     ) -> Result<Vec<StoredBackup>, ClientError> {
         let query = [("destination", destination.unwrap_or_default())];
-        let target = volume_target(volume, "backups", &query);
-        self.with_restic_deadline().get(&target).await
+        let request = api::volumes::backups(volume).query(&query);
+        self.with_restic_deadline().call(request).await
     }
 
     /// Restores a volume from a destination. `report` receives [`RestoreEvent::Started`] once, and
@@ -159,7 +160,7 @@ impl Client {
         mut report: impl FnMut(RestoreEvent),
     ) -> Result<VolumeRestored, ClientError> {
         let client = self.with_restic_deadline();
-        let target = volume_target(volume, "restore-backup", &[]);
+        let target = api::volumes::restore_backup(volume).target();
         let body = serde_json::to_vec(restore).map_err(|source| ClientError::Undecodable {
             request: target.clone(),
             source,
@@ -197,17 +198,6 @@ impl Client {
     fn with_restic_deadline(&self) -> Self {
         self.with_deadline(self.deadline.max(RESTIC_DEADLINE))
     }
-}
-
-fn destination_target(name: &str, action: &str, query: &[(&str, &str)]) -> String {
-    target(
-        &["swarmr", "v1", "backup-destinations", name, action],
-        query,
-    )
-}
-
-fn volume_target(name: &str, action: &str, query: &[(&str, &str)]) -> String {
-    target(&["swarmr", "v1", "volumes", name, action], query)
 }
 
 const fn flag(is_set: bool) -> &'static str {

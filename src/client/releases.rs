@@ -1,18 +1,15 @@
 //! Requests for the releases of stacks.
 
-use swarmr_api_types::release::{ReleaseCheck, ReleaseCreate, ReleaseCreated, StackRelease};
+use swarmr_api_types::release::{ReleaseCreate, StackRelease};
 use swarmr_api_types::release_plan::{ReleasePlan, ReleaseRequest, StackStatus};
 
 use crate::deploy::RESOLVE_DEADLINE;
-use crate::{Client, ClientError, target};
+use crate::{Client, ClientError, api};
 
 impl Client {
     /// A daemon that does not know the endpoint applies no releases. It answers non-admins with 403.
     pub async fn stack_status(&self, stack: &str) -> Result<StackStatus, ClientError> {
-        match self
-            .get(&target(&["swarmr", "v1", "stacks", stack], &[]))
-            .await
-        {
+        match self.call(api::stacks::status(stack)).await {
             Err(ClientError::Refused { status, .. })
                 if matches!(status.as_u16(), 403 | 404 | 501) =>
             {
@@ -27,10 +24,8 @@ impl Client {
         stack: &str,
         request: &ReleaseRequest,
     ) -> Result<ReleasePlan, ClientError> {
-        let target = target(&["swarmr", "v1", "stacks", stack, "plan"], &[]);
-        self.with_deadline(RESOLVE_DEADLINE)
-            .post(&target, request)
-            .await
+        let request = api::stacks::plan(stack).json(request);
+        self.with_deadline(RESOLVE_DEADLINE).call(request).await
     }
 
     pub(crate) async fn apply_release(
@@ -38,17 +33,14 @@ impl Client {
         stack: &str,
         request: &ReleaseRequest,
     ) -> Result<u64, ClientError> {
-        let target = target(&["swarmr", "v1", "stacks", stack, "apply"], &[]);
-        let created: ReleaseCreated = self
-            .with_deadline(RESOLVE_DEADLINE)
-            .post(&target, request)
-            .await?;
+        let request = api::stacks::apply(stack).json(request);
+        let created = self.with_deadline(RESOLVE_DEADLINE).call(request).await?;
         Ok(created.release)
     }
 
     /// Lists a stack's releases, newest first, without their files and specs.
     pub async fn stack_releases(&self, stack: &str) -> Result<Vec<StackRelease>, ClientError> {
-        self.get(&releases_target(stack, &[], &[])).await
+        self.call(api::releases::list(stack)).await
     }
 
     /// Returns a release with its files and specs.
@@ -57,8 +49,8 @@ impl Client {
         stack: &str,
         number: u64,
     ) -> Result<StackRelease, ClientError> {
-        let target = releases_target(stack, &[&number.to_string()], &[]);
-        self.get(&target).await
+        let request = api::releases::inspect(stack, &number.to_string());
+        self.call(request).await
     }
 
     /// Records the stack's present objects as its next release, and returns its number.
@@ -67,8 +59,7 @@ impl Client {
         stack: &str,
         create: &ReleaseCreate,
     ) -> Result<u64, ClientError> {
-        let target = releases_target(stack, &[], &[]);
-        let created: ReleaseCreated = self.post(&target, create).await?;
+        let created = self.call(api::releases::create(stack).json(create)).await?;
         Ok(created.release)
     }
 
@@ -80,8 +71,8 @@ impl Client {
         converged: bool,
     ) -> Result<(), ClientError> {
         let query = [("converged", if converged { "true" } else { "false" })];
-        let target = releases_target(stack, &[&number.to_string(), "finish"], &query);
-        self.post_empty(&target).await.map(drop)
+        let request = api::releases::finish(stack, &number.to_string()).query(&query);
+        self.execute(request).await
     }
 
     /// Returns what keeps the caller from restoring a release.
@@ -90,13 +81,8 @@ impl Client {
         stack: &str,
         number: u64,
     ) -> Result<Vec<String>, ClientError> {
-        let target = releases_target(stack, &[&number.to_string(), "check"], &[]);
-        let check: ReleaseCheck = self.with_deadline(RESOLVE_DEADLINE).get(&target).await?;
+        let request = api::releases::check(stack, &number.to_string());
+        let check = self.with_deadline(RESOLVE_DEADLINE).call(request).await?;
         Ok(check.problems)
     }
-}
-
-fn releases_target(stack: &str, rest: &[&str], query: &[(&str, &str)]) -> String {
-    let path = [&["swarmr", "v1", "stacks", stack, "releases"], rest].concat();
-    target(&path, query)
 }

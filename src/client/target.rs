@@ -7,13 +7,18 @@ pub fn target(path: &[&str], query: &[(&str, &str)]) -> String {
         target.push('/');
         percent_encode(part, &mut target);
     }
-    for (index, (key, value)) in query.iter().enumerate() {
-        target.push(if index == 0 { '?' } else { '&' });
-        percent_encode(key, &mut target);
-        target.push('=');
-        percent_encode(value, &mut target);
-    }
+    push_query(query, &mut target);
     target
+}
+
+/// Appends parameters to a target, which may already have some.
+pub(crate) fn push_query(query: &[(&str, &str)], target: &mut String) {
+    for (key, value) in query {
+        target.push(if target.contains('?') { '&' } else { '?' });
+        percent_encode(key, target);
+        target.push('=');
+        percent_encode(value, target);
+    }
 }
 
 fn percent_encode(text: &str, into: &mut String) {

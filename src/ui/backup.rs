@@ -11,7 +11,7 @@ use swarmr_api_types::format::word;
 use swarmr_api_types::uri::encode;
 use swarmr_api_types::volume::{self, CopyStatus, VolumeCopy};
 use swarmr_api_types::volume_archive::ARCHIVE_TYPE;
-use swarmr_client::{Streamed, target};
+use swarmr_client::{Streamed, api};
 use swarmr_http_server::{Body, Query, Refusal};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -81,7 +81,7 @@ async fn start_backup(ui_user: &UiUser, name: &str, form: &Query) -> Result<Stre
             });
         }
     }
-    let request = target(&["swarmr", "v1", "volumes", name, "backup"], &query);
+    let request = api::volumes::archive(name).query(&query).target();
     let client = ui_user.api_client.client();
     let sent = client.send_tar(Method::POST, &request, stream::empty());
     let sent = timeout(START_DEADLINE, sent).await.map_err(|_| Refusal {

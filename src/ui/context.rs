@@ -10,7 +10,7 @@ use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::volume::VolumeList;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::logs::LogLine;
 use swarmr_http_server::{InProcessClient, Query, Refusal};
 use swarmr_protocol::status::Consensus;
@@ -228,16 +228,16 @@ impl UsageCache {
             let length = Span::requested(query).range_since(meta.created_at, api_client.now());
             let since = format!("{}s", length.to_std().as_secs());
             let query = [(kind, name), ("since", since.as_str())];
-            let report = client.get(&target(&["swarmr", "v1", "load"], &query)).await;
+            let report = client.call(api::system::load().query(&query)).await;
             self.load = Some(Arc::new(report.map_err(error_message)));
         }
         if *view == View::Images && api_client.namespaces().is_none() {
-            let images = client.get(&target(&["swarmr", "v1", "images"], &[])).await;
+            let images = client.call(api::images::list()).await;
             self.images = Some(Arc::new(images.map_err(error_message)));
         }
         if *view == View::Volumes {
-            let request = target(&["swarmr", "v1", "volumes"], &[("size", "1")]);
-            let (volumes, coverage) = tokio::join!(client.get(&request), client.coverage());
+            let request = api::volumes::list().query(&[("size", "1")]);
+            let (volumes, coverage) = tokio::join!(client.call(request), client.coverage());
             self.coverage = Some(Arc::new(coverage.map_err(error_message)));
             self.volumes = Some(Arc::new(volumes.map_err(error_message)));
         }
@@ -245,8 +245,8 @@ impl UsageCache {
             self.coverage = Some(Arc::new(client.coverage().await.map_err(error_message)));
         }
         if let View::Volume(name) = view {
-            let request = target(&["swarmr", "v1", "volumes", name], &[("size", "1")]);
-            let volumes = client.get(&request).await.map(|volume| VolumeList {
+            let request = api::volumes::inspect(name).query(&[("size", "1")]);
+            let volumes = client.call(request).await.map(|volume| VolumeList {
                 volumes: vec![volume],
                 errors: Vec::new(),
             });

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::http_route::RouteInfo;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_control::compute;
 use swarmr_control::routes::list_routes;
 use swarmr_http_server::InProcessClient;
@@ -62,8 +62,8 @@ impl RouteCache {
             let mut query = vec![("traffic", "1")];
             query.extend(service.as_deref().map(|id| ("service", id)));
             query.extend(host.as_deref().map(|host| ("host", host)));
-            let request = target(&["swarmr", "v1", "routes"], &query);
-            let measured = api.client().with_deadline(deadline).get(&request).await;
+            let request = api::routes::list().query(&query);
+            let measured = api.client().with_deadline(deadline).call(request).await;
             self.schedule.finish(measured.is_ok());
             self.store(&routes, measured.map_err(error_message));
         }

@@ -15,7 +15,7 @@ use maud::html;
 use serde::Deserialize;
 use serde_json::json;
 use swarmr_api_types::uri::encode;
-use swarmr_client::{Client, ClientError, Upgraded, target};
+use swarmr_client::{Client, ClientError, Upgraded, api};
 use swarmr_http_server::{Body, Query, UiRequest, is_of_another_page, whole};
 use swarmr_io::websocket::{accept, wrap};
 use swarmr_state::Task;
@@ -216,9 +216,9 @@ impl Shell {
             "Env": ["TERM=xterm-256color"],
             "Cmd": COMMAND,
         });
-        let exec = target(&["containers", container, "exec"], &[]);
-        let CreatedExec { id } = self.client.post(&exec, &config).await?;
-        let start = target(&["exec", &id, "start"], &[]);
+        let request = api::exec::create(container).json(&config).decode_as();
+        let CreatedExec { id } = self.client.call(request).await?;
+        let start = api::exec::start(&id).target();
         let options = json!({"Detach": false, "Tty": true});
         let shell = self.client.upgrade(&start, &options).await?;
         Ok((id, shell))
@@ -250,9 +250,9 @@ impl Shell {
         let Some((columns, lines)) = size.split_once('x') else {
             return;
         };
-        let path = target(&["exec", exec, "resize"], &[("h", lines), ("w", columns)]);
         for _ in 0..RESIZE_TRIES {
-            if self.client.post_empty(&path).await.is_ok() {
+            let request = api::exec::resize(exec).query(&[("h", lines), ("w", columns)]);
+            if self.client.execute(request).await.is_ok() {
                 return;
             }
             sleep(RESIZE_PAUSE).await;

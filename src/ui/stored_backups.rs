@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use swarmr_api_types::destination::StoredBackup;
 use swarmr_api_types::format::load::bytes;
 use swarmr_api_types::volume::Volume;
-use swarmr_client::target;
+use swarmr_client::{api, target};
 use swarmr_http_server::InProcessClient;
 use swarmr_spec::remote::ClientRole;
 
@@ -55,9 +55,7 @@ impl BackupCache {
         let completed_run = state.protection(name).map(|it| it.backup.completed_run);
         if self.listing.is_none() || self.completed_run != completed_run {
             let client = api_client.client().with_deadline(DEADLINE);
-            let listed = client
-                .get(&target(&["swarmr", "v1", "volumes", name, "backups"], &[]))
-                .await;
+            let listed = client.call(api::volumes::backups(name)).await;
             self.listing = Some(Arc::new(listed.map_err(error_message)));
             self.completed_run = completed_run;
         }

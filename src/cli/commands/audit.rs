@@ -2,14 +2,13 @@
 
 use clap::Args;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord};
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns, ListOptions};
 use crate::output::{SafeText, safe_format};
-
-const PATH: [&str; 3] = ["swarmr", "v1", "audit"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.At}}\t{{.By}}\t{{.From}}\t{{.Action}}\t{{.Name}}\t{{.Result}}",
@@ -70,7 +69,7 @@ pub(crate) async fn run(context: &Context, args: AuditArgs) -> Result<(), Failur
     ] {
         query.extend(value.as_deref().map(|value| (key, value)));
     }
-    let records: Vec<AuditRecord> = context.get(&PATH, &query).await?;
+    let records = context.call(api::audit::list().query(&query)).await?;
     let rows: Vec<Data> = records.iter().map(row).collect();
     let wanted = ListOptions {
         format: args.format.as_deref(),
@@ -101,8 +100,7 @@ fn row(record: &AuditRecord) -> Data {
 }
 
 async fn verify(context: &Context) -> Result<(), Failure> {
-    let path = [&PATH[..], &["check"]].concat();
-    let found: AuditCheck = context.get(&path, &[]).await?;
+    let found = context.call(api::audit::check()).await?;
     let AuditCheck {
         first, last, hash, ..
     } = &found;

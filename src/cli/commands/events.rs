@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use clap::Args;
 use swarmr_api_types::Event;
 use swarmr_api_types::event::DROPPED_HEADER;
-use swarmr_client::{Streamed, target};
+use swarmr_client::{Streamed, api};
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::{Context, filter, filters};
@@ -66,7 +66,8 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
         ] {
             query.extend(value.as_deref().map(|value| (key, value)));
         }
-        context.client.stream(&target(&["events"], &query)).await
+        let request = api::system::events().query(&query);
+        context.client.stream(&request.target()).await
     };
     let mut stream = open(&args.since).await?;
     if let Some(until) = stream.header(DROPPED_HEADER) {

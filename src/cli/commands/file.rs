@@ -7,11 +7,11 @@ use std::path::Path;
 use base64::Engine as _;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
+use swarmr_api_types::Meta;
 use swarmr_api_types::Service;
 use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::release_plan::Rotation;
-use swarmr_api_types::{Created, Meta, Renewed};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::config::{Payload, Templating};
 use swarmr_spec::file::{FileId, FileKind, FileReference};
 use swarmr_spec::service::Labels;
@@ -200,10 +200,8 @@ async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), F
         data: Some(read(context, kind, &args.file)?),
         templating: args.template_driver.map(|name| Templating { name }),
     };
-    let created: Created = context
-        .client
-        .post(&target(&[kind.path(), "create"], &[]), &request)
-        .await?;
+    let request = api::collections::create(kind.path()).json(&request);
+    let created = context.client.call(request).await?;
     for warning in &created.warnings {
         context.say(&format!("warning: {warning}"));
     }
@@ -238,7 +236,8 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
             args.name
         )));
     }
-    let existing: File = context.get(&[kind.path(), &args.name], &[]).await?;
+    let inspect = api::collections::inspect(kind.path(), &args.name).decode_as();
+    let existing: File = context.call(inspect).await?;
     let mut labels = existing.spec.labels;
     labels.retain(|name, _| !args.label_rm.contains(name));
     labels.extend(args.label_add);
@@ -256,11 +255,10 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
     let version = existing.meta.version.index.to_string();
     let query = [("version", version.as_str())];
     if !is_renewal {
-        let path = [kind.path(), &existing.id, "update"];
-        context
-            .client
-            .post_bytes(&target(&path, &query), &request)
-            .await?;
+        let update = api::collections::update(kind.path(), &existing.id)
+            .query(&query)
+            .json(&request);
+        context.client.execute(update).await?;
         return context.print(&format!("{}\n", args.name));
     }
     if is_project_name {
@@ -270,13 +268,12 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
             return rotate_in_release(context, kind, &stack, &existing.id, &request).await;
         }
     }
-    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let mut services = context.call(api::services::list()).await?;
     services.retain(|service| !service.spec.mode.is_job() && !service.spec.is_workload());
-    let path = ["swarmr", "v1", kind.path(), &existing.id, "renew"];
-    let renewed: Renewed = context
-        .client
-        .post(&target(&path, &query), &request)
-        .await?;
+    let renew = api::collections::renew(kind.path(), &existing.id)
+        .query(&query)
+        .json(&request);
+    let renewed = context.client.call(renew).await?;
     if !renewed.services.is_empty() {
         let services = renewed.services.join(", ");
         context.say(&format!("Updating the services that use it: {services}"));
@@ -288,8 +285,7 @@ async fn update(context: &Context, kind: Kind, mut args: UpdateArgs) -> Result<(
             updating.push(service);
         } else if is_in_variable(&service, kind, &request.name) {
             if is_project_name {
-                let restart = target(&["swarmr", "v1", "services", name, "restart"], &[]);
-                context.client.post_empty(&restart).await?;
+                context.client.execute(api::services::restart(name)).await?;
                 updating.push(service);
             } else {
                 context.say(&format!("warning: a variable keeps the old value until \"swarmr service restart {name}\""));
@@ -315,7 +311,7 @@ async fn rotate_in_release(
     context: &Context,
     kind: Kind,
     stack: &str,
-    former_id: &str,
+    id_before_rotation: &str,
     request: &FileRequest,
 ) -> Result<(), Failure> {
     let body = serde_json::json!(request);
@@ -324,16 +320,16 @@ async fn rotate_in_release(
         Kind::Secret => Rotation::Secret(body),
     };
     let (word, name) = (kind.word(), request.name.as_str());
-    let path = [kind.path(), name];
     let Err(failure) = rotation::run(context, stack, content).await else {
-        let current: File = context.get(&path, &[]).await?;
+        let request = api::collections::inspect(kind.path(), name).decode_as();
+        let current: File = context.call(request).await?;
         return context.print(&format!("{}\n", current.id));
     };
     if matches!(failure.exit, Exit::RolledBack | Exit::JobFailed)
         && context
-            .get::<File>(&path, &[])
+            .call(api::collections::inspect(kind.path(), name).decode_as::<File>())
             .await
-            .is_ok_and(|current| current.id == former_id)
+            .is_ok_and(|current| current.id == id_before_rotation)
     {
         return Err(failure.next(format!(
             "The {word} keeps its earlier value. If the new one is right, as when an old \
@@ -356,7 +352,10 @@ fn is_in_variable(service: &Service, kind: Kind, name: &str) -> bool {
 }
 
 async fn list(context: &Context, kind: Kind, args: ListArgs) -> Result<(), Failure> {
-    let mut files: Vec<File> = context.list(&[kind.path()], &args.filters).await?;
+    let request = api::collections::list(kind.path())
+        .filters(&args.filters)
+        .decode_as();
+    let mut files: Vec<File> = context.call(request).await?;
     context
         .scope
         .retain_and_shorten(&mut files, |it| &mut it.spec.name);
@@ -437,14 +436,14 @@ fn write_file(text: &mut SafeText, kind: Kind, file: &File) {
 
 async fn remove(context: &Context, kind: Kind, args: RemoveArgs) -> Result<(), Failure> {
     // The removal does not depend on this list.
-    let services: Vec<Service> = context.get(&["services"], &[]).await.unwrap_or_default();
+    let services = context
+        .call(api::services::list())
+        .await
+        .unwrap_or_default();
     let mut failures = Vec::new();
     for name in &args.names {
-        match context
-            .client
-            .delete(&target(&[kind.path(), name], &[]))
-            .await
-        {
+        let request = api::collections::remove(kind.path(), name);
+        match context.client.execute(request).await {
             Ok(()) => {
                 context.print(&format!("{name}\n"))?;
                 warn_of_rollbacks(context, kind, name, &services);

@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use hyper::Method;
 use serde::Deserialize;
 use swarmr_api_types::format::{age, natural};
-use swarmr_api_types::image::{Image, ImageList, ImageRemoved, ImagesPruned, NodeError};
-use swarmr_client::target;
+use swarmr_api_types::image::{Image, NodeError};
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 use tokio_util::io::ReaderStream;
 
@@ -108,7 +108,7 @@ struct ErrorDetail {
 }
 
 async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
-    let target = target(&["images", "load"], &[("quiet", "1")]);
+    let target = api::images::load().query(&[("quiet", "1")]).target();
     let client = &context.client;
     let mut reply = if args.file == "-" {
         let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
@@ -146,7 +146,7 @@ fn parse_load_output(reply: &[u8]) -> Result<SafeText, Failure> {
 }
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let list: ImageList = context.get(&["swarmr", "v1", "images"], &[]).await?;
+    let list = context.call(api::images::list()).await?;
     let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,
@@ -189,9 +189,9 @@ fn rows(mut images: Vec<Image>, now: Timestamp) -> Vec<Data> {
 
 async fn prune(context: &Context, args: &PruneArgs) -> Result<(), Failure> {
     let query = [("dry-run", if args.dry_run { "true" } else { "false" })];
-    let path = target(&["swarmr", "v1", "images", "prune"], &query);
     let client = context.client.with_deadline(PRUNE_DEADLINE);
-    let pruned: ImagesPruned = client.post(&path, &()).await?;
+    let request = api::images::prune().query(&query).json(&());
+    let pruned = client.call(request).await?;
     if !pruned.images.is_empty() {
         context.say(if args.dry_run {
             "Would remove:"
@@ -225,8 +225,7 @@ async fn prune(context: &Context, args: &PruneArgs) -> Result<(), Failure> {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for image in &args.images {
-        let path = target(&["swarmr", "v1", "images", image], &[]);
-        let removed: ImageRemoved = match context.client.delete_json(&path).await {
+        let removed = match context.client.call(api::images::remove(image)).await {
             Ok(removed) => removed,
             Err(error) => {
                 failures.push(error.into());

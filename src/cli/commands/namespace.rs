@@ -1,7 +1,6 @@
 //! `swarmr namespace …`.
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::Meta;
 use swarmr_api_types::format::namespace::{share, usage};
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::route::object::ObjectKind;
@@ -168,7 +167,6 @@ pub(crate) async fn run(context: &Context, command: NamespaceCommand) -> Result<
 }
 
 impl Object for Namespace {
-    type Spec = NamespaceSpec;
     const KIND: ObjectKind = ObjectKind::Namespace;
     const COLUMNS: Columns = Columns {
         default: "{{.Name}}\t{{.Services}}\t{{.Tasks}}\t{{.CPU}}\t{{.Memory}}\t{{.Weight}}\t{{.Share}}\t{{.Waiting}}",
@@ -193,10 +191,6 @@ impl Object for Namespace {
 
     fn labels(&self) -> &Labels {
         &self.spec.labels
-    }
-
-    fn into_parts(self) -> (Meta, NamespaceSpec) {
-        (self.meta, self.spec)
     }
 
     fn row(&self, _: &Scope) -> Data {

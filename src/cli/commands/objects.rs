@@ -1,12 +1,11 @@
 //! The subcommands that namespaces, selector services and network policies have in common.
 
 use clap::Args;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarmr_api_types::Created;
 use swarmr_api_types::format::natural;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_api_types::{Created, Meta};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::parse;
 use swarmr_spec::service::Labels;
 
@@ -17,18 +16,13 @@ use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
 use crate::output::{SafeText, go_types, safe_writeln};
 
-/// Maximum attempts at an update that conflicts with concurrent updates.
-const ATTEMPTS: usize = 8;
-
-/// An object that the API addresses by its name.
-pub(super) trait Object: DeserializeOwned {
-    type Spec: Serialize + Sync;
+/// The presentation of an object that the API addresses by its name.
+pub(super) trait Object: swarmr_client::Object<Updated = Created> {
     const KIND: ObjectKind;
     const COLUMNS: Columns;
 
     fn name(&self) -> &str;
     fn labels(&self) -> &Labels;
-    fn into_parts(self) -> (Meta, Self::Spec);
     fn row(&self, scope: &Scope) -> Data;
     /// Writes what `inspect --pretty` shows after the name and the labels.
     fn describe(&self, text: &mut SafeText);
@@ -137,10 +131,6 @@ pub(super) fn label_list(labels: &Labels) -> Data {
     pairs.collect::<Vec<_>>().join(",").into()
 }
 
-fn path<'a, T: Object>(rest: &[&'a str]) -> Vec<&'a str> {
-    [&["swarmr", "v1", T::KIND.path()][..], rest].concat()
-}
-
 fn report(context: &Context, written: &Created) -> Result<(), Failure> {
     for warning in &written.warnings {
         context.say(&format!("warning: {warning}"));
@@ -149,8 +139,8 @@ fn report(context: &Context, written: &Created) -> Result<(), Failure> {
 }
 
 pub(super) async fn create<T: Object>(context: &Context, spec: &T::Spec) -> Result<(), Failure> {
-    let target = target(&path::<T>(&["create"]), &[]);
-    report(context, &context.client.post(&target, spec).await?)
+    let request = api::objects::create(T::KIND.path()).json(spec);
+    report(context, &context.client.call(request).await?)
 }
 
 /// Reads an object, applies `change` to its spec and writes it back, retrying on version conflicts.
@@ -160,23 +150,17 @@ pub(super) async fn update<T: Object>(
     change: impl Fn(&mut T::Spec) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let name = context.scope.qualify_checked(name)?;
-    let mut attempt = 1;
-    loop {
-        let object: T = context.get(&path::<T>(&[&name]), &[]).await?;
-        let (meta, mut spec) = object.into_parts();
-        change(&mut spec).map_err(|it| it.about(&format!("{} {name}", T::KIND.noun())))?;
-        let version = meta.version.index.to_string();
-        let target = target(&path::<T>(&[&name, "update"]), &[("version", &version)]);
-        match context.client.post(&target, &spec).await {
-            Ok(written) => return report(context, &written),
-            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let subject = format!("{} {name}", T::KIND.noun());
+    let change = |spec: &mut T::Spec| change(spec).map_err(|failure| failure.about(&subject));
+    let (_, written) = context.client.modify::<T, _>(&name, &[], change).await?;
+    report(context, &written)
 }
 
 pub(super) async fn list<T: Object>(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let mut objects: Vec<T> = context.list(&path::<T>(&[]), &args.filters).await?;
+    let request = api::objects::list(T::KIND.path())
+        .filters(&args.filters)
+        .decode_as();
+    let mut objects: Vec<T> = context.call(request).await?;
     objects.retain(|object| context.scope.contains(object.name()));
     objects.sort_by(|left, right| natural::compare(left.name(), right.name()));
     let rows: Vec<Data> = objects.iter().map(|it| it.row(&context.scope)).collect();
@@ -204,7 +188,8 @@ async fn get_each<T: Object, Decoded: DeserializeOwned>(
     let mut failures = Vec::new();
     for name in names {
         let name = context.scope.qualify_checked(name)?;
-        match context.get(&path::<T>(&[&name]), &[]).await {
+        let request = api::objects::inspect(T::KIND.path(), &name).decode_as();
+        match context.call(request).await {
             Ok(object) => found.push(object),
             Err(failure) => failures.push(failure),
         }
@@ -229,11 +214,8 @@ pub(super) async fn remove<T: Object>(context: &Context, args: &RemoveArgs) -> R
     let mut failures = Vec::new();
     for name in &args.names {
         let name = context.scope.qualify_checked(name)?;
-        match context
-            .client
-            .delete(&target(&path::<T>(&[&name]), &[]))
-            .await
-        {
+        let request = api::objects::remove(T::KIND.path(), &name);
+        match context.client.execute(request).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::audit::{Operation, Outcome};
-use swarmr_client::target;
+use swarmr_api_types::audit::Outcome;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::SafeText;
@@ -29,17 +29,17 @@ pub(crate) struct OperationArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: &OperationArgs) -> Result<(), Failure> {
-    let path = ["swarmr", "v1", "operations", &args.id];
-    let mut found: Operation = context.get(&path, &[]).await?;
+    let mut found = context.call(api::system::operation(&args.id)).await?;
     if found.outcome == Outcome::Pending {
         context.say("The operation is not committed yet and may still be in flight; waiting.");
     }
     while found.outcome == Outcome::Pending {
         tokio::time::sleep(POLL_INTERVAL).await;
-        found = context.get(&path, &[]).await?;
+        found = context.call(api::system::operation(&args.id)).await?;
     }
     if args.format.is_some() {
-        let json = context.client.get_bytes(&target(&path, &[])).await?;
+        let request = api::system::operation(&args.id);
+        let json = context.client.call_bytes(request).await?;
         context.print(&SafeText::exact(format!(
             "{}\n",
             String::from_utf8_lossy(&json)

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use swarmr_api_types::format::{age, natural, ports};
-use swarmr_api_types::http_route::RouteInfo;
 use swarmr_api_types::task::DesiredState;
-use swarmr_api_types::{Node, Service, Task};
+use swarmr_api_types::{Service, Task};
+use swarmr_client::api;
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::{ServiceId, Timestamp};
 
 use super::project::ProjectArgs;
+use super::short_names;
 use super::task_table::{self, Names, cause_first, container_id};
-use super::{route, short_names};
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
@@ -91,10 +91,10 @@ pub(crate) async fn run(context: &Context, args: &PsArgs) -> Result<(), Failure>
     if let Some(selected) = selected_services(context, args).await? {
         tasks.retain(|task| selected.contains(&task.service_id));
     }
-    let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     let mut urls = BTreeMap::<_, Vec<String>>::new();
     if services.iter().any(|service| service.spec.has_routes()) {
-        for route in context.get::<Vec<RouteInfo>>(&route::PATH, &[]).await? {
+        for route in context.call(api::routes::list()).await? {
             for target in &route.targets {
                 let urls = urls.entry(target.service_id).or_default();
                 urls.push(route.url.clone());
@@ -127,7 +127,7 @@ async fn selected_services(
         }
         None => return Ok(None),
     };
-    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let mut services = context.call(api::services::list()).await?;
     services.retain(|service| match args.service {
         Some(_) => service.spec.name == name || service.spec.original_name() == name,
         None => service.spec.original_stack() == Some(name.as_str()),
@@ -156,7 +156,7 @@ async fn tasks(context: &Context, args: &PsArgs) -> Result<Vec<Task>, Failure> {
         }
     }
     let all = args.all || filters.iter().any(|(key, _)| key == "desired-state");
-    let mut tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+    let mut tasks = context.call(api::tasks::list().filters(&filters)).await?;
     task_table::keep_in_scope(context, &mut tasks).await?;
     tasks.retain(|task| {
         if statuses.is_empty() {

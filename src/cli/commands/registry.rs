@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use swarmr_api_types::format::age;
 use swarmr_api_types::registry::{Registry, RegistryLogin};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::{Context, ListArgs};
@@ -11,8 +11,6 @@ use crate::connect::input;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
-
-const PATH: [&str; 3] = ["swarmr", "v1", "registries"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.Login}}\t{{.UpdatedAt}}",
@@ -88,15 +86,14 @@ async fn login(context: &Context, args: LoginArgs) -> Result<(), Failure> {
         password,
         helper: args.helper.unwrap_or_default(),
     };
-    context
-        .client
-        .post_bytes(&target(&PATH, &[]), &login)
-        .await?;
+    let request = api::registries::login().json(&login);
+    context.client.execute(request).await?;
     context.print(&format!("{}\n", login.name))
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
-    let registries: Vec<Registry> = context.list(&PATH, &args.filters).await?;
+    let request = api::registries::list().filters(&args.filters);
+    let registries = context.call(request).await?;
     let now = context.now();
     let rows: Vec<Data> = registries.iter().map(|it| row(it, now)).collect();
     context.print(&format::list(COLUMNS, &rows, args.list_options())?)
@@ -118,8 +115,7 @@ fn row(registry: &Registry, now: Timestamp) -> Data {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.registries {
-        let path = [&PATH[..], &[name]].concat();
-        match context.client.delete(&target(&path, &[])).await {
+        match context.client.execute(api::registries::remove(name)).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }

@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::Meta;
 use swarmr_api_types::format::selector::{address, members, ports};
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::selector::SelectorService;
@@ -211,7 +210,6 @@ fn qualify_secrets(scope: &Scope, routes: &mut Vec<HttpRoute>) {
 }
 
 impl Object for SelectorService {
-    type Spec = SelectorServiceSpec;
     const KIND: ObjectKind = ObjectKind::SelectorService;
     const COLUMNS: Columns = Columns {
         default: "{{.Name}}\t{{.Selector}}\t{{.Network}}\t{{.Address}}\t{{.Ports}}\t{{.Members}}",
@@ -234,10 +232,6 @@ impl Object for SelectorService {
 
     fn labels(&self) -> &Labels {
         &self.spec.labels
-    }
-
-    fn into_parts(self) -> (Meta, SelectorServiceSpec) {
-        (self.meta, self.spec)
     }
 
     fn row(&self, scope: &Scope) -> Data {

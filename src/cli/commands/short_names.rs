@@ -3,8 +3,7 @@
 //! With a selected environment, a name never means an object of another stack. Without one, the commands
 //! that also take full names prefer an object that has exactly the given name.
 
-use swarmr_api_types::Service;
-use swarmr_api_types::volume::Volume;
+use swarmr_client::api;
 use swarmr_client::deploy::{ListedFile, stack_services};
 use swarmr_compose::StackFile;
 use swarmr_compose::references::files_of;
@@ -99,7 +98,9 @@ pub(super) async fn service(
 /// The API also takes a name such as `db` for the start of an ID.
 async fn has_service(context: &Context, name: &str) -> Result<bool, Failure> {
     let filters = [("name".to_owned(), name.to_owned())];
-    let services: Vec<Service> = context.list(&["services"], &filters).await?;
+    let services = context
+        .call(api::services::list().filters(&filters))
+        .await?;
     Ok(services.iter().any(|service| service.spec.name == name))
 }
 
@@ -146,7 +147,8 @@ pub(super) async fn file(
         .iter()
         .flat_map(|service| files_of(&service.spec))
         .collect();
-    let files: Vec<ListedFile> = context.get(&[kind], &[]).await?;
+    let request = api::collections::list(kind).decode_as();
+    let files: Vec<ListedFile> = context.call(request).await?;
     let names: Vec<String> = files.into_iter().map(|file| file.spec.name).collect();
     let base = in_stack(&stack, name);
     let own = names
@@ -195,10 +197,7 @@ pub(super) async fn volume(
 }
 
 async fn has_data(context: &Context, volume: &str, from: Option<&str>) -> Result<bool, Failure> {
-    match context
-        .get::<Volume>(&["swarmr", "v1", "volumes", volume], &[])
-        .await
-    {
+    match context.call(api::volumes::inspect(volume)).await {
         Err(failure) if failure.exit == Exit::NotFound => {
             let backups = context.client.volume_backups(volume, from).await;
             Ok(backups.is_ok_and(|backups| !backups.is_empty()))

@@ -3,7 +3,7 @@
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::status::{StatusNode, StatusReport};
-use swarmr_client::target;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::data::Data;
@@ -25,8 +25,8 @@ pub(crate) struct StatusArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failure> {
-    let target = target(&["swarmr", "v1", "status"], &[]);
-    let data: Data = context.client.get(&target).await?;
+    let request = api::system::status().decode_as();
+    let data: Data = context.client.call(request).await?;
     let json = data.to_pretty_json();
     let report: StatusReport = serde_json::from_str(&json)
         .map_err(|error| Failure::error(format!("cannot read the daemon's status: {error}")))?;

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::{EngineVersion, SwarmInfo};
+use swarmr_client::api;
 use swarmr_io::build_info;
 
 use crate::connect::context::Context;
@@ -25,7 +26,7 @@ pub(crate) struct VersionArgs {
 }
 
 pub(crate) async fn info(context: &Context, args: InfoArgs) -> Result<(), Failure> {
-    let info: Data = context.get(&["info"], &[]).await?;
+    let info: Data = context.call(api::system::info().decode_as()).await?;
     match args.format.as_deref() {
         Some(format) => context.print(&render_template(&info, "Info", format)?),
         None => context.print(&render_info(&info, &context.swarm_info().await?)),
@@ -129,7 +130,8 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
         ("Arch".to_owned(), std::env::consts::ARCH.into()),
     ]);
     if let Some(format) = &args.format {
-        let server = context.get::<Data>(&["version"], &[]).await;
+        let request = api::system::version().decode_as::<Data>();
+        let server = context.call(request).await;
         let both = Data::Map(vec![
             ("Client".to_owned(), client),
             (
@@ -150,7 +152,7 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
         std::env::consts::OS,
         std::env::consts::ARCH
     ))?;
-    let server: EngineVersion = context.get(&["version"], &[]).await?;
+    let server = context.call(api::system::version()).await?;
     context.print(&server_version(&server))
 }
 

@@ -8,6 +8,7 @@ use swarmr_api_types::format::task::{container_state, readiness};
 use swarmr_api_types::format::{age, natural, ports};
 use swarmr_api_types::task::TaskContainerStatus;
 use swarmr_api_types::{Node, Service, Task};
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 use swarmr_spec::service::PublishMode;
 
@@ -102,7 +103,7 @@ pub(crate) async fn services(
     context: &Context,
     query: &[(&str, &str)],
 ) -> Result<Vec<Service>, Failure> {
-    let mut services: Vec<Service> = context.get(&["services"], query).await?;
+    let mut services = context.call(api::services::list().query(query)).await?;
     let scope = &context.scope;
     scope.retain_and_shorten(&mut services, |it| &mut Arc::make_mut(&mut it.spec).name);
     Ok(services)
@@ -110,7 +111,7 @@ pub(crate) async fn services(
 
 /// Lists the tasks that are in scope.
 pub(crate) async fn tasks(context: &Context, query: &[(&str, &str)]) -> Result<Vec<Task>, Failure> {
-    let mut tasks: Vec<Task> = context.get(&["tasks"], query).await?;
+    let mut tasks = context.call(api::tasks::list().query(query)).await?;
     keep_in_scope(context, &mut tasks).await?;
     Ok(tasks)
 }
@@ -134,7 +135,7 @@ pub(crate) struct Names {
 impl Names {
     pub(crate) async fn fetch(context: &Context) -> Result<Self, Failure> {
         let services = services(context, &[]).await?;
-        let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+        let nodes = context.call(api::nodes::list()).await?;
         Ok(Self::new(&services, &nodes))
     }
 

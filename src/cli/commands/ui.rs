@@ -3,7 +3,7 @@
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::page::{PageLinks, PageOpen};
-use swarmr_client::{SshAddress, target};
+use swarmr_client::{SshAddress, api};
 use swarmr_spec::Nanos;
 
 use super::client::{RoleArg, lifetime};
@@ -32,8 +32,8 @@ pub(crate) async fn run(context: &Context, args: UiArgs) -> Result<(), Failure> 
         namespaces,
         lifetime: Some(args.expires),
     };
-    let target = target(&["swarmr", "v1", "page"], &[]);
-    let response: PageLinks = context.client.post(&target, &request).await?;
+    let request = api::system::open_ui().json(&request);
+    let response = context.client.call(request).await?;
     for link in &response.links {
         context.print(&format!("{link}\n"))?;
     }

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand};
 use swarmr_api_types::format::{age, natural};
 use swarmr_api_types::user::{UserCreate, UserInfo, UserUpdate};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 use swarmr_spec::remote::ClientRole;
 
@@ -15,8 +15,6 @@ use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns, ListOptions};
 use crate::output::terminal;
-
-const PATH: [&str; 3] = ["swarmr", "v1", "users"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.Role}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
@@ -116,18 +114,15 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         namespaces,
         password: password(context, args.password_stdin).await?,
     };
-    let path = [&PATH[..], &["create"]].concat();
-    context
-        .client
-        .post_bytes(&target(&path, &[]), &user)
-        .await?;
+    let request = api::users::create().json(&user);
+    context.client.execute(request).await?;
     context.print(&format!("{}\n", user.name))
 }
 
 async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let (role, mut namespaces) = args.grants.roles(args.role)?;
     if let Some(role) = role.filter(|_| namespaces.is_cluster_wide() && !args.cluster_wide) {
-        let users: Vec<UserInfo> = context.get(&PATH, &[]).await?;
+        let users = context.call(api::users::list()).await?;
         let user = users.into_iter().find(|user| user.name == args.name);
         namespaces = user.map(|user| user.namespaces).unwrap_or_default();
         if role == ClientRole::Admin && !namespaces.is_cluster_wide() {
@@ -148,9 +143,8 @@ async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
             None
         },
     };
-    let path = [&PATH[..], &[args.name.as_str(), "update"]].concat();
-    let target = target(&path, &[]);
-    context.client.post_bytes(&target, &change).await?;
+    let request = api::users::update(args.name.as_str()).json(&change);
+    context.client.execute(request).await?;
     context.print(&format!("{}\n", args.name))
 }
 
@@ -185,7 +179,7 @@ async fn password(context: &Context, from_stdin: bool) -> Result<String, Failure
 }
 
 async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let mut users: Vec<UserInfo> = context.get(&PATH, &[]).await?;
+    let mut users = context.call(api::users::list()).await?;
     users.sort_by(|left, right| natural::compare(&left.name, &right.name));
     let now = context.now();
     let rows: Vec<Data> = users.iter().map(|user| row(user, now)).collect();
@@ -209,8 +203,7 @@ fn row(user: &UserInfo, now: Timestamp) -> Data {
 async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.names {
-        let path = [&PATH[..], &[name]].concat();
-        match context.client.delete(&target(&path, &[])).await {
+        match context.client.execute(api::users::remove(name)).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use swarmr_api_types::format::age;
 use swarmr_api_types::webhook::{Webhook, WebhookCreate, WebhookFormat, WebhookTested};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 
 use super::values;
@@ -15,7 +15,6 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 
-const PATH: [&str; 3] = ["swarmr", "v1", "webhooks"];
 const ALERTS: &str = "alert";
 
 const COLUMNS: Columns = Columns {
@@ -122,10 +121,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         format: args.format,
         authorization_secret: args.authorization_secret,
     };
-    context
-        .client
-        .post_bytes(&target(&PATH, &[]), &webhook)
-        .await?;
+    let request = api::webhooks::create().json(&webhook);
+    context.client.execute(request).await?;
     if is_new {
         context.say("Give the receiver this key. It is not shown again:");
         return context.print(&format!("{}\n", webhook.secret));
@@ -134,7 +131,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
-    let webhooks: Vec<Webhook> = context.list(&PATH, &args.filters).await?;
+    let request = api::webhooks::list().filters(&args.filters);
+    let webhooks = context.call(request).await?;
     let now = context.now();
     let rows: Vec<Data> = webhooks.iter().map(|it| row(it, now)).collect();
     context.print(&format::list(COLUMNS, &rows, args.list_options())?)
@@ -163,8 +161,7 @@ fn row(webhook: &Webhook, now: Timestamp) -> Data {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.names {
-        let path = [&PATH[..], &[name]].concat();
-        match context.client.delete(&target(&path, &[])).await {
+        match context.client.execute(api::webhooks::remove(name)).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }
@@ -173,8 +170,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
 }
 
 async fn test(context: &Context, name: &str) -> Result<(), Failure> {
-    let path = [&PATH[..], &[name, "test"]].concat();
-    let sent = context.client.post_empty(&target(&path, &[])).await?;
+    let sent = context.client.call_bytes(api::webhooks::test(name)).await?;
     let tested: WebhookTested = serde_json::from_slice(&sent)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     match tested.trouble.as_str() {

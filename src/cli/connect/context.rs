@@ -13,7 +13,7 @@ use crate::output::format::ListOptions;
 use swarmr_api_types::SwarmInfo;
 use swarmr_client::deploy::Reporter;
 pub(crate) use swarmr_client::filters;
-use swarmr_client::{Client, target};
+use swarmr_client::{Client, Request, api};
 use swarmr_spec::Timestamp;
 
 /// Gives a command access to the API client, the clock and the output streams.
@@ -61,28 +61,12 @@ impl Context {
         drop(writeln!(io::stderr(), "{}", text.to_safe_text()));
     }
 
-    /// Sends `GET /path…?query` and decodes the response.
-    pub(crate) async fn get<T: DeserializeOwned>(
+    /// Sends a request and decodes the response.
+    pub(crate) async fn call<T: DeserializeOwned>(
         &self,
-        path: &[&str],
-        query: &[(&str, &str)],
+        request: Request<T>,
     ) -> Result<T, Failure> {
-        Ok(self.client.get(&target(path, query)).await?)
-    }
-
-    /// Lists the objects that match the `--filter` arguments.
-    pub(crate) async fn list<T: DeserializeOwned>(
-        &self,
-        path: &[&str],
-        filter_pairs: &[(String, String)],
-    ) -> Result<Vec<T>, Failure> {
-        let filters = filters(filter_pairs);
-        let query: Vec<(&str, &str)> = filters
-            .as_deref()
-            .map(|filters| ("filters", filters))
-            .into_iter()
-            .collect();
-        self.get(path, &query).await
+        Ok(self.client.call(request).await?)
     }
 
     /// Returns this node's cluster membership from `GET /info`.
@@ -92,7 +76,7 @@ impl Context {
         struct Info {
             swarm: SwarmInfo,
         }
-        let info: Info = self.get(&["info"], &[]).await?;
+        let info: Info = self.call(api::system::info().decode_as()).await?;
         Ok(info.swarm)
     }
 
@@ -121,7 +105,10 @@ impl Context {
         let mut found = Vec::new();
         let mut failures = Vec::new();
         for name in names {
-            match self.get(&[kind, name], query).await {
+            let request = api::collections::inspect(kind, name)
+                .query(query)
+                .decode_as();
+            match self.call(request).await {
                 Ok(object) => found.push(object),
                 Err(failure) => failures.push(failure),
             }

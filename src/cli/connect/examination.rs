@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarmr_api_types::doctor::NodeReport;
 use swarmr_api_types::format::natural;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use super::context::Context;
 use crate::output::failure::Failure;
@@ -22,9 +22,9 @@ pub(crate) struct DoctorReport {
 
 pub(crate) async fn run_doctor(context: &Context, repairs: bool) -> Result<DoctorReport, Failure> {
     let query = [("mend", if repairs { "true" } else { "false" })];
-    let path = target(&["swarmr", "v1", "network", "doctor"], &query);
     let client = context.client.with_deadline(DEADLINE);
-    let json = client.post_empty(&path).await?;
+    let request = api::networks::doctor().query(&query);
+    let json = client.call_bytes(request).await?;
     let mut nodes: Vec<NodeReport> = serde_json::from_slice(&json)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     nodes.sort_by(|left, right| natural::compare(name(left), name(right)));

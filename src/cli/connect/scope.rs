@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::Value;
 use swarmr_api_types::namespace::{NAMESPACE_HEADER, Namespace};
-use swarmr_client::{Client, ClientError, target};
+use swarmr_client::{Client, ClientError, api};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::kubernetes::NETWORK;
 use swarmr_spec::namespace::{self, DEFAULT};
@@ -35,7 +34,7 @@ impl Scope {
             // A socket gives access to the whole cluster.
             None if !client.uses_certificate() => return Ok(Self::default()),
             None => {
-                let headers = match client.head("/_ping").await {
+                let headers = match client.head(&api::system::ping_headers().target()).await {
                     // The command's own request gets the reason, which a response to HEAD lacks.
                     Err(ClientError::Refused { .. }) => return Ok(Self::default()),
                     headers => headers?,
@@ -46,8 +45,7 @@ impl Scope {
                 }
             }
         };
-        let path = target(&["swarmr", "v1", "namespaces"], &[]);
-        Self::from_namespaces(&name, &client.get::<Vec<Namespace>>(&path).await?)
+        Self::from_namespaces(&name, &client.call(api::namespaces::list()).await?)
     }
 
     /// A mistyped namespace must fail, because its prefix would be a valid name in `default`.
@@ -233,7 +231,7 @@ impl Context {
 
     /// Returns the name of the object that the API finds for `reference`.
     async fn name_of(&self, kind: &str, reference: &str) -> Result<Option<String>, Failure> {
-        match self.get::<Value>(&[kind, reference], &[]).await {
+        match self.call(api::collections::inspect(kind, reference)).await {
             Ok(object) => {
                 let name = object["Spec"]["Name"].as_str().or(object["Name"].as_str());
                 Ok(name.map(str::to_owned))

@@ -14,7 +14,8 @@ use std::time::Duration;
 use clap::Args;
 use swarmr_api_types::service::UpdateStatus;
 use swarmr_api_types::task_detail::AWAITING_PORT;
-use swarmr_api_types::{Node, Service, Task};
+use swarmr_api_types::{Service, Task};
+use swarmr_client::api;
 use swarmr_client::deploy::{runs_once, stack_services};
 use swarmr_spec::{Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
@@ -382,25 +383,24 @@ impl Watcher<'_> {
     }
 
     async fn snapshot(&self) -> Result<(Service, Snapshot), Failure> {
-        let path = ["services", self.service];
-        let service: Service = self.context.get(&path, &[("settled", "true")]).await?;
+        let request = api::services::inspect(self.service).query(&[("settled", "true")]);
+        let service = self.context.call(request).await?;
         let mut filter_pairs = vec![("service".to_owned(), service.id.to_string())];
         if paused_before(&service, &self.operation).is_none() {
             filter_pairs.push(("_up-to-date".to_owned(), "true".to_owned()));
         }
         let filters = filters(&filter_pairs).unwrap_or_default();
-        let mut tasks: Vec<Task> = self
-            .context
-            .get(&["tasks"], &[("filters", &filters)])
-            .await?;
+        let request = api::tasks::list().query(&[("filters", &filters)]);
+        let mut tasks = self.context.call(request).await?;
         // The slots up to an ordered service's partition keep their old tasks, which count as done.
         if let Some(ordered) = service.spec.ordered().filter(|it| it.partition > 0) {
             let is_kept = |task: &Task| task.slot.is_some_and(|slot| slot <= ordered.partition);
-            let all: Vec<Task> = self.context.list(&["tasks"], &filter_pairs[..1]).await?;
+            let request = api::tasks::list().filters(&filter_pairs[..1]);
+            let all = self.context.call(request).await?;
             tasks.retain(|task| !is_kept(task));
             tasks.extend(all.into_iter().filter(is_kept));
         }
-        let nodes: Vec<Node> = self.context.get(&["nodes"], &[]).await?;
+        let nodes = self.context.call(api::nodes::list()).await?;
         let snapshot = snapshot(&service, &tasks, &nodes, &self.operation);
         Ok((service, snapshot))
     }

@@ -11,7 +11,7 @@ use swarmr_spec::service::Platform;
 use swarmr_spec::{ServiceSpec, image};
 
 use super::{ChangeLog, DeployError, DeployMode, DeployOptions, RESOLVE_DEADLINE, ResolvePolicy};
-use crate::{ClientError, target};
+use crate::{ClientError, api};
 
 /// The references that must not be resolved, each with its platforms.
 #[derive(Debug, Default)]
@@ -185,9 +185,8 @@ async fn resolve(
         client = client.with_login(login);
     }
     let query = [("warnings", "true"), ("stack", stack.name.as_str())];
-    client
-        .get(&target(&["distribution", &build.image, "json"], &query))
-        .await
+    let request = api::images::resolve(&build.image).query(&query).decode_as();
+    client.call(request).await
 }
 
 /// Finds the image that the stack runs in place of a build.

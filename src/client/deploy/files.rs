@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarmr_api_types::file::Renewed;
-use swarmr_api_types::{Created, Version};
+use swarmr_api_types::Version;
 use swarmr_compose::StackFile;
 use swarmr_compose::references::{FileRef, followed_files};
 use swarmr_spec::ServiceSpec;
@@ -18,7 +17,7 @@ use swarmr_spec::service::Labels;
 
 use super::DeployError;
 use super::change::{ChangeLog, DeployMode, Verb};
-use crate::{Client, ClientError, filters, target};
+use crate::{Client, ClientError, api, filters};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -80,9 +79,10 @@ pub(super) async fn ensure(
     let mut file_refs = BTreeMap::new();
     for file in files {
         let named = filters(&[("name".to_owned(), file.name.clone())]).unwrap_or_default();
-        let listed: Vec<ListedFile> = client
-            .get(&target(&[kind.path()], &[("filters", &named)]))
-            .await?;
+        let request = api::collections::list(kind.path())
+            .query(&[("filters", &named)])
+            .decode_as();
+        let listed: Vec<ListedFile> = client.call(request).await?;
         let newest = listed
             .into_iter()
             .filter_map(|listed| {
@@ -138,8 +138,8 @@ async fn create(
 ) -> Result<FileRef, DeployError> {
     let mut id = String::new();
     if change_log.begin(Verb::Create, &format!("{} {name}", kind.noun()), "")? {
-        let target = target(&[kind.path(), "create"], &[]);
-        let created: Created = client.post(&target, &body(file, name)).await?;
+        let request = api::collections::create(kind.path()).json(&body(file, name));
+        let created = client.call(request).await?;
         id = created.id;
     }
     Ok(FileRef {
@@ -172,9 +172,11 @@ async fn renew(
         }
         Kind::Secret => {
             let version = listed.version.index.to_string();
-            let target = target(&["secrets", &id, "update"], &[("version", &version)]);
-            match client.post_bytes(&target, &body(file, &name)).await {
-                Ok(_) => return Ok(FileRef { name, id }),
+            let request = api::secrets::update(&id)
+                .version(&version)
+                .json(&body(file, &name));
+            match client.execute(request).await {
+                Ok(()) => return Ok(FileRef { name, id }),
                 Err(ClientError::Refused { message, .. })
                     if message.contains("only updates to Labels") =>
                 {
@@ -190,12 +192,10 @@ async fn renew(
         }
         if change_log.begin(Verb::Update, &format!("{} {name}", kind.noun()), "content")? {
             let version = listed.version.index.to_string();
-            let path = ["swarmr", "v1", kind.path(), &id, "renew"];
-            let target = target(&path, &[("version", &version)]);
-            id = client
-                .post::<_, Renewed>(&target, &body(file, &name))
-                .await?
-                .id;
+            let request = api::collections::renew(kind.path(), &id)
+                .version(&version)
+                .json(&body(file, &name));
+            id = client.call(request).await?.id;
         }
         return Ok(FileRef { name, id });
     }
@@ -203,8 +203,10 @@ async fn renew(
         && change_log.begin(Verb::Update, &format!("{} {name}", kind.noun()), "labels")?
     {
         let version = listed.version.index.to_string();
-        let target = target(&[kind.path(), &id, "update"], &[("version", &version)]);
-        client.post_bytes(&target, &body(file, &name)).await?;
+        let request = api::collections::update(kind.path(), &id)
+            .version(&version)
+            .json(&body(file, &name));
+        client.execute(request).await?;
     }
     Ok(FileRef { name, id })
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::builds::BuiltImages;
 use super::{ChangeLog, DeployOptions};
-use crate::{Client, target};
+use crate::{Client, api};
 
 /// The policy for resolving image tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,17 +98,19 @@ async fn pin_main(
     notify: impl Fn(&str),
 ) -> Result<(), String> {
     let name = spec.task_template.container_spec.image.clone();
-    let target = target(&["distribution", &name, "json"], &[("warnings", "true")]);
+    let resolve = api::images::resolve(&name)
+        .query(&[("warnings", "true")])
+        .decode_as::<ResolvedImage>();
     if name.contains('@') {
         let client = client.with_deadline(PLATFORMS_DEADLINE);
         // The digest already identifies the image, so a registry error is harmless.
-        if let Ok(resolved) = client.get::<ResolvedImage>(&target).await {
+        if let Ok(resolved) = client.call(resolve).await {
             resolved.pin(spec);
         }
         return Ok(());
     }
     let client = client.with_deadline(RESOLVE_DEADLINE);
-    let mut request = std::pin::pin!(client.get::<ResolvedImage>(&target));
+    let mut request = std::pin::pin!(client.call(resolve));
     let reply = match timeout(NOTICE_AFTER, &mut request).await {
         Ok(reply) => reply,
         Err(_) => {

@@ -40,7 +40,7 @@ pub use swarmr_state::objects::migration::runs_once;
 
 use self::builds::BuiltImages;
 use self::services::{Unchanged, deploy_all, shares_a_port};
-use crate::{Client, ClientError, filters, target};
+use crate::{Client, ClientError, api, filters};
 
 /// The options of a deployment.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ pub fn label_of(stack: &str) -> (String, String) {
 pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>, ClientError> {
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
     let query = [("status", "true"), ("filters", filters.as_str())];
-    client.get(&target(&["services"], &query)).await
+    client.call(api::services::list().query(&query)).await
 }
 
 struct Prepared {

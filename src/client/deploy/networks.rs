@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use swarmr_api_types::network::{IpamConfig, NetworkIpam};
-use swarmr_api_types::{Network, NetworkCreate, NetworkCreated};
+use swarmr_api_types::{Network, NetworkCreate};
 use swarmr_compose::StackNetwork;
 use swarmr_spec::network::is_nodes_own;
 
 use super::DeployError;
 use super::change::{ChangeLog, Verb};
-use crate::{Client, target};
+use crate::{Client, api};
 
 /// Creates the missing networks. Returns the names of all networks by ID.
 pub(super) async fn ensure(
@@ -17,7 +17,7 @@ pub(super) async fn ensure(
     networks: &[StackNetwork],
     change_log: &mut ChangeLog<'_>,
 ) -> Result<BTreeMap<String, String>, DeployError> {
-    let known: Vec<Network> = client.get(&target(&["networks"], &[])).await?;
+    let known = client.call(api::networks::list()).await?;
     let mut names: BTreeMap<String, String> = known
         .iter()
         .map(|network| (network.id.clone(), network.name.clone()))
@@ -44,9 +44,8 @@ pub(super) async fn ensure(
             }
             None => {
                 if change_log.begin(Verb::Create, &format!("network {name}"), "")? {
-                    let created: NetworkCreated = client
-                        .post(&target(&["networks", "create"], &[]), &body(network))
-                        .await?;
+                    let request = api::networks::create().json(&body(network));
+                    let created = client.call(request).await?;
                     names.insert(created.id, name.clone());
                 }
             }

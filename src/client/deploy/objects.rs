@@ -14,7 +14,7 @@ use swarmr_spec::service::Labels;
 use super::DeployError;
 use super::change::{ChangeLog, Verb};
 use super::remove::ignore_not_found;
-use crate::{Client, ClientError, target};
+use crate::{Client, ClientError, api};
 
 /// The selector services and network policies that have a stack's label.
 #[derive(Debug, Default)]
@@ -96,7 +96,7 @@ pub(super) async fn list<T: DeserializeOwned>(
     kind: ObjectKind,
 ) -> Result<Vec<T>, ClientError> {
     match client
-        .get(&target(&["swarmr", "v1", kind.path()], &[]))
+        .call(api::objects::list(kind.path()).decode_as())
         .await
     {
         Err(ClientError::Refused { status, .. }) if matches!(status.as_u16(), 404 | 501) => {
@@ -116,24 +116,17 @@ pub(super) async fn ensure<S: NamedSpec>(
     for spec in desired {
         let kind = S::KIND.path();
         let name = spec.name();
-        let (verb, detail, target) = match deployed.iter().find(|it| it.spec.name() == name) {
-            None => (
-                Verb::Create,
-                String::new(),
-                target(&["swarmr", "v1", kind, "create"], &[]),
-            ),
+        let (verb, detail, request) = match deployed.iter().find(|it| it.spec.name() == name) {
+            None => (Verb::Create, String::new(), api::objects::create(kind)),
             Some(old) if old.spec == *spec => continue,
             Some(old) => {
                 let version = old.version.to_string();
-                let target = target(
-                    &["swarmr", "v1", kind, name, "update"],
-                    &[("version", &version)],
-                );
-                (Verb::Update, changed_fields(&old.spec, spec), target)
+                let request = api::objects::update(kind, name).version(&version);
+                (Verb::Update, changed_fields(&old.spec, spec), request)
             }
         };
         if change_log.begin(verb, &format!("{} {name}", S::KIND.noun()), &detail)? {
-            client.post_bytes(&target, spec).await?;
+            client.execute(request.json(spec)).await?;
         }
     }
     Ok(())
@@ -151,8 +144,8 @@ pub(super) async fn prune<S: NamedSpec>(
         if desired.iter().all(|spec| spec.name() != name)
             && change_log.begin(Verb::Remove, &format!("{} {name}", S::KIND.noun()), "")?
         {
-            let target = target(&["swarmr", "v1", S::KIND.path(), name], &[]);
-            ignore_not_found(client.delete(&target).await)?;
+            let request = api::objects::remove(S::KIND.path(), name);
+            ignore_not_found(client.execute(request).await)?;
         }
     }
     Ok(())

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarmr_api_types::{Node, Service, Task};
+use swarmr_api_types::Service;
 
 use super::DeployError;
 use super::change::{ChangeLog, Verb};
-use crate::{Client, ClientError, target};
+use crate::{Client, ClientError, api};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
@@ -24,7 +24,7 @@ pub async fn remove_object(
         &format!("{} {name}", kind.trim_end_matches('s')),
         "",
     )? {
-        ignore_not_found(client.delete(&target(&[kind, id], &[])).await)?;
+        ignore_not_found(client.execute(api::collections::remove(kind, id)).await)?;
     }
     Ok(())
 }
@@ -51,7 +51,7 @@ pub async fn remove_services(
         for service in now {
             let id = service.id.to_string();
             if change_log.begin(Verb::Remove, &format!("service {}", service.spec.name), "")? {
-                ignore_not_found(client.delete(&target(&["services", &id], &[])).await)?;
+                ignore_not_found(client.execute(api::services::remove(&id)).await)?;
                 removed.insert(id);
             }
         }
@@ -87,10 +87,10 @@ async fn wait_for_tasks(
     let started = tokio::time::Instant::now();
     while !services.is_empty() {
         // The API cannot filter by a removed service.
-        let tasks: Vec<Task> = client.get(&target(&["tasks"], &[])).await?;
+        let tasks = client.call(api::tasks::list()).await?;
         // Do not wait for tasks on a node that is down: it removes its containers only when it
         // comes back, which may never happen.
-        let nodes: Vec<Node> = client.get(&target(&["nodes"], &[])).await?;
+        let nodes = client.call(api::nodes::list()).await?;
         let down = nodes.iter().filter(|node| node.is_down());
         let down: BTreeSet<_> = down.map(|node| node.id).collect();
         let left = tasks

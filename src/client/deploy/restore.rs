@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarmr_api_types::Service;
 use swarmr_api_types::release::ReleaseSpecs;
-use swarmr_api_types::{Network, Service};
 use swarmr_compose::compare::with_network_names;
 use swarmr_compose::order;
 use swarmr_spec::ServiceSpec;
@@ -14,7 +14,7 @@ use super::{
     ChangeLog, DeployError, DeployedService, Deployment, deploy_services, remove_services,
     stack_services,
 };
-use crate::{Client, target};
+use crate::{Client, api};
 
 /// Returns the stack to what it was before a deployment. New secrets, configs and networks are left in
 /// place, unused.
@@ -43,7 +43,7 @@ pub(super) async fn restore(
     change_log: &mut ChangeLog<'_>,
 ) -> Result<Vec<DeployedService>, DeployError> {
     let current = stack_services(client, stack).await?;
-    let networks: Vec<Network> = client.get(&target(&["networks"], &[])).await?;
+    let networks = client.call(api::networks::list()).await?;
     let networks: BTreeMap<String, String> = networks
         .into_iter()
         .map(|network| (network.id, network.name))

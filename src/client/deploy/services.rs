@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmr_api_types::Service;
 use swarmr_api_types::format::word;
 use swarmr_api_types::job::RunState;
 use swarmr_api_types::namespace::Namespace;
 use swarmr_api_types::route::object::ObjectKind;
 use swarmr_api_types::service::{HoldReason, Settled, UpdateStatus};
-use swarmr_api_types::{Created, Service, ServiceUpdated};
 use swarmr_compose::compare::{comparable, summarize_changes, with_network_names};
 use swarmr_compose::same;
 use swarmr_spec::extension::ContainerRef;
@@ -20,10 +20,7 @@ use super::change::{ChangeLog, DeployMode, Verb};
 use super::objects::list;
 use super::remove::remove_services;
 use super::routes::{Handover, remove_routes};
-use crate::{Client, target};
-
-/// Maximum attempts at an update that conflicts with concurrent updates.
-const ATTEMPTS: usize = 8;
+use crate::{Client, Edit, api};
 
 /// A deployed service whose convergence the caller can wait for.
 #[derive(Debug)]
@@ -104,7 +101,7 @@ pub(super) async fn deploy_all(
                 DeployMode::DryRun => holder.spec = without.into(),
                 DeployMode::Apply => {
                     let service_status = holder.service_status;
-                    *holder = client.get(&target(&["services", &updated.id], &[])).await?;
+                    *holder = client.call(api::services::inspect(&updated.id)).await?;
                     holder.service_status = service_status;
                 }
             }
@@ -171,8 +168,7 @@ pub async fn place(
     let Some(existing) = existing else {
         let mut id = String::new();
         if change_log.begin(Verb::Create, &what, "")? {
-            let target = target(&["services", "create"], &[]);
-            let created: Created = client.post(&target, &spec).await?;
+            let created = client.call(api::services::create().json(&spec)).await?;
             warn(change_log, &spec, &created.warnings);
             id = created.id;
         }
@@ -189,10 +185,15 @@ pub async fn place(
         before: Some(existing.update_status.clone()),
         is_converged: false,
     };
-    let mut service = existing.clone();
+    let mut edit = Edit::new(&deployed.id, existing.clone());
     for attempt in 1.. {
-        let (old, mut new) = comparable(&spec, &service.spec, networks);
-        let resources = |it: ContainerRef<'_>| (it.limits().cloned(), it.reservations().cloned());
+        let (old, mut new) = comparable(&spec, &edit.current.spec, networks);
+        let resources = |container: ContainerRef<'_>| {
+            (
+                container.limits().cloned(),
+                container.reservations().cloned(),
+            )
+        };
         if !old
             .containers()
             .map(resources)
@@ -212,21 +213,9 @@ pub async fn place(
         if attempt == 1 && !change_log.begin(Verb::Update, &what, &summarize_changes(&old, &new))? {
             break;
         }
-        let version = service.meta.version.index.to_string();
-        let update = target(
-            &["services", &deployed.id, "update"],
-            &[("version", &version)],
-        );
-        match client.post::<_, ServiceUpdated>(&update, &new).await {
-            Ok(updated) => {
-                warn(change_log, &spec, &updated.warnings.unwrap_or_default());
-                break;
-            }
-            Err(error) if error.is_stale() && attempt < ATTEMPTS => {
-                let again = target(&["services", &deployed.id], &[]);
-                service = client.get(&again).await?;
-            }
-            Err(error) => return Err(error.into()),
+        if let Some(updated) = edit.try_write(client, &new, &[]).await? {
+            warn(change_log, &spec, &updated.warnings.unwrap_or_default());
+            break;
         }
     }
     Ok(deployed)
@@ -277,10 +266,8 @@ pub(super) async fn retry_if_failed(
     change_log: &mut ChangeLog<'_>,
 ) -> Result<(), DeployError> {
     let id = deployed.id.as_str();
-    let service: Service = client
-        .get(&target(&["services", id], &[("settled", "true")]))
-        .await?;
-    let action = |verb| target(&["swarmr", "v1", "services", id, verb], &[]);
+    let inspect = api::services::inspect(id).query(&[("settled", "true")]);
+    let service = client.call(inspect).await?;
     let is_paused = service
         .update_status
         .as_ref()
@@ -306,7 +293,7 @@ pub(super) async fn retry_if_failed(
             .map(|it| it.state)
         {
             Some(RunState::Failed) => (
-                target(&["services", id, "run"], &[]),
+                api::services::run(id).decode_as::<()>(),
                 "its last run failed, so it runs again",
             ),
             state => {
@@ -316,11 +303,14 @@ pub(super) async fn retry_if_failed(
         }
     } else if service.swarmr.settled == Some(Settled::Failed) {
         deployed.before = Some(service.update_status);
-        (action("restart"), "it has failed, so it runs again")
+        (
+            api::services::restart(id),
+            "it has failed, so it runs again",
+        )
     } else if is_paused {
         deployed.before = None;
         (
-            action("resume"),
+            api::services::resume(id),
             "its update has failed, so it is tried again",
         )
     } else {
@@ -328,7 +318,7 @@ pub(super) async fn retry_if_failed(
     };
     deployed.is_converged = false;
     if change_log.begin(Verb::Update, &format!("service {}", deployed.name), detail)? {
-        client.post_empty(&request).await?;
+        client.execute(request).await?;
     }
     Ok(())
 }

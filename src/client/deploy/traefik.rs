@@ -1,11 +1,10 @@
 //! Warns about Traefik labels that nothing reads.
 
-use swarmr_api_types::Service;
 use swarmr_compose::Stack;
 use swarmr_compose::traefik::{equivalent_routes, runs_traefik};
 
 use super::ChangeLog;
-use crate::{Client, ClientError, target};
+use crate::{Client, ClientError, api};
 
 /// Prints the equivalent routes, unless a service that the client can see runs Traefik.
 pub(super) async fn warn_about_labels(
@@ -17,7 +16,7 @@ pub(super) async fn warn_about_labels(
     if lines.is_empty() || stack.services.iter().any(runs_traefik) {
         return Ok(());
     }
-    let services: Vec<Service> = client.get(&target(&["services"], &[])).await?;
+    let services = client.call(api::services::list()).await?;
     if services.iter().any(|it| runs_traefik(&it.spec)) {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use serde::Serialize;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::{Body, Query, Refusal};
 use swarmr_spec::config::Payload;
 use swarmr_spec::file::FileKind;
@@ -64,7 +64,7 @@ pub(crate) async fn respond(
     };
     let body = serde_json::to_vec(&file).unwrap_or_default();
     let collection = format!("{}s", kind.word());
-    let request = target(&[&collection, "create"], &[]);
+    let request = api::collections::create(&collection).target();
     let created = api.change(Method::POST, &request, body, form.get("key"));
     let Err(refusal) = created.await else {
         return reply::redirect(&path(&[&collection, name]));

@@ -1,7 +1,7 @@
 //! Actions on a node.
 
 use hyper::Method;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Availability, Role};
@@ -129,7 +129,7 @@ impl NodeChange {
             title,
             effect,
             method: Method::POST,
-            target: target(&["nodes", &id, "update"], &[("version", &version)]),
+            target: api::nodes::update(&id).version(&version).target(),
             body: serde_json::to_vec(&spec).unwrap_or_default(),
             dry_run: None,
             params: vec![("version", version)],

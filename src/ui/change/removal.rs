@@ -3,7 +3,7 @@
 use hyper::Method;
 use swarmr_api_types::route::endpoint;
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::{FindError, Named, State};
 
@@ -48,7 +48,8 @@ impl Change for Removal {
 
     fn required_role(&self) -> ClientRole {
         let request = self.request("any");
-        let rule = endpoint::rule("DELETE", &request);
+        let segments: Vec<&str> = request.split('/').skip(1).collect();
+        let rule = endpoint::rule("DELETE", &segments);
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
 }
@@ -77,13 +78,14 @@ impl Removal {
         all.find(|removal| removal.of() == kind && path_segment == PATH_SEGMENT)
     }
 
-    /// Returns the path of the API request.
-    fn request<'a>(&self, id: &'a str) -> Vec<&'a str> {
+    /// Returns the target of the API request.
+    fn request(&self, id: &str) -> String {
         match self {
-            Self::Image | Self::Token | Self::Client | Self::Object(_) => {
-                vec!["swarmr", "v1", self.of(), id]
-            }
-            _ => vec![self.of(), id],
+            Self::Image => api::images::remove(id).target(),
+            Self::Token => api::tokens::remove(id).target(),
+            Self::Client => api::clients::remove(id).target(),
+            Self::Object(kind) => api::objects::remove(kind.path(), id).target(),
+            _ => api::collections::remove(self.of(), id).target(),
         }
     }
 
@@ -157,7 +159,7 @@ impl Removal {
             title: format!("Remove {noun} {name}"),
             effect: self.effect().to_owned(),
             method: Method::DELETE,
-            target: target(&self.request(&id), &[]),
+            target: self.request(&id),
             body: Vec::new(),
             dry_run: None,
             params: Vec::new(),

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use swarmr_api_types as wire;
-use swarmr_client::target;
+use swarmr_client::swarm_update;
 use swarmr_http_server::Query;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::State;
@@ -79,8 +79,6 @@ impl Rotation {
         };
         let version = params.get("version").map(str::to_owned);
         let version = version.unwrap_or_else(|| cluster.meta.version.to_string());
-        let mut query = vec![("version", version.as_str())];
-        query.extend(flag.map(|flag| (flag, "true")));
         let mut spec = wire::cluster::render(cluster).spec;
         if self == Self::Root {
             spec.ca_config.force_rotate += 1;
@@ -89,7 +87,7 @@ impl Rotation {
             title: title.to_owned(),
             effect: effect.to_owned(),
             method: Method::POST,
-            target: target(&["swarm", "update"], &query),
+            target: swarm_update(&version, flag).target(),
             body: serde_json::to_vec(&spec).unwrap_or_default(),
             dry_run: None,
             params: vec![("version", version)],

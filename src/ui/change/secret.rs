@@ -3,7 +3,7 @@
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use serde::Serialize;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::{Body, Query, Refusal};
 use swarmr_spec::config::{Payload, Templating};
 use swarmr_spec::file::FileKind;
@@ -60,7 +60,7 @@ pub(crate) async fn respond(
     };
     let body = serde_json::to_vec(&renewal).unwrap_or_default();
     let query = [("version", form.get("version").unwrap_or_default())];
-    let request = target(&["swarmr", "v1", "secrets", &spec.name, "renew"], &query);
+    let request = api::secrets::renew(&spec.name).query(&query).target();
     match api
         .change(Method::POST, &request, body, form.get("key"))
         .await

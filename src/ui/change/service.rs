@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use swarmr_api_types as wire;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::Query;
 use swarmr_spec::difference::differences;
 use swarmr_spec::kubernetes::WorkloadKind;
@@ -132,10 +132,10 @@ impl ServiceChange {
         let id = service.id.to_string();
         let verb = self.path_segment();
         let action_target =
-            |query: &[(&str, &str)]| target(&["swarmr", "v1", "services", &id, verb], query);
+            |query: &[(&str, &str)]| api::services::action(&id, verb).query(query).target();
         let dry_run_target = |query: &[(&str, &str)]| {
             let query = [&[("steer", verb)][..], query].concat();
-            Some(target(&["swarmr", "v1", "services", &id, "plan"], &query))
+            Some(api::services::plan_update(&id).query(&query).target())
         };
         let plan = |title: String, effect: &str| PendingChange {
             title,
@@ -187,7 +187,7 @@ impl ServiceChange {
                 "The service's tasks will start again.",
             ),
             Self::Run => PendingChange {
-                target: target(&["services", &id, "run"], &[]),
+                target: api::services::run(&id).target(),
                 dry_run: None,
                 ..plan(
                     format!("Run {name} now"),
@@ -229,7 +229,7 @@ fn scale(service: &Service, params: &Query) -> PendingChange {
     };
     let dry_run = scaled.map(|mode| {
         spec.mode = mode;
-        target(&["swarmr", "v1", "services", &id, "plan"], &[])
+        api::services::plan_update(&id).target()
     });
     let mut fields = vec![("version", version.clone())];
     fields.extend(requested.map(|requested| ("replicas", requested.to_string())));
@@ -237,7 +237,7 @@ fn scale(service: &Service, params: &Query) -> PendingChange {
         title,
         effect: format!("Current replicas: {current}."),
         method: Method::POST,
-        target: target(&["services", &id, "update"], &[("version", &version)]),
+        target: api::services::update(&id).version(&version).target(),
         body: serde_json::to_vec(&spec).unwrap_or_default(),
         dry_run,
         params: fields,

@@ -4,7 +4,7 @@ use hyper::Method;
 use swarmr_api_types::format::natural;
 use swarmr_api_types::route::endpoint;
 use swarmr_api_types::volume::{self, Volume};
-use swarmr_client::target;
+use swarmr_client::{Request, api};
 use swarmr_http_server::Query;
 use swarmr_spec::NodeId;
 use swarmr_spec::remote::ClientRole;
@@ -46,7 +46,9 @@ impl Change for VolumeChange {
     }
 
     fn required_role(&self) -> ClientRole {
-        let rule = endpoint::rule("POST", &self.request("any"));
+        let request = self.request("any").target();
+        let segments: Vec<&str> = request.split('/').skip(1).collect();
+        let rule = endpoint::rule("POST", &segments);
         rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
     }
 }
@@ -61,8 +63,8 @@ impl VolumeChange {
         }
     }
 
-    fn request(self, name: &str) -> [&str; 5] {
-        ["swarmr", "v1", "volumes", name, self.path_segment()]
+    fn request(self, name: &str) -> Request<()> {
+        api::volumes::action(name, self.path_segment())
     }
 
     fn pending(self, name: &str, title: String, effect: String) -> PendingChange {
@@ -70,7 +72,7 @@ impl VolumeChange {
             title,
             effect,
             method: Method::POST,
-            target: target(&self.request(name), &[]),
+            target: self.request(name).target(),
             body: Vec::new(),
             dry_run: None,
             params: Vec::new(),
@@ -129,7 +131,10 @@ fn plan_move(state: &State, name: &str, params: &Query) -> Result<PendingChange,
     let title = format!("Move volume {name} to {}", node.name_text());
     let effect = outcome.clone().unwrap_or_default();
     Ok(PendingChange {
-        target: target(&VolumeChange::Move.request(name), &[("node", &id)]),
+        target: VolumeChange::Move
+            .request(name)
+            .query(&[("node", &id)])
+            .target(),
         params: vec![("node", id)],
         choice: Some(Choice::Node {
             nodes,

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarmr_api_types::Event;
-use swarmr_client::{Streamed, filters, target};
+use swarmr_client::{Streamed, api, filters};
 use swarmr_http_server::{InProcessClient, Query};
 use swarmr_spec::Timestamp;
 use tokio::time::timeout;
@@ -95,7 +95,7 @@ impl EventFilter {
         ];
         query.extend(until.iter().map(|until| ("until", until.as_str())));
         let reader = EventReader {
-            target: target(&["events"], &query),
+            target: api::system::events().query(&query).target(),
             api_client: api_client.clone(),
             response: None,
             pending: BytesMut::new(),

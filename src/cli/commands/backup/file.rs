@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::backup::{BackupKey, Contents};
-use swarmr_client::target;
+use swarmr_client::api;
 use tokio_util::io::ReaderStream;
 
 use crate::connect::context::Context;
@@ -91,7 +91,7 @@ pub(super) async fn create(context: &Context, args: &CreateArgs) -> Result<(), F
     let query: &[(&str, &str)] = if args.stale { &[("stale", "1")] } else { &[] };
     let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
     let written = async {
-        let target = target(&["swarmr", "v1", "backup"], query);
+        let target = api::backups::download().query(query).target();
         let write = |chunk: &[u8]| file.write_all(chunk).map_err(failed);
         client.download(&target, write).await?;
         file.sync_all().map_err(failed)?;
@@ -136,7 +136,7 @@ pub(super) async fn check(
     key: &BackupKey,
 ) -> Result<Contents, Failure> {
     let client = context.client.with_deadline(DEADLINE).with_backup_key(key);
-    let target = target(&["swarmr", "v1", "backup", "check"], &[]);
+    let target = api::backups::check().target();
     Ok(client.upload(&target, read(file)?).await?)
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use swarmr_api_types::backup::Restored;
 use swarmr_api_types::destination::ClusterRestore;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Availability;
 
 use super::credentials::{self, CredentialFlags};
@@ -104,7 +104,7 @@ async fn from_file(
         ("instead-of", args.instead_of.as_str()),
     ];
     let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
-    let target = target(&["swarmr", "v1", "restore"], &query);
+    let target = api::backups::restore().query(&query).target();
     let restored: Restored = client.upload(&target, file::read(path)?).await?;
     print_restored(context, &restored)
 }

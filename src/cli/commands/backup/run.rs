@@ -6,12 +6,11 @@ use std::fmt;
 use clap::Args;
 use swarmr_api_types::destination::Destination;
 use swarmr_api_types::protection::{BackupState, RequestOutcome, Requested};
-use swarmr_api_types::volume::VolumeList;
+use swarmr_client::api;
 
 use super::{coverage, no_destination_failure};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
-use crate::commands::volume;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::progress::{Line, Step, Wait, WaitFlags};
@@ -148,7 +147,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<(), Failure
 
 /// Returns the volumes and bind mounts in scope that have a backup policy.
 async fn backup_states(context: &Context) -> Result<BTreeMap<String, BackupState>, Failure> {
-    let list: VolumeList = context.get(&volume::PATH, &[]).await?;
+    let list = context.call(api::volumes::list()).await?;
     let volumes = list.volumes.into_iter().map(|it| (it.name, it.backups));
     let mounts = coverage::mounts(context)
         .await?

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand, ValueEnum};
-use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
+use swarmr_api_types::client::{Client, ClientCreate};
 use swarmr_api_types::format::{age, natural};
-use swarmr_api_types::{Swarm, host_of};
-use swarmr_client::target;
+use swarmr_api_types::host_of;
+use swarmr_client::api;
 use swarmr_compose::stack_name;
 use swarmr_spec::remote::{ClientRole, RemoteApi, validate_client_name};
 use swarmr_spec::{Nanos, Timestamp, parse};
@@ -24,8 +24,6 @@ use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::format::{self, Columns};
 use crate::output::safe_format;
-
-const PATH: [&str; 3] = ["swarmr", "v1", "clients"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.Name}}\t{{.Role}}\t{{.CreatedAt}}\t{{.ExpiresAt}}",
@@ -117,7 +115,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         return stacks::create(context, args).await;
     }
     let (role, namespaces) = args.grants.required_roles(args.role)?;
-    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let swarm = context.call(api::swarm::inspect()).await?;
     let remote = swarm.spec.remote_api();
     let has_kubernetes = swarm.spec.kubernetes_api().is_some();
     if remote.is_none() && !has_kubernetes {
@@ -146,7 +144,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         namespaces,
         lifetime: args.expires,
     };
-    let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
+    let create = api::clients::create().json(&request);
+    let created = context.client.call(create).await?;
     let address = remote.map(|remote| {
         let chosen = args.address.map(|address| with_port(&address, remote.port));
         chosen
@@ -190,7 +189,8 @@ fn no_address() -> Failure {
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
-    let mut clients: Vec<Client> = context.list(&PATH, &args.filters).await?;
+    let request = api::clients::list().filters(&args.filters);
+    let mut clients = context.call(request).await?;
     clients.sort_by(|left, right| natural::compare(&left.name, &right.name));
     let now = context.now();
     let rows: Vec<Data> = clients.iter().map(|client| row(client, now)).collect();
@@ -215,8 +215,7 @@ fn row(client: &Client, now: Timestamp) -> Data {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.names {
-        let path = [&PATH[..], &[name]].concat();
-        match context.client.delete(&target(&path, &[])).await {
+        match context.client.execute(api::clients::remove(name)).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }

@@ -4,17 +4,16 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use swarmr_api_types::client::{ClientCreate, ClientCreated};
-use swarmr_api_types::namespace::Namespace;
-use swarmr_api_types::{Node, Service, Swarm, host_of};
-use swarmr_client::{Client, target};
+use swarmr_api_types::client::ClientCreate;
+use swarmr_api_types::host_of;
+use swarmr_client::{Client, api};
 use swarmr_spec::Availability;
 use swarmr_spec::build::{BUILDER_LABEL, BuilderScope};
 use swarmr_spec::namespace::{DEFAULT, NamespaceRoles, NamespaceSpec, has_prefix};
 use swarmr_spec::remote::{ClientRole, RemoteApi};
 use tokio::time::{sleep, timeout};
 
-use super::{CreateArgs, PATH, no_address, with_port};
+use super::{CreateArgs, no_address, with_port};
 use crate::commands::{cluster, node};
 use crate::connect::context::Context;
 use crate::connect::credentials::Credentials;
@@ -39,7 +38,8 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
         namespaces,
         lifetime: args.expires,
     };
-    let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
+    let create = api::clients::create().json(&request);
+    let created = context.client.call(create).await?;
     let address = address.or_else(|| created.address.clone());
     let address = address.ok_or_else(no_address)?;
     let credentials = Credentials::new(&address, &created);
@@ -65,9 +65,9 @@ async fn create_namespaces(
     context: &Context,
     stacks: &[String],
 ) -> Result<NamespaceRoles, Failure> {
-    let existing: Vec<Namespace> = context.get(&["swarmr", "v1", "namespaces"], &[]).await?;
+    let existing = context.call(api::namespaces::list()).await?;
     let exists = |name: &str| existing.iter().any(|stored| stored.spec.name == name);
-    let services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let services = context.call(api::services::list()).await?;
     let specs = || services.iter().map(|service| &service.spec);
     let mut roles = NamespaceRoles::default();
     for stack in stacks {
@@ -107,15 +107,15 @@ async fn create_namespaces(
             adopt: true,
             ..NamespaceSpec::default()
         };
-        let path = target(&["swarmr", "v1", "namespaces", "create"], &[]);
-        context.client.post_bytes(&path, &spec).await?;
+        let request = api::namespaces::create().json(&spec);
+        context.client.execute(request).await?;
         context.say(&format!("Created namespace {name}."));
     }
     Ok(roles)
 }
 
 async fn choose_builders(context: &Context, namespace: &str) -> Result<(), Failure> {
-    let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     let mut scopes = nodes
         .iter()
         .filter_map(|node| BuilderScope::of(&node.spec.labels));
@@ -168,7 +168,7 @@ async fn enable_remote_api(
     context: &Context,
     address: Option<&str>,
 ) -> Result<Option<String>, Failure> {
-    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let swarm = context.call(api::swarm::inspect()).await?;
     let mut spec = swarm.spec.clone();
     let settings = spec.swarmr.get_or_insert_default();
     let remote = settings.remote_api.get_or_insert(RemoteApi {
@@ -204,7 +204,11 @@ async fn can_connect(credentials: &Credentials) -> bool {
         return false;
     };
     let connecting = async {
-        while client.head("/_ping").await.is_err() {
+        while client
+            .head(&api::system::ping_headers().target())
+            .await
+            .is_err()
+        {
             sleep(CONNECT_RETRY).await;
         }
     };

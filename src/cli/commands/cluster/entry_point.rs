@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::status::StatusReport;
+use swarmr_client::api;
 use swarmr_spec::ClusterSpec;
 use swarmr_spec::entry_point::EntryPoint;
 use tokio::time::{Instant, sleep};
@@ -88,7 +88,7 @@ impl EntryPointFlags {
         }
         let deadline = Instant::now() + HOLDER_DEADLINE;
         let report = loop {
-            let report: StatusReport = context.get(&["swarmr", "v1", "status"], &[]).await?;
+            let report = context.call(api::system::status()).await?;
             let is_settled = report.floating_ips.iter().all(|it| it.holders.len() == 1);
             if is_settled || Instant::now() >= deadline {
                 break report;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::{Swarm, SwarmInit};
-use swarmr_client::{SshAddress, target};
+use swarmr_client::{SshAddress, api};
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 use swarmr_spec::{Availability, ClusterSpec, Role};
 
@@ -134,10 +134,11 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
         address_pools: args.machine.address_pools(&args.default_addr_pool),
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
-    let node: String = context
+    let request = api::swarm::init().json(&request);
+    let node = context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
-        .post(&target(&["swarm", "init"], &[]), &request)
+        .call(request)
         .await?;
     if args.quiet {
         context.print(&format!("{node}\n"))?

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use swarmr_api_types::SwarmJoin;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use super::LIFECYCLE_DEADLINE;
 use super::init::AddressFlags;
@@ -55,10 +55,11 @@ pub(crate) async fn run(context: &Context, global: &Global, args: JoinArgs) -> R
         ..Requirements::default()
     };
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
+    let request = api::swarm::join().json(&request);
     context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
-        .post_bytes(&target(&["swarm", "join"], &[]), &request)
+        .execute(request)
         .await?;
     let info = context.swarm_info().await?;
     let role = if info.control_available {

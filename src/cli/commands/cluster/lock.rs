@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::UnlockKey;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use super::{LIFECYCLE_DEADLINE, get_swarm};
 use crate::connect::context::Context;
@@ -32,10 +32,11 @@ pub(crate) async fn unlock(context: &Context) -> Result<(), Failure> {
     let request = UnlockKey {
         unlock_key: read_key().await?,
     };
+    let request = api::swarm::unlock().json(&request);
     context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
-        .post_bytes(&target(&["swarm", "unlock"], &[]), &request)
+        .execute(request)
         .await?;
     Ok(())
 }
@@ -64,14 +65,10 @@ pub(crate) async fn key(context: &Context, args: UnlockKeyArgs) -> Result<(), Fa
                 "cannot rotate because autolock is not turned on",
             ));
         }
-        let version = swarm.meta.version.index.to_string();
-        let query = [
-            ("version", version.as_str()),
-            ("rotateManagerUnlockKey", "true"),
-        ];
+        let version = swarm.meta.version.index;
         context
             .client
-            .post_bytes(&target(&["swarm", "update"], &query), &swarm.spec)
+            .update_swarm(version, &swarm.spec, Some("rotateManagerUnlockKey"))
             .await?;
         if !args.quiet {
             context.print(&safe_format!(
@@ -88,7 +85,7 @@ pub(crate) async fn key(context: &Context, args: UnlockKeyArgs) -> Result<(), Fa
 
 /// Returns the current unlock key. Fails if autolock is off.
 pub(super) async fn current(context: &Context) -> Result<String, Failure> {
-    let key: UnlockKey = context.get(&["swarm", "unlockkey"], &[]).await?;
+    let key = context.call(api::swarm::unlock_key()).await?;
     if key.unlock_key.is_empty() {
         Err(not_locked("no unlock key is set"))
     } else {

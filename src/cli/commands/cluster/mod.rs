@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::Swarm;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::connect::options::Global;
@@ -75,15 +75,16 @@ pub(crate) async fn run(
 pub(crate) async fn leave(context: &Context, args: LeaveArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
     let handover = super::node::Handover::run(context, "self", !args.force).await;
+    let request = api::swarm::leave().query(query);
     context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
-        .post_empty(&target(&["swarm", "leave"], query))
+        .execute(request)
         .await?;
     handover.warn(context);
     context.print("Node left the swarm.\n")
 }
 
 async fn get_swarm(context: &Context) -> Result<Swarm, Failure> {
-    context.get(&["swarm"], &[]).await
+    context.call(api::swarm::inspect()).await
 }

@@ -2,8 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::SwarmInit;
-use swarmr_api_types::status::StatusReport;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use super::LIFECYCLE_DEADLINE;
 use crate::connect::context::Context;
@@ -18,7 +17,7 @@ pub(crate) struct RecoverArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
-    let report: StatusReport = context.get(&["swarmr", "v1", "status"], &[]).await?;
+    let report = context.call(api::system::status()).await?;
     let local_node = report.node.as_str();
     let others = report.managers.iter().filter(|node| node.id != local_node);
     let others = others.filter(|node| report.role == "manager" && !node.addr.is_empty());
@@ -35,10 +34,11 @@ pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Fai
         force_new_cluster: true,
         ..SwarmInit::default()
     };
-    let node: String = context
+    let request = api::swarm::init().json(&request);
+    let node = context
         .client
         .with_deadline(LIFECYCLE_DEADLINE)
-        .post(&target(&["swarm", "init"], &[]), &request)
+        .call(request)
         .await?;
     context.print(&safe_format!(
         "Node {} is now the only manager; services, tasks and networks are unchanged.\n\

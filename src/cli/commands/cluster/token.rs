@@ -1,8 +1,8 @@
 //! `swarmr join-token`.
 
 use clap::Args;
-use swarmr_api_types::{Node, Swarm};
-use swarmr_client::target;
+use swarmr_api_types::Swarm;
+use swarmr_client::api;
 use swarmr_spec::Role;
 
 use super::get_swarm;
@@ -58,15 +58,14 @@ fn command(token: &str, addr: &str) -> String {
 pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failure> {
     let mut swarm = get_swarm(context).await?;
     if args.rotate {
-        let version = swarm.meta.version.index.to_string();
+        let version = swarm.meta.version.index;
         let rotate_parameter = match args.role {
             Role::Worker => "rotateWorkerToken",
             Role::Manager => "rotateManagerToken",
         };
-        let query = [("version", version.as_str()), (rotate_parameter, "true")];
         context
             .client
-            .post_bytes(&target(&["swarm", "update"], &query), &swarm.spec)
+            .update_swarm(version, &swarm.spec, Some(rotate_parameter))
             .await?;
         swarm = get_swarm(context).await?;
     }
@@ -101,7 +100,7 @@ pub(super) async fn join_info_for_node(
     role: Role,
     manager: &str,
 ) -> Result<JoinInfo, Failure> {
-    let node: Node = context.get(&["nodes", manager], &[]).await?;
+    let node = context.call(api::nodes::inspect(manager)).await?;
     let addr = match node.manager_status {
         Some(status) => status.addr,
         None => context.swarm_info().await?.node_addr,

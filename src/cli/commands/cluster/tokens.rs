@@ -1,10 +1,9 @@
 //! `swarmr token …`: join tokens with an expiry or a limited number of uses.
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::Node;
 use swarmr_api_types::format::age;
 use swarmr_api_types::token::{Token, TokenCreate};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::{Nanos, Role, Timestamp};
 
 use super::token::instructions;
@@ -14,8 +13,6 @@ use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
-
-const PATH: [&str; 3] = ["swarmr", "v1", "tokens"];
 
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Role}}\t{{.Label}}\t{{.Joined}}\t{{.ExpiresAt}}",
@@ -89,12 +86,13 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         lifetime: (args.expires > Nanos::ZERO).then_some(args.expires),
         uses: args.uses,
     };
-    let created: Token = context.client.post(&target(&PATH, &[]), &request).await?;
+    let request = api::tokens::create().json(&request);
+    let created = context.client.call(request).await?;
     if args.quiet {
         return context.print(&format!("{}\n", created.token));
     }
     let info = context.swarm_info().await?;
-    let local_node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
+    let local_node = context.call(api::nodes::inspect(&info.node_id)).await?;
     let addr = local_node
         .manager_status
         .map_or(info.node_addr, |it| it.addr);
@@ -102,7 +100,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
-    let tokens: Vec<Token> = context.list(&PATH, &args.filters).await?;
+    let request = api::tokens::list().filters(&args.filters);
+    let tokens = context.call(request).await?;
     let now = context.now();
     let rows: Vec<Data> = tokens.iter().map(|token| row(token, now)).collect();
     context.print(&format::list(COLUMNS, &rows, args.list_options())?)
@@ -133,8 +132,7 @@ fn row(token: &Token, now: Timestamp) -> Data {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in &args.tokens {
-        let path = [&PATH[..], &[name]].concat();
-        match context.client.delete(&target(&path, &[])).await {
+        match context.client.execute(api::tokens::remove(name)).await {
             Ok(()) => context.print(&format!("{name}\n"))?,
             Err(error) => failures.push(error.into()),
         }

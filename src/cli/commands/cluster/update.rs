@@ -1,7 +1,6 @@
 //! `swarmr update`.
 
 use clap::Args;
-use swarmr_client::target;
 use swarmr_spec::ClusterSpec;
 
 use super::settings::SettingFlags;
@@ -80,7 +79,6 @@ pub(crate) async fn store(
     version: u64,
     spec: &ClusterSpec,
 ) -> Result<(), Failure> {
-    let target = target(&["swarm", "update"], &[("version", &version.to_string())]);
-    context.client.post_bytes(&target, spec).await?;
+    context.client.update_swarm(version, spec, None).await?;
     Ok(())
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use serde_json::{Value, json};
-use swarmr_api_types::Created;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_compose::import::{ImportAction, Item, Kind, Plan};
 use swarmr_spec::Nanos;
 
@@ -73,8 +72,8 @@ impl Importer<'_> {
                 reference[format!("{word}ID")] = json!(id);
             }
         }
-        let target = target(&["services", "create"], &[]);
-        let created: Created = self.context.client.post(&target, &body).await?;
+        let request = api::services::create().json(&body);
+        let created = self.context.client.call(request).await?;
         for warning in created.warnings {
             self.context.say(&format!("warning: {warning}"));
         }
@@ -101,25 +100,23 @@ impl Importer<'_> {
             let data = base64::engine::general_purpose::STANDARD.encode(content.expose());
             body["Data"] = json!(data);
         }
-        let target = target(&[item.kind.path(), "create"], &[]);
-        self.context.client.post_bytes(&target, &body).await?;
+        let request = api::collections::create(item.kind.path()).json(&body);
+        self.context.client.execute(request).await?;
         Ok(())
     }
 
     async fn label(&self, node: &Value) -> Result<(), Failure> {
         let id = node["ID"].as_str().unwrap_or_default();
         let version = node["Version"].to_string();
-        let target = target(&["nodes", id, "update"], &[("version", &version)]);
-        self.context
-            .client
-            .post_bytes(&target, &node["Spec"])
-            .await?;
+        let request = api::nodes::update(id).version(&version).json(&node["Spec"]);
+        self.context.client.execute(request).await?;
         Ok(())
     }
 
     /// Returns the IDs of all secrets or configs, by name.
     async fn ids(&self, kind: Kind) -> Result<BTreeMap<String, String>, Failure> {
-        let files: Vec<Value> = self.context.get(&[kind.path()], &[]).await?;
+        let request = api::collections::list(kind.path());
+        let files = self.context.call(request).await?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let ids = files
             .iter()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmr_api_types::doctor::NodeReport;
-use swarmr_client::{ClientError, target};
+use swarmr_client::{ClientError, api};
 use swarmr_compose::import::{
     ImportAction, Kind, Move, Plan, Swarm, Task, constrained_to, parked, unparked,
 };
@@ -77,7 +77,8 @@ async fn start(importer: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), F
     let id = match item.map(|it| (it, &it.fate)) {
         Some((item, ImportAction::Made(body))) => importer.service(item, body).await?,
         _ => {
-            let service: Value = importer.context.get(&["services", name], &[]).await?;
+            let request = api::services::inspect(name).decode_as();
+            let service: Value = importer.context.call(request).await?;
             id_of(&service).to_owned()
         }
     };
@@ -100,15 +101,16 @@ async fn change(
     edit: impl Fn(&Value) -> Option<Value>,
 ) -> Result<String, Failure> {
     for attempt in 1.. {
-        let service: Value = docker_swarm.get(&["services", name], &[]).await?;
+        let request = api::services::inspect(name).decode_as();
+        let service: Value = docker_swarm.call(request).await?;
         let id = id_of(&service);
         let Some(spec) = edit(&service["Spec"]) else {
             return Ok(id.to_owned());
         };
         let version = service["Version"]["Index"].to_string();
-        let target = target(&["services", id, "update"], &[("version", &version)]);
-        match docker_swarm.client.post_bytes(&target, &spec).await {
-            Ok(_) => return Ok(id.to_owned()),
+        let request = api::services::update(id).version(&version).json(&spec);
+        match docker_swarm.client.execute(request).await {
+            Ok(()) => return Ok(id.to_owned()),
             Err(ClientError::Refused { message, .. })
                 if message.contains("out of sequence") && attempt < ATTEMPTS => {}
             Err(error) => return Err(error.into()),
@@ -134,7 +136,7 @@ async fn wait_for_tasks(
     let started = Instant::now();
     loop {
         // Filter locally, because the API rejects a filter that names a removed service.
-        let mut tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
+        let mut tasks: Vec<Task> = context.call(api::tasks::list().decode_as()).await?;
         tasks.retain(|task| task.service_id == service);
         if predicate(&tasks) {
             return Ok(());
@@ -149,11 +151,11 @@ async fn wait_for_tasks(
 
 /// Triggers network repairs until all nodes have bound the ports that Docker released.
 async fn wait_for_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
-    let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", "true")]);
     let client = context.client.with_deadline(DOCTOR_DEADLINE);
     let started = Instant::now();
     loop {
-        let nodes: Vec<NodeReport> = serde_json::from_slice(&client.post_empty(&path).await?)
+        let request = api::networks::doctor().query(&[("mend", "true")]);
+        let nodes: Vec<NodeReport> = serde_json::from_slice(&client.call_bytes(request).await?)
             .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
         let mut remaining = nodes.iter().flat_map(|it| &it.examination.remaining);
         let is_ours = |what: &str| {
@@ -183,7 +185,8 @@ pub(super) async fn undo(
 ) -> Result<(), Failure> {
     let time_limit = timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     for name in services {
-        let service: Value = docker_swarm.get(&["services", name], &[]).await?;
+        let request = api::services::inspect(name).decode_as();
+        let service: Value = docker_swarm.call(request).await?;
         if unparked(&service["Spec"]).is_none() {
             context.say(&format!("service {name} was not moved"));
             continue;
@@ -208,13 +211,11 @@ pub(super) async fn undo(
             })
             .await?;
         }
-        match context.get::<Value>(&["services", name], &[]).await {
+        let request = api::services::inspect(name).decode_as::<Value>();
+        match context.call(request).await {
             Ok(swarmr_service) => {
                 let id = id_of(&swarmr_service);
-                context
-                    .client
-                    .delete(&target(&["services", id], &[]))
-                    .await?;
+                context.client.execute(api::services::remove(id)).await?;
                 wait_for_tasks(context, id, time_limit, "have not stopped", |tasks| {
                     !tasks.iter().any(Task::is_there)
                 })
@@ -224,7 +225,8 @@ pub(super) async fn undo(
             Err(failure) => return Err(failure),
         }
         let id = change(docker_swarm, name, unparked).await?;
-        let service: Value = docker_swarm.get(&["services", &id], &[]).await?;
+        let request = api::services::inspect(&id).decode_as();
+        let service: Value = docker_swarm.call(request).await?;
         let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
         let desired = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
         wait_for_tasks(docker_swarm, &id, time_limit, "are not running", |tasks| {
@@ -254,10 +256,8 @@ pub(super) async fn finish(
             service.spec.name
         ))?;
         if !dry_run {
-            docker_swarm
-                .client
-                .delete(&target(&["services", &service.id], &[]))
-                .await?;
+            let request = api::services::remove(&service.id);
+            docker_swarm.client.execute(request).await?;
         }
     }
     context.say(&match remaining.len() {

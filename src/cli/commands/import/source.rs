@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
-use swarmr_client::{Client, ClientError, target};
+use swarmr_client::{Client, ClientError, api};
 use swarmr_compose::import::Swarm;
 
 use crate::connect::context::Context;
@@ -85,7 +84,7 @@ impl Source {
 }
 
 async fn docker(docker_swarm: &Context) -> Result<Swarm, Failure> {
-    let info: Value = docker_swarm.client.get("/info").await.map_err(|error| match error {
+    let info = docker_swarm.client.call(api::system::info()).await.map_err(|error| match error {
         ClientError::NotRunning { socket } => Failure::new(
             Exit::Unreachable,
             format!("nothing is listening on {}", socket.display()),
@@ -107,7 +106,8 @@ async fn docker(docker_swarm: &Context) -> Result<Swarm, Failure> {
         .next("Run this on a manager: \"docker node ls\" lists the managers."));
     }
     let mut swarm = read(docker_swarm).await?;
-    swarm.pools = docker_swarm.client.get("/swarm").await?;
+    let request = api::swarm::inspect().decode_as();
+    swarm.pools = docker_swarm.client.call(request).await?;
     Ok(swarm)
 }
 
@@ -129,7 +129,8 @@ async fn read(context: &Context) -> Result<Swarm, ClientError> {
 }
 
 async fn list<T: DeserializeOwned>(context: &Context, kind: &str) -> Result<Vec<T>, ClientError> {
-    context.client.get(&target(&[kind], &[])).await
+    let request = api::collections::list(kind).decode_as();
+    context.client.call(request).await
 }
 
 /// Saves the swarm with mode 0600, because environment variables may contain passwords.

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_api_types::volume::{CopyStatus, Volume, VolumeList};
-use swarmr_client::target;
+use swarmr_api_types::volume::{CopyStatus, Volume};
+use swarmr_client::api;
 use swarmr_compose::import::{Item, Note};
 
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
-const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
-
 async fn list(context: &Context, key: &str, value: &str) -> Result<Vec<Volume>, Failure> {
     let filters = serde_json::json!({ key: [value] }).to_string();
-    let list: VolumeList = context.get(&PATH, &[("filters", &filters)]).await?;
+    let request = api::volumes::list().query(&[("filters", &filters)]);
+    let list = context.call(request).await?;
     Ok(list.volumes)
 }
 
@@ -35,11 +34,8 @@ pub(super) async fn bind(context: &Context, item: &Item) -> Result<(), Failure> 
             return Err(Failure::new(Exit::Conflict, text)
                 .next("Give one of the two volumes another name."));
         }
-        let path = [&PATH[..], &[volume, "bind"]].concat();
-        context
-            .client
-            .post_empty(&target(&path, &[("node", node)]))
-            .await?;
+        let request = api::volumes::bind(volume).query(&[("node", node)]);
+        context.client.execute(request).await?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 pub(crate) use self::stats::{NodeStatsArgs, ServiceStatsArgs, of_node, of_service};
 use swarmr_api_types::format::load::{IDLE_CORES, most};
 use swarmr_api_types::load::LoadReport;
+use swarmr_client::api;
 
 use self::table::{Kind, Row, SortMetric, aligned, rows};
 use crate::connect::context::Context;
@@ -20,7 +21,6 @@ use crate::output::data::Data;
 use crate::output::failure::Failure;
 use crate::output::{SafeText, safe_format, terminal};
 
-const PATH: [&str; 3] = ["swarmr", "v1", "load"];
 /// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of samples kept for the sparklines.
@@ -82,7 +82,7 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
 
 /// Fetches the usage of the nodes, and of the services and tasks that are in scope.
 async fn fetch(context: &Context, query: &[(&str, &str)]) -> Result<LoadReport, Failure> {
-    let mut report: LoadReport = context.get(&PATH, query).await?;
+    let mut report = context.call(api::system::load().query(query)).await?;
     context
         .scope
         .retain_and_shorten(&mut report.services, |it| &mut it.name);
@@ -93,7 +93,8 @@ async fn fetch(context: &Context, query: &[(&str, &str)]) -> Result<LoadReport, 
 }
 
 async fn print_json(context: &Context, query: &[(&str, &str)]) -> Result<(), Failure> {
-    let mut report: Data = context.get(&PATH, query).await?;
+    let request = api::system::load().query(query).decode_as();
+    let mut report: Data = context.call(request).await?;
     if let Data::Map(fields) = &mut report {
         for (key, value) in fields {
             if let ("Services" | "Tasks", Data::List(objects)) = (key.as_str(), value) {

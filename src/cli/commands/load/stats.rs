@@ -1,10 +1,10 @@
 //! `swarmr service stats` and `swarmr node stats`: current and past resource usage.
 
 use clap::Args;
-use swarmr_api_types::Service;
 use swarmr_api_types::format::load::{HISTORY_METRICS, bytes, mean, most, number};
 use swarmr_api_types::format::natural;
 use swarmr_api_types::load::{ContainerUsage, LoadReport};
+use swarmr_client::api;
 
 use super::table::{Kind, SortMetric, aligned, rows};
 use super::{bars, fetch, print_json, warn_missing};
@@ -52,7 +52,7 @@ pub(crate) async fn of_service(context: &Context, args: &ServiceStatsArgs) -> Re
     if args.container.is_none() && !args.all_containers {
         return show(context, ("service", &args.service), &args.stats).await;
     }
-    let service: Service = context.get(&["services", &args.service], &[]).await?;
+    let service = context.call(api::services::inspect(&args.service)).await?;
     if let Some(name) = &args.container {
         check_container(&service.spec, name)?;
     }

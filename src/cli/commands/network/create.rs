@@ -1,9 +1,9 @@
 //! `swarmr network create`.
 
 use clap::Args;
+use swarmr_api_types::NetworkCreate;
 use swarmr_api_types::network::{ConfigFrom, IpamConfig, NetworkIpam};
-use swarmr_api_types::{NetworkCreate, NetworkCreated};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::parse;
 use swarmr_spec::service::Labels;
 
@@ -75,10 +75,8 @@ pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), F
     context
         .resolve_all("networks", &mut args.config_from)
         .await?;
-    let created: NetworkCreated = context
-        .client
-        .post(&target(&["networks", "create"], &[]), &request(args)?)
-        .await?;
+    let request = api::networks::create().json(&request(args)?);
+    let created = context.client.call(request).await?;
     for line in created.warning.lines() {
         context.say(&format!("warning: {line}"));
     }

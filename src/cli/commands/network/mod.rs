@@ -6,7 +6,7 @@ mod policy;
 use clap::{Args, Subcommand};
 use swarmr_api_types::Network;
 use swarmr_api_types::format::natural;
-use swarmr_client::{ClientError, target};
+use swarmr_client::{ClientError, api};
 
 use super::doctor::{self, DoctorArgs};
 use crate::connect::context::{Context, ListArgs, filters};
@@ -117,7 +117,9 @@ pub(crate) async fn run(context: &Context, mut command: NetworkCommand) -> Resul
 
 async fn list(context: &Context, args: NetworkListArgs) -> Result<(), Failure> {
     // The name filter matches any part of a name, so it needs no prefix.
-    let mut networks: Vec<Network> = context.list(&["networks"], &args.list.filters).await?;
+    let mut networks = context
+        .call(api::networks::list().filters(&args.list.filters))
+        .await?;
     let scope = &context.scope;
     networks.retain(|it| scope.contains(&it.name) || scope.is_common_network(&it.name));
     for network in &mut networks {
@@ -185,11 +187,8 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for network in &args.networks {
-        match context
-            .client
-            .delete(&target(&["networks", network], &[]))
-            .await
-        {
+        let request = api::networks::remove(network);
+        match context.client.execute(request).await {
             Ok(()) => context.print(&format!("{network}\n"))?,
             Err(ClientError::Refused { status, .. }) if args.force && status.as_u16() == 404 => {}
             Err(error) => failures.push(error.into()),
@@ -218,10 +217,8 @@ async fn prune(context: &Context, mut args: PruneArgs) -> Result<(), Failure> {
         .map(|filters| ("filters", filters))
         .into_iter()
         .collect();
-    let response = context
-        .client
-        .post_empty(&target(&["networks", "prune"], &query))
-        .await?;
+    let request = api::networks::prune().query(&query);
+    let response = context.client.call_bytes(request).await?;
     let pruned: Pruned = serde_json::from_slice(&response)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     let removed = pruned.networks_deleted.unwrap_or_default();

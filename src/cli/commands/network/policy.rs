@@ -1,7 +1,6 @@
 //! `swarmr network policy …`.
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::Meta;
 use swarmr_api_types::format::selector::{direction, selected};
 use swarmr_api_types::network_policy::NetworkPolicy;
 use swarmr_api_types::route::object::ObjectKind;
@@ -147,7 +146,6 @@ pub(super) async fn run(context: &Context, command: PolicyCommand) -> Result<(),
 }
 
 impl Object for NetworkPolicy {
-    type Spec = NetworkPolicySpec;
     const KIND: ObjectKind = ObjectKind::NetworkPolicy;
     const COLUMNS: Columns = Columns {
         default: "{{.Name}}\t{{.Selector}}\t{{.Ingress}}\t{{.Egress}}\t{{.Services}}",
@@ -169,10 +167,6 @@ impl Object for NetworkPolicy {
 
     fn labels(&self) -> &Labels {
         &self.spec.labels
-    }
-
-    fn into_parts(self) -> (Meta, NetworkPolicySpec) {
-        (self.meta, self.spec)
     }
 
     fn row(&self, scope: &Scope) -> Data {

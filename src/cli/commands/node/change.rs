@@ -1,18 +1,13 @@
 //! `swarmr node update`, `promote`, `demote`.
 
 use clap::Args;
-use swarmr_api_types::Node;
-use swarmr_client::target;
+use swarmr_client::{Edit, api};
 use swarmr_spec::taint::{Taint, Toleration};
 use swarmr_spec::{Availability, Nanos, NodeSpec, Role, parse};
 
 use crate::commands::values;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
-
-/// Maximum attempts at an update. Status changes also advance a node's version, so conflicts are
-/// expected.
-const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
@@ -168,23 +163,16 @@ pub(crate) async fn edit(
     change: impl Fn(&mut NodeSpec) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
     let name = context.node_name(name).await?;
-    let mut attempt = 1;
+    let mut edit = Edit::new(&name, context.call(api::nodes::inspect(&name)).await?);
     loop {
-        let node: Node = context.get(&["nodes", &name], &[]).await?;
-        let mut spec = node.spec.clone();
+        let mut spec = edit.current.spec.clone();
         change(&mut spec)?;
-        if spec == node.spec && query.is_empty() {
+        if spec == edit.current.spec && query.is_empty() {
             return Ok(false);
         }
-        let id = node.id.to_string();
-        let version = node.meta.version.index.to_string();
-        let mut full_query = vec![("version", version.as_str())];
-        full_query.extend(query);
-        let target = target(&["nodes", &id, "update"], &full_query);
-        match context.client.post_bytes(&target, &spec).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
-            Err(error) => return Err(error.into()),
+        let written = edit.try_write(&context.client, &spec, query).await?;
+        if written.is_some() {
+            return Ok(true);
         }
     }
 }

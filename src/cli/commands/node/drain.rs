@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::Node;
 use swarmr_api_types::node::{Drain, DrainingTask};
+use swarmr_client::api;
 use swarmr_spec::{Availability, Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -155,7 +155,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     let mut failed_polls = 0;
     loop {
-        match context.get::<Node>(&["nodes", &name], &[]).await {
+        match context.call(api::nodes::inspect(&name)).await {
             Ok(node) => {
                 failed_polls = 0;
                 let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) else {

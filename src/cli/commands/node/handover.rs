@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmr_api_types::image::ImageHandover;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -20,10 +20,10 @@ impl Handover {
     /// Has the images that only `node` has copied to other nodes. Without `wait`, slow copies are only
     /// started.
     pub(crate) async fn run(context: &Context, node: &str, wait: bool) -> Self {
-        let path = target(&["swarmr", "v1", "nodes", node, "hand-over-images"], &[]);
         let mut handover = ImageHandover::default();
         for request in 0..REQUESTS_MAX {
-            handover = match context.client.post(&path, &()).await.map_err(Failure::from) {
+            let hand_over = api::nodes::hand_over_images(node).json(&());
+            handover = match context.client.call(hand_over).await.map_err(Failure::from) {
                 Ok(handover) => handover,
                 // An older daemon, or Docker.
                 Err(failure) if failure.exit == Exit::NotFound => return Self(Vec::new()),

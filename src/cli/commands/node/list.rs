@@ -2,6 +2,7 @@
 
 use swarmr_api_types::Node;
 use swarmr_api_types::format::natural;
+use swarmr_client::api;
 
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
@@ -34,7 +35,8 @@ const MIXED_VERSION_COLUMNS: Columns = Columns {
 };
 
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let nodes: Vec<Node> = context.list(&["nodes"], &args.filters).await?;
+    let request = api::nodes::list().filters(&args.filters);
+    let nodes = context.call(request).await?;
     // Printing only IDs needs no second request.
     let (local_node_id, trust_root) = if args.quiet && args.format.is_none() {
         (String::new(), None)

@@ -8,7 +8,7 @@ mod pretty;
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::Node;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Availability;
 
 pub(super) use self::change::edit;
@@ -159,8 +159,7 @@ async fn ps(context: &Context, args: PsArgs) -> Result<(), Failure> {
 
 async fn lead(context: &Context, args: &LeadArgs) -> Result<(), Failure> {
     let node = context.node_name(&args.node).await?;
-    let target = target(&["swarmr", "v1", "nodes", &node, "lead"], &[]);
-    context.client.post_empty(&target).await?;
+    context.client.execute(api::nodes::lead(&node)).await?;
     context.print(&format!("{} is now the leader\n", args.node))
 }
 
@@ -173,11 +172,8 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
             .await
             .unwrap_or_default();
         let handover = Handover::run(context, node, false).await;
-        match context
-            .client
-            .delete(&target(&["nodes", node], query))
-            .await
-        {
+        let request = api::nodes::remove(node).query(query);
+        match context.client.execute(request).await {
             Ok(()) => {
                 handover.warn(context);
                 for (volume, _) in volumes {

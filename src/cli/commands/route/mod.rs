@@ -7,7 +7,8 @@ mod show;
 use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::http_route::{CertificateState, RouteCa, RouteInfo, RouteTarget};
+use swarmr_api_types::http_route::{CertificateState, RouteInfo, RouteTarget};
+use swarmr_client::api;
 use swarmr_spec::routing::parse_address;
 
 pub(crate) use self::pending::{pending_certificate, wait_for_certificates};
@@ -17,7 +18,6 @@ use crate::output::data::Data;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, go_types};
 
-pub(crate) const PATH: [&str; 3] = ["swarmr", "v1", "routes"];
 /// Makes the daemon ask the nodes for their request figures and problems.
 pub(crate) const FROM_NODES: (&str, &str) = ("traffic", "1");
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(context: &Context, command: RouteCommand) -> Result<(), 
         RouteCommand::Inspect(args) => inspect(context, &args).await,
         RouteCommand::Renew(args) => renew::run(context, &args).await,
         RouteCommand::Ca => {
-            let ca: RouteCa = context.get(&[&PATH[..], &["ca"]].concat(), &[]).await?;
+            let ca = context.call(api::routes::ca()).await?;
             context.print(&SafeText::lines_of(ca.certificate.lines()))
         }
     }
@@ -78,7 +78,7 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     if !args.quiet {
         query.push(FROM_NODES);
     }
-    let mut routes: Vec<RouteInfo> = context.get(&PATH, &query).await?;
+    let mut routes = context.call(api::routes::list().query(&query)).await?;
     if context.scope.name().is_some() {
         for route in &mut routes {
             context
@@ -91,7 +91,8 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
 }
 
 async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
-    let mut all: Vec<Data> = context.get(&PATH, &[FROM_NODES]).await?;
+    let request = api::routes::list().query(&[FROM_NODES]).decode_as();
+    let mut all: Vec<Data> = context.call(request).await?;
     // All targets of a route are in one namespace.
     all.retain(|route| match route.get("Targets") {
         Some(Data::List(targets)) => targets
@@ -133,7 +134,7 @@ pub(crate) async fn print_urls(context: &Context, services: &[&str]) {
     if services.is_empty() {
         return;
     }
-    let routes: Vec<RouteInfo> = match context.get(&PATH, &[]).await {
+    let routes = match context.call(api::routes::list()).await {
         Ok(routes) => routes,
         Err(failure) => {
             return context.say(&failure.about("warning: cannot list the URLs").message);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use swarmr_api_types::http_route::{CertificateInfo, CertificateState, RouteInfo};
+use swarmr_client::api;
 use tokio::time::{Instant, sleep};
 
-use super::{PATH, certificate};
+use super::certificate;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
@@ -23,7 +24,7 @@ pub(crate) async fn wait_for_certificates(
     }
     let mut reported = String::new();
     loop {
-        let reason = match context.get::<Vec<RouteInfo>>(&PATH, &[]).await {
+        let reason = match context.call(api::routes::list()).await {
             Ok(routes) => match first_pending(context, &routes, services, deadline)? {
                 Some(reason) => reason,
                 None => return Ok(()),

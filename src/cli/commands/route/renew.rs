@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::http_route::{CertificateRenewal, RouteInfo};
-use swarmr_client::target;
+use swarmr_api_types::http_route::CertificateRenewal;
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use super::PATH;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::safe_format;
@@ -40,8 +39,7 @@ pub(super) async fn run(context: &Context, args: &RenewArgs) -> Result<(), Failu
 }
 
 async fn renew(context: &Context, host: &str, detach: bool) -> Result<(), Failure> {
-    let path = target(&[&PATH[..], &[host, "renew"]].concat(), &[]);
-    let reply = context.client.post_empty(&path).await?;
+    let reply = context.client.call_bytes(api::routes::renew(host)).await?;
     let renewal: CertificateRenewal = serde_json::from_slice(&reply)
         .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     if !detach {
@@ -53,7 +51,8 @@ async fn renew(context: &Context, host: &str, detach: bool) -> Result<(), Failur
 async fn wait(context: &Context, host: &str, requested_at: Timestamp) -> Result<(), Failure> {
     let deadline = Instant::now() + DEADLINE;
     while Instant::now() < deadline {
-        let routes: Vec<RouteInfo> = context.get(&PATH, &[("host", host)]).await?;
+        let request = api::routes::list().query(&[("host", host)]);
+        let routes = context.call(request).await?;
         let Some(certificate) = routes.into_iter().find_map(|route| route.certificate) else {
             return Err(Failure::new(
                 Exit::NotFound,

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::Service;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
@@ -94,10 +94,10 @@ pub(crate) async fn request(
     verb: &str,
     query: &[(&str, &str)],
 ) -> Result<Service, Failure> {
-    let service: Service = context.get(&["services", name], &[]).await?;
+    let service = context.call(api::services::inspect(name)).await?;
     let id = service.id.to_string();
-    let target = target(&["swarmr", "v1", "services", &id, verb], query);
-    context.client.post_empty(&target).await?;
+    let request = api::services::action(&id, verb).query(query);
+    context.client.execute(request).await?;
     Ok(service)
 }
 

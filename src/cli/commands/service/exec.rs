@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
-use swarmr_client::{Upgraded, target};
+use swarmr_client::{Request, Upgraded, api};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -102,24 +102,27 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
             .next("Omit -t when the input comes from a file or a pipe."));
     }
     let remote = locate::find(context, &args.task, args.container.as_deref()).await?;
-    let path = target(&["containers", &remote.container, "exec"], &[]);
-    let created: ExecCreated = context.client.post(&path, &request_body(&args)?).await?;
-    let start = target(&["exec", &created.id, "start"], &[]);
+    let create = api::exec::create(&remote.container)
+        .json(&request_body(&args)?)
+        .decode_as();
+    let created: ExecCreated = context.client.call(create).await?;
+    let start = api::exec::start(&created.id);
     if args.detach {
         let body = json!({"Detach": true, "Tty": false});
-        context.client.post_bytes(&start, &body).await?;
+        context.client.execute(start.json(&body)).await?;
         return Ok(());
     }
     let body = json!({"Detach": false, "Tty": args.tty});
-    let stream = context.client.upgrade(&start, &body).await?;
+    let stream = context.client.upgrade(&start.target(), &body).await?;
     let process = Process {
-        kind: "exec",
+        resize: api::exec::resize,
         id: &created.id,
         interactive: args.interactive,
         tty: args.tty,
     };
     relay(context, &process, stream).await?;
-    let status: ExecStatus = context.get(&["exec", &created.id, "json"], &[]).await?;
+    let request = api::exec::inspect(&created.id).decode_as();
+    let status: ExecStatus = context.call(request).await?;
     match status.exit_code {
         Some(0) => Ok(()),
         // The user detached with the detach keys.
@@ -152,8 +155,8 @@ fn request_body(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
 
 /// A process that the client is attached to.
 pub(super) struct Process<'a> {
-    /// The segment of the API's path: `exec` or `containers`.
-    pub(super) kind: &'static str,
+    /// Returns the request that resizes its terminal.
+    pub(super) resize: fn(&str) -> Request<()>,
     pub(super) id: &'a str,
     pub(super) interactive: bool,
     pub(super) tty: bool,
@@ -231,8 +234,8 @@ async fn follow_size(context: &Context, process: &Process<'_>) {
             let lines = lines.to_string();
             let columns = columns.to_string();
             let query = [("h", lines.as_str()), ("w", columns.as_str())];
-            let path = target(&[process.kind, process.id, "resize"], &query);
-            if context.client.post_empty(&path).await.is_ok() {
+            let request = (process.resize)(process.id).query(&query);
+            if context.client.execute(request).await.is_ok() {
                 break;
             }
             tokio::time::sleep(RESIZE_PAUSE).await;

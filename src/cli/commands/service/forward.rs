@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 use futures::future::try_join_all;
 use serde_json::json;
-use swarmr_client::{Upgraded, target};
+use swarmr_client::{Upgraded, api};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -158,8 +158,9 @@ impl Forwarder {
     }
 
     async fn connect_to(&self, remote: &TaskContainer, port: u16) -> Result<Upgraded, Failure> {
-        let path = ["swarmr", "v1", "containers", &remote.container, "connect"];
-        let path = target(&path, &[("port", &port.to_string())]);
+        let path = api::containers::connect(&remote.container)
+            .query(&[("port", &port.to_string())])
+            .target();
         Ok(self.context.client.upgrade(&path, &json!({})).await?)
     }
 }

@@ -3,6 +3,7 @@
 use clap::Args;
 use swarmr_api_types::format::age;
 use swarmr_api_types::revision::Revision;
+use swarmr_client::api;
 use swarmr_spec::Timestamp;
 
 use crate::connect::context::Context;
@@ -37,8 +38,9 @@ pub(crate) struct HistoryArgs {
 }
 
 pub(super) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
-    let path = ["swarmr", "v1", "services", &args.service, "revisions"];
-    let revisions: Vec<Revision> = context.get(&path, &[]).await?;
+    let revisions = context
+        .call(api::services::revisions(&args.service))
+        .await?;
     let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,

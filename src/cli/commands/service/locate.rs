@@ -2,6 +2,7 @@
 
 use swarmr_api_types::task::TaskContainerState;
 use swarmr_api_types::{Node, Service, Task};
+use swarmr_client::api;
 use swarmr_spec::{ServiceSpec, TaskId};
 
 use crate::connect::context::{Context, filters};
@@ -50,9 +51,10 @@ pub(super) async fn find(
     let (service, selector) = resolve_reference(context, reference).await?;
     let filter_pairs = [("service".to_owned(), service.id.to_string())];
     let filters = filters(&filter_pairs).unwrap_or_default();
-    let tasks: Vec<Task> = context.get(&["tasks"], &[("filters", &filters)]).await?;
+    let request = api::tasks::list().query(&[("filters", &filters)]);
+    let tasks = context.call(request).await?;
     let nodes: Vec<Node> = match &selector {
-        Selector::SlotOrNode(_) => context.get(&["nodes"], &[]).await?,
+        Selector::SlotOrNode(_) => context.call(api::nodes::list()).await?,
         Selector::Healthy | Selector::Task(_) => Vec::new(),
     };
     let name = &service.spec.name;
@@ -80,7 +82,7 @@ async fn resolve_reference(
     // A container's name ends with its task's ID.
     let last = reference.rsplit('.').next().unwrap_or(reference);
     if let Ok(id) = last.parse::<TaskId>() {
-        let task: Task = context.get(&["tasks", last], &[]).await?;
+        let task = context.call(api::tasks::inspect(last)).await?;
         if let Some(service) = service_in_scope(context, &task.service_id.to_string()).await? {
             return Ok((service, Selector::Task(id)));
         }
@@ -98,7 +100,7 @@ async fn resolve_reference(
 
 async fn service_in_scope(context: &Context, name: &str) -> Result<Option<Service>, Failure> {
     let name = context.resolve("services", name).await?;
-    match context.get(&["services", &name], &[]).await {
+    match context.call(api::services::inspect(&name)).await {
         Ok(service) => Ok(Some(service)),
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),
         Err(failure) => Err(failure),

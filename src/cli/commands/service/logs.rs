@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use clap::Args;
+use swarmr_api_types::Task;
 use swarmr_api_types::task_detail::{CONTAINER_DETAIL, TASK_NAME_DETAIL};
-use swarmr_api_types::{Service, Task};
-use swarmr_client::{Streamed, target};
+use swarmr_client::{Request, Streamed, api};
 use swarmr_spec::{Timestamp, parse};
 
 use crate::commands::project::ProjectArgs;
@@ -20,8 +20,6 @@ use crate::output::{SafeText, escape_controls, short_id, word};
 
 /// The stream number of errors from the daemon, which explain why the log is incomplete.
 const DAEMON_ERROR_STREAM: u8 = 3;
-/// The route that includes the logs of removed containers.
-const HISTORY: &[&str] = &["swarmr", "v1", "logs"];
 
 #[derive(Debug, Args)]
 #[command(arg = long_namespace_option())]
@@ -150,30 +148,31 @@ async fn open(
     let mut query = query(options, context.now())?;
     query.extend(revision.map(|number| ("revision", number.to_string())));
     let is_search = revision.is_some() || options.grep.is_some();
-    let request = async |path: &[&str], subject: Option<(&str, &str)>| {
+    let history = api::system::log_history;
+    let request = async |logs: Request<()>, subject: Option<(&str, &str)>| {
         let pairs = query.iter().map(|(key, value)| (*key, value.as_str()));
         let pairs: Vec<(&str, &str)> = pairs.chain(subject).collect();
-        Ok::<_, Failure>(context.client.stream(&target(path, &pairs)).await?)
+        Ok::<_, Failure>(context.client.stream(&logs.query(&pairs).target()).await?)
     };
     match source {
-        Source::Stack(name) => request(HISTORY, Some(("stack", name))).await,
-        Source::Removed(name) => request(HISTORY, Some(("service", name))).await,
-        Source::Service { id, .. } if is_search => request(HISTORY, Some(("service", id))).await,
+        Source::Stack(name) => request(history(), Some(("stack", name))).await,
+        Source::Removed(name) => request(history(), Some(("service", name))).await,
+        Source::Service { id, .. } if is_search => request(history(), Some(("service", id))).await,
         Source::Service { id, .. } => {
             // A daemon of an earlier release does not have the route.
             if options.since.is_some()
                 && let Some(stream) =
-                    none_if_not_found(request(HISTORY, Some(("service", id))).await)?
+                    none_if_not_found(request(history(), Some(("service", id))).await)?
             {
                 return Ok(stream);
             }
-            request(&["services", id, "logs"], None).await
+            request(api::services::logs(id), None).await
         }
         Source::Task(_) if is_search => Err(Failure::usage(
             "--grep and --revision apply to a service, not to a task",
         )
         .next("Name the task's service instead.")),
-        Source::Task(id) => request(&["tasks", id, "logs"], None).await,
+        Source::Task(id) => request(api::tasks::logs(id), None).await,
     }
 }
 
@@ -227,8 +226,7 @@ impl Source {
 
 async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
     let service = context.resolve("services", name).await?;
-    if let Some(service) =
-        none_if_not_found(context.get::<Service>(&["services", &service], &[]).await)?
+    if let Some(service) = none_if_not_found(context.call(api::services::inspect(&service)).await)?
     {
         let spec = &service.spec;
         return Ok(Source::Service {
@@ -237,7 +235,7 @@ async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
         });
     }
     let mut by_id = Vec::from_iter(none_if_not_found(
-        context.get::<Task>(&["tasks", name], &[]).await,
+        context.call(api::tasks::inspect(name)).await,
     )?);
     task_table::keep_in_scope(context, &mut by_id).await?;
     let task = match by_id.pop() {
@@ -385,7 +383,7 @@ impl LinePrefixes {
             return Ok(Self::default());
         }
         let names = Names::fetch(context).await?;
-        let tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
+        let tasks = context.call(api::tasks::list()).await?;
         Ok(Self {
             tasks: tasks
                 .iter()

@@ -29,9 +29,8 @@ mod scale;
 mod update;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::revision::Revision;
-use swarmr_api_types::{Network, Service};
-use swarmr_client::target;
+use swarmr_api_types::Service;
+use swarmr_client::api;
 use swarmr_spec::Mode;
 
 use super::load::{self, ServiceStatsArgs};
@@ -242,7 +241,7 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
         let (services, failures) = context
             .get_each::<Service>("services", &args.services, &query)
             .await;
-        let networks: Vec<Network> = context.get(&["networks"], &[]).await?;
+        let networks = context.call(api::networks::list()).await?;
         for service in &services {
             context.print(&pretty::service(service, &networks, context.now()))?;
         }
@@ -264,20 +263,20 @@ async fn inspect_revision(
     let number = revision.to_string();
     let pretty = args.pretty || args.format.as_deref() == Some("pretty");
     for name in &args.services {
-        let path = ["swarmr", "v1", "services", name, "revisions", &number];
         if pretty {
-            match context.get::<Revision>(&path, &[]).await {
+            match context.call(api::services::revision(name, &number)).await {
                 Ok(revision) => {
-                    let mut service: Service = context.get(&["services", name], &[]).await?;
+                    let mut service = context.call(api::services::inspect(name)).await?;
                     service.spec = revision.spec.unwrap_or(service.spec);
                     service.update_status = None;
-                    let networks: Vec<Network> = context.get(&["networks"], &[]).await?;
+                    let networks = context.call(api::networks::list()).await?;
                     context.print(&pretty::service(&service, &networks, context.now()))?;
                 }
                 Err(failure) => failures.push(failure),
             }
         } else {
-            match context.get::<Data>(&path, &[]).await {
+            let request = api::services::revision(name, &number).decode_as::<Data>();
+            match context.call(request).await {
                 Ok(revision) => found.push(revision),
                 Err(failure) => failures.push(failure),
             }
@@ -292,7 +291,7 @@ async fn inspect_revision(
 async fn rebalance(context: &Context, args: RebalanceArgs) -> Result<(), Failure> {
     let mut names = args.services;
     if args.all {
-        let services: Vec<Service> = context.get(&["services"], &[]).await?;
+        let services = context.call(api::services::list()).await?;
         let replicated = services
             .into_iter()
             .filter(|service| matches!(service.spec.mode, Mode::Replicated(_)))
@@ -301,9 +300,9 @@ async fn rebalance(context: &Context, args: RebalanceArgs) -> Result<(), Failure
     }
     let mut failures = Vec::new();
     for service in &names {
-        let target = target(&["services", service, "rebalance"], &[]);
-        match context.client.post_empty(&target).await {
-            Ok(_) => context.print(&format!("{service}\n"))?,
+        let request = api::services::rebalance(service);
+        match context.client.execute(request).await {
+            Ok(()) => context.print(&format!("{service}\n"))?,
             Err(error) => failures.push(error.into()),
         }
     }
@@ -314,11 +313,8 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut removed = Vec::new();
     let mut failures = Vec::new();
     for service in &args.services {
-        match context
-            .client
-            .delete(&target(&["services", service], &[]))
-            .await
-        {
+        let request = api::services::remove(service);
+        match context.client.execute(request).await {
             Ok(()) => {
                 context.print(&format!("{service}\n"))?;
                 removed.push(service.as_str());

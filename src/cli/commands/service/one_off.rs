@@ -7,7 +7,7 @@ use serde::Deserialize;
 use swarmr_api_types::Task;
 use swarmr_api_types::one_off::OneOffCommand;
 use swarmr_api_types::task::{DesiredState, TaskState};
-use swarmr_client::target;
+use swarmr_client::api;
 use tokio::time::{Instant, sleep};
 
 use super::create::env_entry;
@@ -132,7 +132,7 @@ pub(crate) async fn run(context: &Context, args: OneOffArgs) -> Result<(), Failu
     };
     // The manager would remove it too, but possibly after the user's next command.
     let client = context.client.with_deadline(REMOVAL_DEADLINE);
-    drop(client.delete(&target(&["services", &id], &[])).await);
+    drop(client.execute(api::services::remove(&id)).await);
     result
 }
 
@@ -141,12 +141,11 @@ async fn attach(context: &Context, job: &str, tty: bool) -> Result<(), Failure> 
     let task = prepared_task(context, job).await?;
     let container = container_id(&task);
     let query = ["stream", "stdin", "stdout", "stderr"].map(|key| (key, "1"));
-    let path = target(&["containers", container, "attach"], &query);
+    let path = api::containers::attach(container).query(&query).target();
     let stream = context.client.attach(&path).await?;
-    let start = target(&["swarmr", "v1", "services", job, "start"], &[]);
-    context.client.post_empty(&start).await?;
+    context.client.execute(api::services::start(job)).await?;
     let process = Process {
-        kind: "containers",
+        resize: api::containers::resize,
         id: container,
         interactive: true,
         tty,
@@ -169,7 +168,10 @@ async fn prepared_task(context: &Context, job: &str) -> Result<Task, Failure> {
     let filters = [("service".to_owned(), job.to_owned())];
     let mut shown = String::new();
     loop {
-        let task = context.list::<Task>(&["tasks"], &filters).await?.pop();
+        let task = context
+            .call(api::tasks::list().filters(&filters))
+            .await?
+            .pop();
         let reason = task.as_ref().map_or_else(|| "new".to_owned(), describe);
         let failure = |exit: Exit| {
             Failure::new(
@@ -249,7 +251,7 @@ async fn await_state(context: &Context, task: &Task, state: TaskState) -> Result
     let deadline = Instant::now() + TASK_DEADLINE;
     let id = task.id.to_string();
     loop {
-        match context.get::<Task>(&["tasks", &id], &[]).await {
+        match context.call(api::tasks::inspect(&id)).await {
             Ok(task) if task.status.state >= state => return Ok(task),
             Err(failure) if failure.exit == Exit::NotFound => return Err(stopped("removed")),
             Ok(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
@@ -259,8 +261,8 @@ async fn await_state(context: &Context, task: &Task, state: TaskState) -> Result
 }
 
 async fn inspect(context: &Context, task: &Task) -> Result<ContainerState, Failure> {
-    let path = ["containers", container_id(task), "json"];
-    Ok(context.get::<Container>(&path, &[]).await?.state)
+    let request = api::containers::inspect(container_id(task)).decode_as::<Container>();
+    Ok(context.call(request).await?.state)
 }
 
 fn describe(task: &Task) -> String {

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use swarmr_api_types::format::planning::{format_dry_run, format_explanation};
-use swarmr_api_types::planning::{DryRun, Explanation};
-use swarmr_client::target;
+use swarmr_api_types::planning::Explanation;
+use swarmr_client::api;
 use swarmr_spec::ServiceSpec;
 
 use crate::connect::context::Context;
@@ -22,8 +22,7 @@ pub(crate) struct ExplainArgs {
 
 pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(), Failure> {
     for service in &args.services {
-        let path = ["swarmr", "v1", "services", service, "explain"];
-        let explanation: Explanation = context.get(&path, &[]).await?;
+        let explanation = context.call(api::services::explain(service)).await?;
         context.print(&if args.json {
             as_json(&explanation)?
         } else {
@@ -35,8 +34,8 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
 
 /// Prints a dry run of `service create`.
 pub(super) async fn dry_run_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
-    let target = target(&["swarmr", "v1", "services", "plan"], &[]);
-    let dry_run: DryRun = context.client.post(&target, spec).await?;
+    let request = api::services::plan_create().json(spec);
+    let dry_run = context.client.call(request).await?;
     context.print(&SafeText::lines_of(format_dry_run(&dry_run).lines()))
 }
 
@@ -47,8 +46,8 @@ pub(super) async fn dry_run_update(
     spec: &ServiceSpec,
     query: &[(&str, &str)],
 ) -> Result<(), Failure> {
-    let target = target(&["swarmr", "v1", "services", service, "plan"], query);
-    let dry_run: DryRun = context.client.post(&target, spec).await?;
+    let request = api::services::plan_update(service).query(query).json(spec);
+    let dry_run = context.client.call(request).await?;
     context.print(&SafeText::lines_of(format_dry_run(&dry_run).lines()))
 }
 

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::Value;
+use swarmr_client::api;
 use swarmr_spec::file::{FileKind, FileTarget, target_in};
 use swarmr_spec::network::is_nodes_own;
 use swarmr_spec::parse::FileReference;
@@ -58,7 +59,10 @@ async fn resolve(
         .map(|reference| ("name".to_owned(), reference.source.clone()))
         .collect();
     let filters = filters(&names).unwrap_or_default();
-    let known: Vec<Named> = context.get(&[path], &[("filters", &filters)]).await?;
+    let request = api::collections::list(path)
+        .query(&[("filters", &filters)])
+        .decode_as();
+    let known: Vec<Named> = context.call(request).await?;
     references
         .iter()
         .map(|reference| {
@@ -121,7 +125,8 @@ pub(super) async fn network_ids(
             continue;
         }
         let name = context.resolve("networks", name).await?;
-        let network: Network = context.get(&["networks", &name], &[]).await?;
+        let request = api::networks::inspect(&name).decode_as();
+        let network: Network = context.call(request).await?;
         ids.push(network.id);
     }
     Ok(ids)

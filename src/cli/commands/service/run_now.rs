@@ -2,8 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
-use swarmr_api_types::RunStarted;
-use swarmr_client::target;
+use swarmr_client::api;
 
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
@@ -18,13 +17,8 @@ pub(crate) struct RunNowArgs {
 }
 
 pub(super) async fn run(context: &Context, args: RunNowArgs) -> Result<(), Failure> {
-    let started: RunStarted = context
-        .client
-        .post(
-            &target(&["services", &args.service, "run"], &[]),
-            &json!({}),
-        )
-        .await?;
+    let request = api::services::run(&args.service).json(&json!({}));
+    let started = context.client.call(request).await?;
     let Some(run) = started.run else {
         return context.print(&format!("{}\n", args.service));
     };

@@ -4,6 +4,7 @@ use clap::Args;
 use swarmr_api_types::Service;
 use swarmr_api_types::format::age;
 use swarmr_api_types::job::JobRun;
+use swarmr_client::api;
 use swarmr_spec::{ServiceSpec, Timestamp};
 
 use crate::connect::context::Context;
@@ -40,7 +41,7 @@ pub(crate) struct RunsArgs {
 }
 
 pub(super) async fn run(context: &Context, args: RunsArgs) -> Result<(), Failure> {
-    let service: Service = context.get(&["services", &args.service], &[]).await?;
+    let service = context.call(api::services::inspect(&args.service)).await?;
     let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,

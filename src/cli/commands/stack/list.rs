@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use swarmr_api_types::Service;
 use swarmr_api_types::format::natural;
+use swarmr_client::api;
 use swarmr_compose::NAMESPACE;
 
 use crate::connect::context::{Context, filters};
@@ -31,7 +32,8 @@ pub(crate) struct StackListArgs {
 
 pub(super) async fn run(context: &Context, args: StackListArgs) -> Result<(), Failure> {
     let filters = filters(&[("label".to_owned(), NAMESPACE.to_owned())]).unwrap_or_default();
-    let services: Vec<Service> = context.get(&["services"], &[("filters", &filters)]).await?;
+    let request = api::services::list().query(&[("filters", &filters)]);
+    let services = context.call(request).await?;
     let options = ListOptions {
         format: args.format.as_deref(),
         quiet: args.quiet,

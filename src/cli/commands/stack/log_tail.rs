@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use swarmr_api_types::Task;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::TaskId;
 
 use crate::connect::context::Context;
@@ -24,7 +23,10 @@ pub(super) async fn log_tail(context: &Context, task: TaskId) -> Option<SafeText
 /// Applies [`log_tail`] to a service's newest failed task.
 pub(crate) async fn failed_task_log(context: &Context, service: &str) -> Option<SafeText> {
     let filter = [("service".to_owned(), service.to_owned())];
-    let tasks: Vec<Task> = context.list(&["tasks"], &filter).await.ok()?;
+    let tasks = context
+        .call(api::tasks::list().filters(&filter))
+        .await
+        .ok()?;
     let failed = tasks
         .iter()
         .filter(|task| word(&task.status.state) == "failed");
@@ -39,7 +41,7 @@ async fn read(context: &Context, task: &str) -> Option<SafeText> {
         ("tail", LOG_LINES),
         ("all-containers", "true"),
     ];
-    let path = target(&["tasks", task, "logs"], &query);
+    let path = api::tasks::logs(task).query(&query).target();
     let mut stream = context.client.stream(&path).await.ok()?;
     let mut buffer = BytesMut::new();
     while let Some(bytes) = stream.next().await.ok()? {

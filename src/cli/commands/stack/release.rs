@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmr_api_types::Task;
 use swarmr_api_types::format::age;
 use swarmr_api_types::release::{
     ReleaseFailure, ReleaseFailureKind, ReleaseStatus, RollbackStatus, StackRelease,
 };
 use swarmr_api_types::service::HoldReason;
+use swarmr_client::api;
 use swarmr_client::deploy::{ChangeLog, DeployMode, Plan, label_of};
 use swarmr_compose::advice_with_keys;
 use swarmr_spec::Nanos;
@@ -288,11 +288,8 @@ impl ReleaseCommand<'_> {
 
     /// Warns about closed ports and images that could not be refreshed.
     async fn show_task_warnings(&self) {
-        let tasks: Vec<Task> = self
-            .context
-            .list(&["tasks"], &[label_of(self.stack)])
-            .await
-            .unwrap_or_default();
+        let request = api::tasks::list().filters(&[label_of(self.stack)]);
+        let tasks = self.context.call(request).await.unwrap_or_default();
         let running = tasks.iter().filter(|task| {
             word(&task.status.state) == "running" && word(&task.desired_state) == "running"
         });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use swarmr_api_types::{Network, Service};
+use swarmr_client::api;
 use swarmr_client::deploy::StackObjects;
 use swarmr_client::deploy::{
     ChangeLog, DeployMode, Kind, ListedFile, label_of, remove_object, remove_services,
@@ -82,8 +82,9 @@ async fn remove(
     let services = stack_services(client, stack).await?;
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
     let query = [("filters", filters.as_str())];
-    let networks: Vec<Network> = context.get(&["networks"], &query).await?;
-    let mut secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
+    let networks = context.call(api::networks::list().query(&query)).await?;
+    let request = api::secrets::list().query(&query).decode_as();
+    let mut secrets: Vec<ListedFile> = context.call(request).await?;
     if !with_volumes && !secrets.is_empty() {
         let kept = volumes::irreplaceable_secrets(context, stack, &query).await?;
         secrets.retain(|secret| !kept.contains(&secret.spec.name));
@@ -93,13 +94,14 @@ async fn remove(
             ));
         }
     }
-    let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
+    let request = api::configs::list().query(&query).decode_as();
+    let configs: Vec<ListedFile> = context.call(request).await?;
     let mut change_log = ChangeLog::new(context, DeployMode::Apply, false);
     // Policies must outlast the tasks that they protect, even with `--detach`.
     let has_policies = StackObjects::of(client, stack).await?.has_policies();
     let timeout = timeout.or(has_policies.then_some(DEFAULT_TIMEOUT));
     // One-off commands would keep the stack's networks and volumes in use.
-    let mut one_offs: Vec<Service> = context.get(&["services"], &[]).await?;
+    let mut one_offs = context.call(api::services::list()).await?;
     one_offs.retain(|job| job.spec.is_one_off() && job.spec.original_stack() == Some(stack));
     remove_services(client, one_offs, timeout, &mut change_log).await?;
     remove_services(client, services.clone(), timeout, &mut change_log).await?;

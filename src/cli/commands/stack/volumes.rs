@@ -1,14 +1,12 @@
 //! `stack rm --volumes`: finds and deletes a stack's own volumes.
 
 use swarmr_api_types::Service;
-use swarmr_api_types::file::Secret;
-use swarmr_api_types::volume::{Volume, VolumeList};
-use swarmr_client::target;
+use swarmr_api_types::volume::Volume;
+use swarmr_client::api;
 use swarmr_spec::mount_options::MountOption;
 use swarmr_spec::service::{Labels, STACK_LABEL};
 use swarmr_spec::volume_name::NamePattern;
 
-use crate::commands::volume::PATH;
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 
@@ -21,7 +19,7 @@ pub(super) async fn remove(
     services: &[Service],
 ) -> Result<usize, Failure> {
     let prefix = format!("{stack}_");
-    let list: VolumeList = context.get(&PATH, &[]).await?;
+    let list = context.call(api::volumes::list()).await?;
     let mut removed = 0;
     let mut failures = Vec::new();
     for Volume { name, .. } in &list.volumes {
@@ -44,8 +42,8 @@ pub(super) async fn remove(
                 continue;
             }
         }
-        let path = target(&[&PATH[..], &[name.as_str()]].concat(), &[]);
-        match context.client.delete(&path).await {
+        let request = api::volumes::remove(name.as_str());
+        match context.client.execute(request).await {
             Ok(()) => {
                 removed += 1;
                 context.print(&format!("Removed volume {name}\n"))?;
@@ -66,10 +64,10 @@ pub(super) async fn irreplaceable_secrets(
     stack: &str,
     query: &[(&str, &str)],
 ) -> Result<Vec<String>, Failure> {
-    let mut secrets: Vec<Secret> = context.get(&["secrets"], query).await?;
+    let mut secrets = context.call(api::secrets::list().query(query)).await?;
     secrets.retain(|secret| secret.swarmr.is_some());
     if !secrets.is_empty() {
-        let list: VolumeList = context.get(&PATH, &[]).await?;
+        let list = context.call(api::volumes::list()).await?;
         let prefix = format!("{stack}_");
         if !list
             .volumes
@@ -98,7 +96,7 @@ fn is_declared(stack: &str, services: &[Service], volume: &str) -> Option<bool> 
 async fn is_labelled(context: &Context, stack: &str, name: &str) -> Result<bool, Failure> {
     let filters = serde_json::json!({"name": [name]}).to_string();
     let query = [("size", "1"), ("filters", filters.as_str())];
-    let list: VolumeList = context.get(&PATH, &query).await?;
+    let list = context.call(api::volumes::list().query(&query)).await?;
     let volumes = list.volumes.iter().filter(|volume| volume.name == name);
     let mut copies = volumes.flat_map(|volume| &volume.copies);
     if copies.any(|copy| has_label(&copy.labels, stack)) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
-use swarmr_client::{Client, ClientError, target};
+use swarmr_client::{Client, ClientError, api};
 use swarmr_io::task_socket::{task_mount_directory, task_socket_directory};
 use swarmr_keepalived::Keepalived;
 use tokio::time::Instant;
@@ -177,7 +177,8 @@ async fn remove_engine_objects(context: &Context, socket: &Path) -> Result<Strin
     }
     let engine = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
     let query = [("all", "1"), ("filters", LABEL)];
-    let containers: Vec<Object> = match engine.get(&target(&["containers", "json"], &query)).await {
+    let request = api::containers::list().query(&query).decode_as();
+    let containers: Vec<Object> = match engine.call(request).await {
         Ok(containers) => containers,
         // An engine that is not running cannot be cleaned up, and may have been uninstalled.
         Err(ClientError::NotRunning { .. }) => return Ok(String::new()),
@@ -185,17 +186,15 @@ async fn remove_engine_objects(context: &Context, socket: &Path) -> Result<Strin
     };
     for container in &containers {
         let query = [("force", "1"), ("v", "1")];
-        engine
-            .delete(&target(&["containers", &container.id], &query))
-            .await?;
+        let request = api::containers::remove(&container.id).query(&query);
+        engine.execute(request).await?;
     }
-    let networks: Vec<Object> = engine
-        .get(&target(&["networks"], &[("filters", LABEL)]))
-        .await?;
+    let request = api::networks::list()
+        .query(&[("filters", LABEL)])
+        .decode_as();
+    let networks: Vec<Object> = engine.call(request).await?;
     for network in &networks {
-        engine
-            .delete(&target(&["networks", &network.id], &[]))
-            .await?;
+        engine.execute(api::networks::remove(&network.id)).await?;
     }
     Ok(format!(
         "Removed {} containers and {} networks from the engine",

@@ -7,7 +7,7 @@ use swarmr_api_types::upgrade::{
     ArtifactFormat, CHUNK_BYTES, NodeInstallation, PreparedProgram, UpgradeArtifact, UpgradeOrder,
     UpgradeProgress, UpgradeReport, UpgradeStep,
 };
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::NodeId;
 use tokio_util::io::ReaderStream;
 
@@ -87,8 +87,7 @@ impl Access<'_> {
                     _ => context.client.with_deadline(WORK_DEADLINE),
                 };
                 let node = node.to_string();
-                let path = target(&["swarmr", "v1", "nodes", &node, "upgrade"], &[]);
-                Ok(client.post(&path, &step).await?)
+                Ok(client.call(api::nodes::upgrade(&node).json(&step)).await?)
             }
             Self::Ssh { shell, staged } => {
                 let invalid = |error: serde_json::Error| {
@@ -140,7 +139,7 @@ async fn upload(
     let content = tokio::fs::File::open(&file.path).await;
     let content = content.map_err(|error| Failure::error(format!("{name}: {error}")))?;
     let digest = artifact.digest.to_string();
-    let path = target(&["swarmr", "v1", "upgrade", "artifacts", &digest], &[]);
+    let path = api::nodes::upload_artifact(&digest).target();
     let client = context.client.with_deadline(WORK_DEADLINE);
     let chunks = ReaderStream::with_capacity(content, CHUNK_BYTES);
     let uploaded = client.upload::<Created>(&path, chunks).await;

@@ -1,7 +1,6 @@
 //! Holds the cluster's format level during an upgrade, so that every node can still go back.
 
-use swarmr_api_types::{Node, Swarm};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::ClusterSpec;
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +46,7 @@ pub(super) async fn finish(
     args: &UpgradeArgs,
     targets: &[Target<'_>],
 ) -> Result<(), Failure> {
-    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let swarm = context.call(api::swarm::inspect()).await?;
     if !swarm.spec.holds_level() {
         return Ok(());
     }
@@ -79,7 +78,7 @@ pub(super) async fn finish(
 
 /// Returns the newest level that all managers support.
 async fn supported_level(context: &Context) -> Result<Option<u32>, Failure> {
-    let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     let managers = nodes.iter().filter(|it| it.manager_status.is_some());
     Ok(managers.map(release_level).min().flatten())
 }
@@ -118,13 +117,12 @@ async fn wait_for_level(
 
 /// Changes the cluster's spec, unless that has no effect.
 async fn update(context: &Context, change: impl FnOnce(&mut ClusterSpec)) -> Result<(), Failure> {
-    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let swarm = context.call(api::swarm::inspect()).await?;
     let mut spec = swarm.spec.clone();
     change(&mut spec);
     if spec != swarm.spec {
-        let version = swarm.meta.version.index.to_string();
-        let path = target(&["swarm", "update"], &[("version", &version)]);
-        context.client.post_bytes(&path, &spec).await?;
+        let version = swarm.meta.version.index;
+        context.client.update_swarm(version, &spec, None).await?;
     }
     Ok(())
 }

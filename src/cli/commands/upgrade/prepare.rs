@@ -6,6 +6,7 @@ use swarmr_api_types::Node;
 use swarmr_api_types::upgrade::{
     ArtifactFormat, NodeInstallation, PreparedProgram, UpgradeArtifact, UpgradePhase,
 };
+use swarmr_client::api;
 use swarmr_spec::NodeId;
 use swarmr_state::Feature;
 
@@ -57,7 +58,7 @@ pub(super) async fn all<'a>(
 ) -> Result<Vec<Target<'a>>, Failure> {
     let read_cluster = || async {
         let manager = context.swarm_info().await?.node_id;
-        let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+        let nodes = context.call(api::nodes::list()).await?;
         Ok((nodes, manager))
     };
     let (mut nodes, manager) = retry(context, may_be_restarting, read_cluster).await?;
@@ -74,7 +75,7 @@ pub(super) async fn all<'a>(
     let mut skipped = BTreeSet::<NodeId>::new();
     for name in &args.skip {
         let name = context.node_name(name).await?;
-        skipped.insert(context.get::<Node>(&["nodes", &name], &[]).await?.id);
+        skipped.insert(context.call(api::nodes::inspect(&name)).await?.id);
     }
     nodes.retain(|node| !skipped.contains(&node.id));
     // The manager comes last, because it then deletes the artifacts of other nodes.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use swarmr_api_types::Node;
 use swarmr_api_types::node::Reachability;
 use swarmr_api_types::upgrade::{UpgradeOrder, UpgradePhase, UpgradeProgress};
+use swarmr_client::api;
 use swarmr_spec::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -57,7 +58,7 @@ async fn wait_until_safe(
     let deadline = Instant::now() + SETTLE_DEADLINE;
     let mut shown = None;
     loop {
-        let failure = match context.get::<Vec<Node>>(&["nodes"], &[]).await {
+        let failure = match context.call(api::nodes::list()).await {
             Ok(nodes) => match obstacle(&nodes, &included, next_node(&nodes, pending)) {
                 Some(reason) => Failure::new(Exit::Unreachable, reason),
                 None => return Ok(nodes),

@@ -10,7 +10,7 @@ use clap::Args;
 use futures::{Stream, stream};
 use hyper::Method;
 use swarmr_api_types::volume_archive::{VolumeRestored, WARNING_HEADER};
-use swarmr_client::{Streamed, target};
+use swarmr_client::{Streamed, api};
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -159,7 +159,7 @@ async fn request_target(
     let set = flags.into_iter().filter(|(_, is_set)| *is_set);
     let mut query: Vec<(&str, &str)> = set.map(|(flag, _)| (flag, "1")).collect();
     query.extend(node.as_deref().map(|node| ("node", node)));
-    Ok(target(&["swarmr", "v1", "volumes", name, verb], &query))
+    Ok(api::volumes::action(name, verb).query(&query).target())
 }
 
 /// Streams `input` in chunks. A detached thread reads it, because a read from a pipe may still

@@ -3,6 +3,7 @@
 use clap::Args;
 use swarmr_api_types::format::{age, word};
 use swarmr_api_types::volume::DeletedVolume;
+use swarmr_client::api;
 
 use super::{post, resume};
 use crate::commands::project::ProjectArgs;
@@ -13,7 +14,6 @@ use crate::output::failure::Failure;
 use crate::output::format::{self, Columns};
 use crate::output::size_or_unknown;
 
-const PATH: [&str; 3] = ["swarmr", "v1", "deleted-volumes"];
 const COLUMNS: Columns = Columns {
     default: "{{.ID}}\t{{.Name}}\t{{.Node}}\t{{.Reason}}\t{{.Size}}\t{{.Deleted}}\t{{.KeptFor}}",
     quiet: "{{.ID}}",
@@ -50,7 +50,7 @@ impl UndeleteArgs {
         };
         let own = short_names::in_stack(&stack, &self.volume);
         let literal = context.scope.qualify_checked(&self.volume)?;
-        let deleted: Vec<DeletedVolume> = context.get(&PATH, &[]).await?;
+        let deleted = context.call(api::volumes::list_deleted()).await?;
         let is_deleted = |name: &str| deleted.iter().any(|volume| volume.name == name);
         if short_names::has_environment(&self.project)
             || (!is_deleted(&literal) && is_deleted(&own))
@@ -62,7 +62,7 @@ impl UndeleteArgs {
 }
 
 pub(super) async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
-    let mut volumes: Vec<DeletedVolume> = context.get(&PATH, &[]).await?;
+    let mut volumes = context.call(api::volumes::list_deleted()).await?;
     context
         .scope
         .retain_and_shorten(&mut volumes, |it| &mut it.name);

@@ -3,11 +3,10 @@
 use swarmr_api_types::format::protection::{backup_age, replica_age};
 use swarmr_api_types::format::{natural, word};
 use swarmr_api_types::image::NodeError;
-use swarmr_api_types::volume::{Volume, VolumeCopy, VolumeList};
-use swarmr_client::filters;
+use swarmr_api_types::volume::{Volume, VolumeCopy};
+use swarmr_client::{api, filters};
 use swarmr_spec::Timestamp;
 
-use super::PATH;
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -41,7 +40,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
         ("size", if args.quiet { "0" } else { "1" }),
         ("filters", &filters),
     ];
-    let mut list: VolumeList = context.get(&PATH, &query).await?;
+    let mut list = context.call(api::volumes::list().query(&query)).await?;
     context
         .scope
         .retain_and_shorten(&mut list.volumes, |it| &mut it.name);

@@ -10,8 +10,8 @@ mod resume;
 mod update;
 
 use clap::{Args, Subcommand};
-use swarmr_api_types::volume::{CopyStatus, Volume, VolumeList};
-use swarmr_client::target;
+use swarmr_api_types::volume::{CopyStatus, VolumeList};
+use swarmr_client::api;
 
 use crate::connect::context::{Context, ListArgs};
 use crate::output::data::Data;
@@ -20,8 +20,6 @@ use crate::output::go_types;
 
 pub(super) use archive::interrupted;
 pub(crate) use moving::move_all_from;
-
-pub(super) const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
@@ -163,7 +161,8 @@ pub(crate) async fn bound_to(
     node: &str,
 ) -> Result<Vec<(String, Vec<String>)>, Failure> {
     let filters = serde_json::json!({"node": [node]}).to_string();
-    let list: VolumeList = match context.get(&PATH, &[("filters", &filters)]).await {
+    let request = api::volumes::list().query(&[("filters", &filters)]);
+    let list = match context.call(request).await {
         Err(failure) if failure.exit == Exit::NotFound => VolumeList::default(),
         other => other?,
     };
@@ -183,7 +182,7 @@ pub(crate) async fn bound_to(
 /// Returns the command that saves the most data of a volume whose node is gone.
 pub(crate) async fn recovery_command(context: &Context, name: &str) -> String {
     // If the volume cannot be read, giving up its data may be the wrong advice.
-    let Ok(volume) = context.get::<Volume>(&path(&[name]), &[]).await else {
+    let Ok(volume) = context.call(api::volumes::inspect(name)).await else {
         return "swarmr status".to_owned();
     };
     if volume.replication.is_some_and(|it| it.newest().is_some()) {
@@ -195,20 +194,14 @@ pub(crate) async fn recovery_command(context: &Context, name: &str) -> String {
     }
 }
 
-fn path<'a>(rest: &[&'a str]) -> Vec<&'a str> {
-    [&PATH[..], rest].concat()
-}
-
 async fn post(
     context: &Context,
     volume: &str,
     verb: &str,
     query: &[(&str, &str)],
 ) -> Result<(), Failure> {
-    context
-        .client
-        .post_empty(&target(&path(&[volume, verb]), query))
-        .await?;
+    let request = api::volumes::action(volume, verb).query(query);
+    context.client.execute(request).await?;
     Ok(())
 }
 
@@ -216,7 +209,10 @@ async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
     let mut found = Vec::<Data>::new();
     let mut failures = Vec::new();
     for volume in &args.volumes {
-        match context.get(&path(&[volume]), &[("size", "1")]).await {
+        let request = api::volumes::inspect(volume)
+            .query(&[("size", "1")])
+            .decode_as();
+        match context.call(request).await {
             Ok(object) => found.push(object),
             Err(failure) => failures.push(failure),
         }
@@ -243,8 +239,8 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
         let removed = if args.deleted {
             post(context, volume, "purge", &query).await
         } else {
-            let request = target(&path(&[volume]), &query);
-            context.client.delete(&request).await.map_err(Failure::from)
+            let request = api::volumes::remove(volume).query(&query);
+            context.client.execute(request).await.map_err(Failure::from)
         };
         match removed {
             Ok(()) => context.print(&format!("{volume}\n"))?,
@@ -266,7 +262,7 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
 
 /// Returns the nodes that hold a replica of a volume. If it cannot be read, its removal reports why.
 async fn replica_holders(context: &Context, name: &str) -> Vec<String> {
-    let volume = context.get::<Volume>(&path(&[name]), &[]).await;
+    let volume = context.call(api::volumes::inspect(name)).await;
     let replication = volume.ok().and_then(|it| it.replication);
     let replicas = replication.into_iter().flat_map(|it| it.replicas);
     replicas.map(|it| it.node).collect()

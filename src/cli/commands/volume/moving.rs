@@ -3,9 +3,9 @@
 use clap::Args;
 use swarmr_api_types::format::word;
 use swarmr_api_types::volume::{CopyStatus, MoveOutcome, MovePhase, MoveProgress, Volume};
-use swarmr_api_types::{Node, Service};
+use swarmr_client::api;
 
-use super::{bound_to, path, post};
+use super::{bound_to, post};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::progress::{self, Line, Operation, ProgressFlags, Step, Wait};
@@ -63,10 +63,10 @@ pub(crate) async fn move_all_from(
     node: &str,
     quiet: bool,
 ) -> Result<(), Failure> {
-    let id = context.get::<Node>(&["nodes", node], &[]).await?.id;
+    let id = context.call(api::nodes::inspect(node)).await?.id;
     for (name, _) in bound_to(context, node).await? {
         // Volumes that a task mounts together move together, so this one may have moved already.
-        let volume: Volume = context.get(&path(&[&name]), &[]).await?;
+        let volume = context.call(api::volumes::inspect(&name)).await?;
         if volume.node_id == Some(id) {
             move_and_wait(context, &name, &[], quiet).await?;
         } else if volume
@@ -89,7 +89,7 @@ async fn move_and_wait(
     query: &[(&str, &str)],
     quiet: bool,
 ) -> Result<(), Failure> {
-    let before: Volume = context.get(&path(&[name]), &[]).await?;
+    let before = context.call(api::volumes::inspect(name)).await?;
     if before.moving.is_none() || !query.is_empty() {
         post(context, name, "move", query).await?;
     }
@@ -132,7 +132,7 @@ async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Fa
     let hint = format!("\"swarmr volume move --cancel {name}\" cancels it.");
     let wait = Wait::new("the move", hint, &ProgressFlags::waiting(quiet));
     wait.until(async || {
-        let volume: Volume = context.get(&path(&[name]), &[]).await?;
+        let volume = context.call(api::volumes::inspect(name)).await?;
         Ok(match &volume.moving {
             Some(moving) => Step::Waiting(lines(name, moving)),
             None => Step::Done(volume),
@@ -169,7 +169,7 @@ async fn wait_for_tasks(context: &Context, before: &Volume, quiet: bool) -> Resu
         })
     };
     for service in before.services.iter().filter(was_running) {
-        let known: Service = context.get(&["services", service], &[]).await?;
+        let known = context.call(api::services::inspect(service)).await?;
         if !known.spec.mode.is_job() {
             let operation = Operation::update(known.update_status);
             progress::wait(context, service, operation, &ProgressFlags::waiting(quiet)).await?;

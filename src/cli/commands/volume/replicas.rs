@@ -1,13 +1,12 @@
 //! `swarmr volume sync` and `swarmr volume failover`.
 
 use clap::Args;
+use swarmr_api_types::Task;
 use swarmr_api_types::format::age;
 use swarmr_api_types::protection::{FailoverPlan, RequestOutcome};
-use swarmr_api_types::volume::Volume;
-use swarmr_api_types::{Service, Task};
+use swarmr_client::api;
 use swarmr_spec::{Nanos, NodeId};
 
-use super::path;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format, word};
@@ -58,7 +57,7 @@ pub(super) async fn sync(context: &Context, args: &SyncArgs) -> Result<(), Failu
         Failure::error(format!("cannot update the replicas of {name}: {error}")).next(hint.clone())
     };
     let poll = async || {
-        let volume: Volume = context.get(&path(&[name]), &[]).await?;
+        let volume = context.call(api::volumes::inspect(name)).await?;
         let Some(replication) = volume.replication else {
             return Ok(Step::Done(Err(failed("replication has been turned off"))));
         };
@@ -108,7 +107,7 @@ pub(super) async fn failover(context: &Context, args: &FailoverArgs) -> Result<(
         let failure = Failure::new(Exit::Denied, "nothing was changed: a failover loses writes");
         return Err(failure.next("Add --yes to accept that."));
     }
-    let before: Volume = context.get(&path(&[name]), &[]).await?;
+    let before = context.call(api::volumes::inspect(name)).await?;
     let plan = client.fail_over(name, &plan, args.force).await?;
     context.print(&describe(&plan))?;
     context.print(&format!(
@@ -153,7 +152,7 @@ async fn wait_for_service(
     old_node: Option<NodeId>,
     wait: &Wait,
 ) -> Result<(), Failure> {
-    let service: Service = context.get(&["services", name], &[]).await?;
+    let service = context.call(api::services::inspect(name)).await?;
     if service.spec.mode.is_job() {
         return Ok(());
     }
@@ -161,7 +160,7 @@ async fn wait_for_service(
     let filters = [("service".to_owned(), service.id.to_string())];
     let is_old = |task: &Task| task.node_id == old_node && word(&task.desired_state) == "running";
     wait.until(async || {
-        let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+        let tasks = context.call(api::tasks::list().filters(&filters)).await?;
         Ok(if tasks.iter().any(is_old) {
             waiting(name, "replacing its tasks")
         } else {
@@ -182,7 +181,7 @@ async fn wait_for_promotion(
 ) -> Result<(), Failure> {
     let reason = format!("waiting for node {} to promote its replica", plan.to);
     let poll = async || {
-        let volume: Volume = context.get(&path(&[name]), &[]).await?;
+        let volume = context.call(api::volumes::inspect(name)).await?;
         let is_pending = volume.last_failover.as_ref().is_some_and(|it| it.pending);
         Ok(if is_pending {
             waiting(name, &reason)

@@ -6,9 +6,10 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use swarmr_api_types::protection::{BackupRestore, RestoreEvent};
 use swarmr_api_types::volume::VolumeList;
+use swarmr_client::api;
 
+use super::archive;
 use super::resume::{self, Restored, ResumeFlags};
-use super::{PATH, archive};
 use crate::commands::backup::{self, short_id};
 use crate::commands::project::ProjectArgs;
 use crate::commands::short_names;
@@ -85,7 +86,7 @@ pub(super) async fn run(context: &Context, args: &RestoreArgs) -> Result<(), Fai
 }
 
 async fn restore_lost(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
-    let VolumeList { mut volumes, .. } = context.get(&PATH, &[]).await?;
+    let VolumeList { mut volumes, .. } = context.call(api::volumes::list()).await?;
     volumes.retain(|volume| volume.is_lost() && context.scope.contains(&volume.name));
     if volumes.is_empty() {
         context.say(

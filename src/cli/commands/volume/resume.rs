@@ -2,16 +2,14 @@
 
 use clap::Args;
 use serde_json::json;
-use swarmr_api_types::file::Secret;
 use swarmr_api_types::volume::{Volume, VolumeList};
 use swarmr_api_types::{Service, Task};
+use swarmr_client::api;
 use swarmr_client::deploy::runs_once;
-use swarmr_client::target;
 use swarmr_compose::references::files_of;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::{Nanos, NodeId, ServiceSpec, Timestamp, parse};
 
-use super::PATH;
 use crate::commands::service::action;
 use crate::commands::stack::log_tail::failed_task_log;
 use crate::connect::context::Context;
@@ -94,7 +92,7 @@ async fn resume(
     flags: &ResumeFlags,
     migrates: bool,
 ) -> Result<(), Failure> {
-    let mut services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let mut services = context.call(api::services::list()).await?;
     services.retain(|service| !service.spec.is_workload() && !service.spec.is_one_off());
     let users = Vec::from_iter(
         services
@@ -104,7 +102,7 @@ async fn resume(
     if users.is_empty() {
         return Ok(());
     }
-    let VolumeList { volumes, .. } = context.get(&PATH, &[]).await?;
+    let VolumeList { volumes, .. } = context.call(api::volumes::list()).await?;
     if volumes
         .iter()
         .any(|volume| restored.is_unused_copy_of(volume))
@@ -216,7 +214,7 @@ async fn warn_of_newer_secrets(
     if used.is_empty() || restored.backup.is_none() {
         return Ok(false);
     }
-    let mut secrets: Vec<Secret> = context.get(&["secrets"], &[]).await?;
+    let mut secrets = context.call(api::secrets::list()).await?;
     secrets.retain(|secret| {
         restored.predates(secret.meta.updated_at) && used.contains(&secret.spec.name)
     });
@@ -253,7 +251,7 @@ fn lacks_another_volume(
 
 async fn last_task(context: &Context, service: &Service) -> Result<Option<Task>, Failure> {
     let filters = [("service".to_owned(), service.id.to_string())];
-    let tasks: Vec<Task> = context.list(&["tasks"], &filters).await?;
+    let tasks = context.call(api::tasks::list().filters(&filters)).await?;
     Ok(tasks.into_iter().max_by_key(|task| task.meta.created_at))
 }
 
@@ -359,17 +357,17 @@ fn has_unfinished_run(service: &Service) -> bool {
 /// Returns the service as it was before.
 async fn request_run(context: &Context, service: &Service) -> Result<Service, Failure> {
     let id = service.id.to_string();
-    let before: Service = context.get(&["services", &id], &[]).await?;
+    let before = context.call(api::services::inspect(&id)).await?;
     if before.spec.mode.is_job() {
-        let path = target(&["services", &id, "run"], &[]);
-        context.client.post_bytes(&path, &json!({})).await?;
+        let run = api::services::run(&id).json(&json!({}));
+        context.client.execute(run).await?;
     } else if has_unfinished_run(&before) {
         // A restart keeps the release's spec, but is refused while an earlier attempt is unfinished.
         let mut spec = ServiceSpec::clone(&before.spec);
         spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
         let version = before.meta.version.index.to_string();
-        let path = target(&["services", &id, "update"], &[("version", &version)]);
-        context.client.post_bytes(&path, &spec).await?;
+        let request = api::services::update(&id).version(&version).json(&spec);
+        context.client.execute(request).await?;
     } else {
         action::request(context, &id, "restart", &[]).await?;
     }

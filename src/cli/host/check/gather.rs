@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use swarmr_api_types::info::SwarmInfo;
-use swarmr_client::{Client, ClientError};
+use swarmr_client::{Client, ClientError, api};
 use swarmr_net_core::host_firewall::HostFirewall;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 
@@ -114,7 +114,7 @@ async fn membership(context: &Context) -> Option<SwarmInfo> {
     struct Info {
         swarm: SwarmInfo,
     }
-    let info: Info = context.get(&["info"], &[]).await.ok()?;
+    let info: Info = context.call(api::system::info().decode_as()).await.ok()?;
     Some(info.swarm).filter(|swarm| swarm.local_node_state == "active")
 }
 
@@ -220,7 +220,7 @@ pub(super) fn output(program: &str, arguments: &[&str]) -> Option<String> {
 async fn engine(context: &Context, socket: &Path) -> Engine {
     let client = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
     let socket = socket.to_owned();
-    match client.get("/info").await {
+    match client.call(api::system::info().decode_as()).await {
         Ok(info) => Engine::Responding(info),
         Err(ClientError::NotRunning { .. }) => Engine::Absent { socket },
         Err(ClientError::NoPermission { .. }) => Engine::NoPermission { socket },

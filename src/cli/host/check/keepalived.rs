@@ -1,6 +1,6 @@
 //! The check for the keepalived program, which floating IP addresses need.
 
-use swarmr_api_types::Swarm;
+use swarmr_client::api;
 use swarmr_keepalived::Keepalived;
 
 use super::evaluate::Finding;
@@ -10,7 +10,7 @@ const CHECK: &str = "keepalived";
 
 /// Returns whether the node's cluster has floating IP addresses.
 pub(super) async fn is_needed(context: &Context) -> bool {
-    match context.get::<Swarm>(&["swarm"], &[]).await {
+    match context.call(api::swarm::inspect()).await {
         Ok(swarm) => !swarm.spec.entry_point().floating_ips.is_empty(),
         // A worker does not serve the cluster's settings.
         Err(_) => Keepalived::beside(context.client.socket()).is_needed(),

@@ -1,6 +1,6 @@
 //! The check for the lego program, which certificates by DNS-01 need.
 
-use swarmr_api_types::Swarm;
+use swarmr_client::api;
 
 use super::evaluate::Finding;
 use super::gather::output;
@@ -8,8 +8,8 @@ use crate::connect::context::Context;
 
 /// Returns whether the node is a manager of a cluster that has a DNS provider.
 pub(super) async fn is_needed(context: &Context) -> bool {
-    let swarm: Result<Swarm, _> = context.get(&["swarm"], &[]).await;
-    swarm.is_ok_and(|it| it.spec.routing().acme_dns.is_some())
+    let swarm = context.call(api::swarm::inspect()).await;
+    swarm.is_ok_and(|swarm| swarm.spec.routing().acme_dns.is_some())
 }
 
 pub(super) fn check(is_needed: bool) -> Finding {

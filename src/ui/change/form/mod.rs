@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use hyper::{Method, Response, StatusCode};
 use parking_lot::Mutex;
 use swarmr_api_types::format::familiar_image;
+use swarmr_client::api;
 use swarmr_client::deploy::{pin, unpinned_warning};
-use swarmr_client::target;
 use swarmr_http_server::{Body, InProcessClient, Query, Refusal};
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::remote::ClientRole;
@@ -161,14 +161,14 @@ impl<'a> Draft<'a> {
     /// Returns the API requests for the change and for its dry run.
     fn requests(&self) -> (String, String) {
         let Some(service) = self.service else {
-            let dry_run = target(&["swarmr", "v1", "services", "plan"], &[]);
-            return (target(&["services", "create"], &[]), dry_run);
+            let dry_run = api::services::plan_create().target();
+            return (api::services::create().target(), dry_run);
         };
         let id = service.id.to_string();
         let version = service.meta.version.to_string();
         (
-            target(&["services", &id, "update"], &[("version", &version)]),
-            target(&["swarmr", "v1", "services", &id, "plan"], &[]),
+            api::services::update(&id).version(&version).target(),
+            api::services::plan_update(&id).target(),
         )
     }
 }

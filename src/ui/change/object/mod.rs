@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::route::object::ObjectKind;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_http_server::{Body, Query, Refusal};
 use swarmr_spec::namespace::NamespaceSpec;
 use swarmr_spec::network_policy::NetworkPolicySpec;
@@ -169,10 +169,10 @@ impl<S: Editable> Draft<'_, S> {
     fn request(&self) -> String {
         let kind = S::KIND.path();
         match self.name {
-            None => target(&["swarmr", "v1", kind, "create"], &[]),
+            None => api::objects::create(kind).target(),
             Some(name) => {
                 let version = [("version", self.version.as_str())];
-                target(&["swarmr", "v1", kind, name, "update"], &version)
+                api::objects::update(kind, name).query(&version).target()
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use swarmr_api_types::Swarm;
 use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::Nanos;
 use swarmr_spec::kubernetes::{API_PORT, KubernetesApi};
 use swarmr_spec::remote::validate_client_name;
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) use self::document::{Kubeconfig, Server};
 use self::file::KubeconfigFile;
-use super::{PATH, RoleArg, lifetime, with_port};
+use super::{RoleArg, lifetime, with_port};
 use crate::commands::grants::GrantFlags;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
@@ -86,8 +86,8 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
                 namespaces,
                 lifetime: args.expires.unwrap_or(LIFETIME),
             };
-            let path = target(&PATH, &[]);
-            let created: ClientCreated = context.client.post(&path, &request).await?;
+            let request = api::clients::create().json(&request);
+            let created = context.client.call(request).await?;
             Some(created)
         }
     };
@@ -121,16 +121,18 @@ pub(crate) async fn run(context: &Context, args: KubeconfigArgs) -> Result<(), F
 
 /// Turns the API on, or moves it to `port`.
 async fn enable(context: &Context, port: Option<u16>) -> Result<Swarm, Failure> {
-    let mut swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let mut swarm = context.call(api::swarm::inspect()).await?;
     let present = swarm.spec.kubernetes_api().map(|api| api.port);
     let port = port.or(present).unwrap_or(API_PORT);
     if present != Some(port) {
         check_port_free(context, port).await?;
         let settings = swarm.spec.swarmr.get_or_insert_default();
         settings.kubernetes_api.get_or_insert_default().port = port;
-        let version = swarm.meta.version.index.to_string();
-        let path = target(&["swarm", "update"], &[("version", &version)]);
-        context.client.post_bytes(&path, &swarm.spec).await?;
+        let version = swarm.meta.version.index;
+        context
+            .client
+            .update_swarm(version, &swarm.spec, None)
+            .await?;
     }
     Ok(swarm)
 }
@@ -169,7 +171,7 @@ pub(super) async fn server(
 
 /// Returns whether a client exists, and is in the first half of its validity period.
 async fn is_client_fresh(context: &Context, name: &str) -> Result<bool, Failure> {
-    let clients: Vec<Client> = context.get(&PATH, &[]).await?;
+    let clients = context.call(api::clients::list()).await?;
     let now = context.now();
     let is_fresh = |it: &Client| it.expires_at - now > now - it.created_at;
     Ok(clients.iter().any(|it| it.name == name && is_fresh(it)))

@@ -2,6 +2,7 @@
 
 use swarmr_api_types::client::Client;
 use swarmr_api_types::{Node, Swarm};
+use swarmr_client::api;
 use swarmr_spec::Role;
 use swarmr_state::Feature;
 
@@ -22,8 +23,8 @@ pub(super) async fn confirm(
         )
         .next("Run it on a manager."));
     }
-    let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
-    let clients: Vec<Client> = context.get(&["swarmr", "v1", "clients"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
+    let clients = context.call(api::clients::list()).await?;
     context.say(&consequences(&nodes, &clients));
     let is_old = |node: &Node| {
         node.manager_status.is_some()
@@ -104,7 +105,7 @@ fn remaining_steps() -> SafeText {
 
 /// Lists the nodes that the rotation cut off, and the command to run on each.
 pub(super) async fn print_rejoin_instructions(context: &Context) -> Result<(), Failure> {
-    let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     let is_cut_off = |node: &&Node| {
         let extension = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
         extension.is_some_and(|certificate| certificate.cut_off)

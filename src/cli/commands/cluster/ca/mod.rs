@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::Value;
 use swarmr_api_types::node::Certificate;
 use swarmr_api_types::{Node, Swarm};
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::{Nanos, parse};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -127,13 +127,9 @@ async fn begin(context: &Context, swarm: &Swarm, args: &CaArgs) -> Result<(), Fa
         }
         _ => spec.ca_config.force_rotate += 1,
     }
-    let version = swarm.meta.version.index.to_string();
-    let mut query = vec![("version", version.as_str())];
-    if args.emergency {
-        query.push(("emergencyRootRotation", "true"));
-    }
-    let target = target(&["swarm", "update"], &query);
-    context.client.post_bytes(&target, &spec).await?;
+    let version = swarm.meta.version.index;
+    let flag = args.emergency.then_some("emergencyRootRotation");
+    context.client.update_swarm(version, &spec, flag).await?;
     Ok(())
 }
 
@@ -142,10 +138,11 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
-    let version = swarm.meta.version.index.to_string();
-    let query = [("version", version.as_str()), ("abortRootRotation", "true")];
-    let target = target(&["swarm", "update"], &query);
-    context.client.post_bytes(&target, &swarm.spec).await?;
+    let version = swarm.meta.version.index;
+    context
+        .client
+        .update_swarm(version, &swarm.spec, Some("abortRootRotation"))
+        .await?;
     context.print(
         "Rotation aborted. The cluster keeps its root CA; nodes revert to it automatically.\n",
     )
@@ -194,7 +191,7 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
 }
 
 async fn poll(context: &Context) -> Result<(Swarm, Vec<Node>), Failure> {
-    let nodes = context.get(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     Ok((get_swarm(context).await?, nodes))
 }
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use swarmr_api_types::{Node, SwarmInfo, SwarmInit};
-use swarmr_client::{Client, SshAddress};
+use swarmr_client::{Client, SshAddress, api};
 use swarmr_spec::{ClusterSpec, Role};
 
 use self::setup::{Hosts, NodeOptions};
@@ -152,7 +152,7 @@ pub(crate) async fn add(context: &Context, global: &Global, args: &AddArgs) -> R
                 .next("Omit --role, and raise their number with \"swarmr update --managers\"."),
         );
     }
-    let nodes: Vec<Node> = context.list(&["nodes"], &[]).await?;
+    let nodes = context.call(api::nodes::list()).await?;
     let cluster = context.swarm_info().await?;
     let mut goal = goal(&request, artifacts, &swarm.spec, Some(cluster));
     goal.node_addresses = Vec::from_iter(nodes.iter().filter_map(|it| it.status.addr.parse().ok()));

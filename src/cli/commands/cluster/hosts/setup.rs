@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use swarmr_api_types::node::Reachability;
 use swarmr_api_types::{Node, SwarmInfo, SwarmInit};
+use swarmr_client::api;
 use swarmr_spec::Role;
 use tokio::time::Instant;
 
@@ -332,7 +333,7 @@ async fn all<T>(
 async fn wait_until_ready(manager: &Context, id: &str) -> Result<(), Failure> {
     let deadline = Instant::now() + READY_DEADLINE;
     loop {
-        let reason = match manager.get::<Node>(&["nodes", id], &[]).await {
+        let reason = match manager.call(api::nodes::inspect(id)).await {
             Ok(node) => match unready_reason(&node) {
                 Some(reason) => reason,
                 None => return Ok(()),

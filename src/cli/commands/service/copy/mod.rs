@@ -11,7 +11,7 @@ use base64::Engine as _;
 use clap::Args;
 use hyper::Method;
 use serde::Deserialize;
-use swarmr_client::target;
+use swarmr_client::api;
 use tokio::task::spawn_blocking;
 use tokio_util::io::ReaderStream;
 
@@ -120,10 +120,9 @@ async fn stat_path(
     remote: &TaskContainer,
     path: &str,
 ) -> Result<Option<Stat>, Failure> {
-    let url = target(
-        &["containers", &remote.container, "archive"],
-        &[("path", path)],
-    );
+    let url = api::containers::stat(&remote.container)
+        .query(&[("path", path)])
+        .target();
     let headers = match context.client.head(&url).await.map_err(Failure::from) {
         Ok(headers) => headers,
         Err(failure) if failure.exit == Exit::NotFound => return Ok(None),
@@ -170,10 +169,9 @@ fn kind(stat: Option<&Stat>) -> FileKind {
 
 /// Writes a container path to standard output as a tar archive.
 async fn print(context: &Context, remote: &TaskContainer, path: &str) -> Result<(), Failure> {
-    let url = target(
-        &["containers", &remote.container, "archive"],
-        &[("path", path)],
-    );
+    let url = api::containers::download(&remote.container)
+        .query(&[("path", path)])
+        .target();
     let mut tar = context.client.stream(&url).await?;
     let mut out = std::io::stdout().lock();
     while let Some(bytes) = tar.next().await? {
@@ -216,10 +214,9 @@ async fn fetch(
     };
     let resolved =
         PathBuf::from(resolve_destination(&source, to, existing).map_err(Failure::usage)?);
-    let url = target(
-        &["containers", &remote.container, "archive"],
-        &[("path", &path)],
-    );
+    let url = api::containers::download(&remote.container)
+        .query(&[("path", &path)])
+        .target();
     let mut tar = context.client.stream(&url).await?;
     let (sender, reader) = pipe::reader();
     let root = base_name(&path);
@@ -313,7 +310,9 @@ async fn put(
 ) -> Result<(), Failure> {
     let mut query = vec![("path", directory), ("noOverwriteDirNonDir", "true")];
     query.extend(args.archive.then_some(("copyUIDGID", "true")));
-    let path = target(&["containers", &remote.container, "archive"], &query);
+    let path = api::containers::upload(&remote.container)
+        .query(&query)
+        .target();
     context.client.send_tar(Method::PUT, &path, tar).await?;
     Ok(())
 }

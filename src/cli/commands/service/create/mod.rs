@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use swarmr_api_types::Created;
-use swarmr_client::target;
+use swarmr_client::api;
 use swarmr_spec::container::{DnsConfig, Mount, Ulimit};
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::parse::{self, FileReference, Ports};
@@ -203,10 +202,8 @@ pub(super) async fn run(context: &Context, mut args: CreateArgs) -> Result<(), F
     if args.dry_run {
         return planning::dry_run_create(context, spec).await;
     }
-    let created: Created = context
-        .client
-        .post(&target(&["services", "create"], &[]), spec)
-        .await?;
+    let request = api::services::create().json(spec);
+    let created = context.client.call(request).await?;
     for warning in &created.warnings {
         context.say(&format!("warning: {warning}"));
     }

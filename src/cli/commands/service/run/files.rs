@@ -8,9 +8,9 @@ use std::fs::File;
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::Value;
-use swarmr_api_types::{Config, Created, Service};
+use swarmr_api_types::Config;
+use swarmr_client::api;
 use swarmr_client::deploy::{DeployMode, files_of};
-use swarmr_client::target;
 use swarmr_spec::config::Payload;
 use swarmr_spec::file::FileKind;
 use swarmr_spec::parse::FileReference;
@@ -112,17 +112,16 @@ async fn create(
     if mode == DeployMode::DryRun {
         return Ok((String::new(), spec.name));
     }
-    let target = target(&["configs", "create"], &[]);
-    let created = context.client.post::<_, Created>(&target, &spec).await;
+    let request = api::configs::create().json(&spec);
+    let created = context.client.call(request).await;
     let about = format!("--file {}", file.option.source.display());
     let created = created.map_err(|error| Failure::from(error).about(&about))?;
     Ok((created.id, spec.name))
 }
 
 async fn list(context: &Context, label: String) -> Result<Vec<Config>, Failure> {
-    context
-        .list(&["configs"], &[("label".to_owned(), label)])
-        .await
+    let request = api::configs::list().filters(&[("label".to_owned(), label)]);
+    context.call(request).await
 }
 
 /// Removes the configs from `--file` that no service uses or can roll back to: those of `services`,
@@ -151,7 +150,7 @@ async fn remove_unused(context: &Context, owners: &[&str]) -> Result<(), Failure
     if configs.is_empty() {
         return Ok(());
     }
-    let services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let services = context.call(api::services::list()).await?;
     let used: BTreeSet<String> = services
         .iter()
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec))
@@ -159,8 +158,8 @@ async fn remove_unused(context: &Context, owners: &[&str]) -> Result<(), Failure
         .collect();
     configs.retain(|config| !used.contains(config.spec.name.as_str()));
     for config in configs {
-        let target = target(&["configs", &config.id.to_string()], &[]);
-        match context.client.delete(&target).await.map_err(Failure::from) {
+        let request = api::configs::remove(&config.id.to_string());
+        match context.client.execute(request).await.map_err(Failure::from) {
             // Another command has removed it, or has started to use it.
             Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::Conflict) => {}
             result => result?,

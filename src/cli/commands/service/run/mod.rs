@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use swarmr_api_types::{Service, Swarm};
+use swarmr_api_types::Service;
+use swarmr_client::api;
 use swarmr_client::deploy::{ChangeLog, DeployMode, DeployedService, Reporter, deploy_service};
 use swarmr_compose::Folder;
 use swarmr_spec::FailureAction;
@@ -52,7 +53,7 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
     if let Some(existing) = &existing {
         name::check_replaceable(&existing.spec, &image, given_name.is_some())?;
     }
-    let swarm: Swarm = match context.get(&["swarm"], &[]).await {
+    let swarm = match context.call(api::swarm::inspect()).await {
         // A client of a namespace sees the routing settings only here.
         Err(denied) if denied.exit == Exit::Denied => {
             context.swarm_info().await?.cluster.ok_or(denied)?
@@ -107,7 +108,7 @@ pub(crate) async fn run(context: &Context, mut args: RunArgs) -> Result<(), Fail
 async fn find(context: &Context, name: &str) -> Result<Option<Service>, Failure> {
     let filters = filters(&[("name".to_owned(), name.to_owned())]).unwrap_or_default();
     let query = [("status", "true"), ("filters", &filters)];
-    let services: Vec<Service> = context.get(&["services"], &query).await?;
+    let services = context.call(api::services::list().query(&query)).await?;
     Ok(services.into_iter().find(|it| it.spec.name == name))
 }
 

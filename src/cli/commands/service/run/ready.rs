@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarmr_api_types::Node;
 use swarmr_api_types::http_route::RouteInfo;
+use swarmr_client::api;
 use tokio::time::{Instant, sleep};
 
 use super::probe;
@@ -51,7 +51,7 @@ async fn poll(
     let mut renderer = ProgressRenderer::new(quiet);
     let query = [("service", service), route::FROM_NODES];
     loop {
-        let missing = match context.get::<Vec<RouteInfo>>(&route::PATH, &query).await {
+        let missing = match context.call(api::routes::list().query(&query)).await {
             Ok(routes) => match check(context, &routes, &node, deadline, &mut renderer).await? {
                 Some(missing) => missing,
                 None => return Ok(()),
@@ -131,7 +131,7 @@ async fn response_error(context: &Context, route: &RouteInfo, node: &ProbedNode)
 
 async fn probed_node(context: &Context) -> Result<ProbedNode, Failure> {
     let info = context.swarm_info().await?;
-    let node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
+    let node = context.call(api::nodes::inspect(&info.node_id)).await?;
     let addresses = match context.client.socket().to_string_lossy().parse::<Host>() {
         Ok(Host::Manager { host, .. }) => vec![host],
         // Behind NAT, a node may not reach its own advertised address.

@@ -5,9 +5,9 @@ mod lists;
 
 use clap::Args;
 use serde_json::Value;
-use swarmr_api_types::{Service, ServiceUpdated};
+use swarmr_api_types::Service;
+use swarmr_client::api;
 use swarmr_client::deploy::RESOLVE_DEADLINE;
-use swarmr_client::target;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
 
@@ -21,9 +21,6 @@ use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};
 pub(super) use container::ContainerLists;
 use lists::Lists;
-
-/// Maximum attempts at an update that conflicts with concurrent updates.
-const ATTEMPTS: usize = 8;
 
 pub(super) const EXAMPLES: &str = "\
 An omitted option keeps its current value. The defaults above apply to settings that were never set.
@@ -134,7 +131,7 @@ async fn prepare(
     match &args.image {
         Some(image) => image.clone_into(&mut spec.task_template.container_spec.image),
         None if args.common.with_registry_auth => {
-            let service: Service = context.get(&["services", &args.service], &[]).await?;
+            let service = context.call(api::services::inspect(&args.service)).await?;
             spec = ServiceSpec::clone(&service.spec);
         }
         None => {}
@@ -162,7 +159,7 @@ pub(super) async fn plan(context: &Context, mut args: UpdateArgs) -> Result<(), 
     }
     let resolved = resolve(context, &mut args).await?;
     let (context, args) = &prepare(context, args).await?;
-    let service: Service = context.get(&["services", &args.service], &[]).await?;
+    let service = context.call(api::services::inspect(&args.service)).await?;
     let mut spec = ServiceSpec::clone(&service.spec);
     args.apply(&mut spec, &resolved, &|name| std::env::var(name).ok())?;
     let query: &[_] = if args.rollback {
@@ -223,7 +220,7 @@ async fn await_automatic_rollback(
         return Err(refusal);
     }
     let name = &args.service;
-    let service: Service = context.get(&["services", name], &[]).await?;
+    let service = context.call(api::services::inspect(name)).await?;
     if !service
         .update_status
         .is_some_and(|it| it.state.is_rollback())
@@ -285,31 +282,12 @@ pub(super) async fn write(
     query: &[(&str, &str)],
     change: impl Fn(&mut ServiceSpec) -> Result<(), Failure>,
 ) -> Result<Service, Failure> {
-    let mut attempt = 1;
-    loop {
-        let service: Service = context.get(&["services", name], &[]).await?;
-        let mut spec = ServiceSpec::clone(&service.spec);
-        change(&mut spec)?;
-        let id = service.id.to_string();
-        let version = service.meta.version.index.to_string();
-        let mut all = vec![("version", version.as_str())];
-        all.extend_from_slice(query);
-        let target = target(&["services", &id, "update"], &all);
-        match context
-            .client
-            .post::<_, ServiceUpdated>(&target, &spec)
-            .await
-        {
-            Ok(updated) => {
-                for warning in updated.warnings.unwrap_or_default() {
-                    context.say(&format!("warning: {warning}"));
-                }
-                return Ok(service);
-            }
-            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
-            Err(error) => return Err(error.into()),
-        }
+    let modified = context.client.modify::<Service, _>(name, query, change);
+    let (before, updated) = modified.await?;
+    for warning in updated.warnings.unwrap_or_default() {
+        context.say(&format!("warning: {warning}"));
     }
+    Ok(before)
 }
 
 impl UpdateArgs {

@@ -8,9 +8,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use swarmr_api_types::{Node, Task};
+use swarmr_client::api;
 use swarmr_client::deploy::{label_of, stack_services};
-use swarmr_client::target;
 use swarmr_compose::application::Environment;
 use swarmr_compose::{Files, StackBuild};
 use swarmr_spec::ServiceSpec;
@@ -118,10 +117,8 @@ impl<'a> Risks<'a> {
         let deployed = stack_services(&context.client, self.stack)
             .await
             .unwrap_or_default();
-        let tasks: Vec<Task> = context
-            .list(&["tasks"], &[label_of(self.stack)])
-            .await
-            .unwrap_or_default();
+        let request = api::tasks::list().filters(&[label_of(self.stack)]);
+        let tasks = context.call(request).await.unwrap_or_default();
         let client = context.client.with_deadline(INSPECT_DEADLINE);
         let inspect = async |spec: &ServiceSpec| {
             let service = deployed
@@ -132,7 +129,7 @@ impl<'a> Risks<'a> {
             })?;
             let id = &task.status.container_status.as_ref()?.container_id;
             let container: Container = client
-                .get(&target(&["containers", id, "json"], &[]))
+                .call(api::containers::inspect(id).decode_as())
                 .await
                 .ok()?;
             Some(container.config)
@@ -203,7 +200,7 @@ pub(super) async fn print_ports(context: &Context, stack: &str) {
     let services = stack_services(&context.client, stack)
         .await
         .unwrap_or_default();
-    let nodes: Vec<Node> = context.list(&["nodes"], &[]).await.unwrap_or_default();
+    let nodes = context.call(api::nodes::list()).await.unwrap_or_default();
     let node = nodes
         .iter()
         .find(|node| word(&node.status.state) == "ready");

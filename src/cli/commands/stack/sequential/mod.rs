@@ -5,7 +5,7 @@ mod wait;
 
 use std::collections::BTreeSet;
 
-use swarmr_api_types::Service;
+use swarmr_client::api;
 use swarmr_client::deploy::{
     self, ChangeLog, DeployOptions, Kind, ListedFile, files_of, label_of, record_release,
     remove_object, undo,
@@ -111,7 +111,7 @@ async fn prune_files(
     kept: &BTreeSet<String>,
     change_log: &mut ChangeLog<'_>,
 ) -> Result<(), Failure> {
-    let services: Vec<Service> = context.get(&["services"], &[]).await?;
+    let services = context.call(api::services::list()).await?;
     let specs = services
         .iter()
         .flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
@@ -119,9 +119,10 @@ async fn prune_files(
     used.extend(specs.flat_map(|spec| files_of(spec)));
     for kind in [Kind::Secret, Kind::Config] {
         let filters = filters(&[label_of(stack)]).unwrap_or_default();
-        let listed: Vec<ListedFile> = context
-            .get(&[kind.path()], &[("filters", &filters)])
-            .await?;
+        let request = api::collections::list(kind.path())
+            .query(&[("filters", &filters)])
+            .decode_as();
+        let listed: Vec<ListedFile> = context.call(request).await?;
         for file in listed
             .iter()
             .filter(|file| !used.contains(file.spec.name.as_str()))
