@@ -35,9 +35,6 @@ pub struct OfferedSnapshot {
     /// How long the containers were paused for it.
     pub pause: Nanos,
     pub volumes: BTreeMap<String, ReplicatedVolume>,
-    /// An estimate of the content that follows. Without one, the holder does not pace the round.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub changed_bytes: Option<u64>,
 }
 
 /// What is needed, besides its files, to create a volume from a replica. Holders also store it.

@@ -278,7 +278,6 @@ fn assigned() -> AssignedProtection {
             target: node(2),
             every: Nanos::from_secs(60),
             sync_request: 8,
-            pacing_window: Nanos::ZERO,
             recorded_snapshot: Some(SNAPSHOT_AT),
             images: Vec::new(),
         }],
@@ -334,7 +333,6 @@ fn protection_formats_are_compatible_with_releases() {
             taken_at: SNAPSHOT_AT,
             pause: Nanos::from_millis(50),
             volumes: [(volume(), replicated)].into(),
-            changed_bytes: None,
         }),
         ReplicaReply::Refused("a reason".to_owned()),
     ];

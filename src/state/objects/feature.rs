@@ -119,8 +119,6 @@ features! {
         PlannedFailoverTargets;
         /// The state tracks the failures of a replica's rounds.
         ReplicaFailureTracking;
-        /// A round of replication is spread over time.
-        ReplicationPacing;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
         /// Failovers and waiting tasks say where the data of a lost volume remains.

@@ -98,11 +98,6 @@ impl Source {
             });
     }
 
-    /// Estimates the content that the next round of `mirror` sends, if an earlier one has sent it.
-    pub fn changed_bytes(&self, mirror: &Mirror) -> Option<u64> {
-        mirror.bytes_written_after(self.version?)
-    }
-
     /// Runs one round. Returns the number of bytes that were read from files.
     pub fn send(
         &mut self,

@@ -338,26 +338,3 @@ fn a_round_survives_a_power_loss_and_flushes_no_other_files() {
         );
     }
 }
-
-#[test]
-fn source_estimates_the_size_of_the_next_round() {
-    for file_system in FILE_SYSTEMS {
-        let disk = Disk::new(file_system);
-        let mut volume = Volume::new(&disk);
-        let mut holder = Holder::new(&disk, "holder");
-        let table = volume.data.join("table");
-        fs::write(&table, random(16 * MIB)).unwrap();
-        assert_eq!(holder.source.changed_bytes(&volume.mirror), None);
-        holder.update(&mut volume);
-
-        write_at(&table, 0, &random(2 * MIB));
-        fs::write(volume.data.join("new"), random(MIB)).unwrap();
-        volume.take_snapshot(u64::MAX).unwrap();
-        let estimate = holder.source.changed_bytes(&volume.mirror).unwrap();
-        assert!(
-            (3 * MIB..6 * MIB).contains(&estimate),
-            "{file_system}: {estimate}"
-        );
-        assert_eq!(holder.source.changed_bytes(&Mirror::new(1)), None);
-    }
-}

@@ -6,7 +6,6 @@
 //! would need here.
 
 mod images;
-mod pace;
 mod promote;
 mod pull;
 mod retention;

@@ -20,7 +20,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::images::ImageCheck;
-use super::pace::{PacedStream, Schedule};
 use super::spare::{Spare, is_out_of_space};
 use super::store::{Generation, Manifest, SpareTree, Store, promotable};
 use super::{DesiredReplicas, ReplicaError, Volumes};
@@ -113,38 +112,7 @@ struct RoundResult {
     pause: Nanos,
 }
 
-/// A round that succeeded.
-pub(super) struct FinishedRound {
-    pub(super) sync_request: u64,
-    pub(super) length: Duration,
-}
-
-impl FinishedRound {
-    /// Returns the time over which the next round may be spread.
-    pub(super) fn next_window(&self, replication: &AssignedReplication) -> Duration {
-        let window = replication.pacing_window.to_std();
-        // A paced round overruns its window a little, because it ends with a flush.
-        let has_time_to_spare = self.length <= window + window / 2;
-        if has_time_to_spare && self.sync_request == replication.sync_request {
-            window
-        } else {
-            Duration::ZERO
-        }
-    }
-}
-
 impl Volumes {
-    /// Whether something may be waiting for the round that began with the assignment `started`.
-    pub(super) fn is_round_urgent(&self, started: &AssignedReplication) -> bool {
-        let key = PullKey::of(started);
-        let desired = self.replicas.desired();
-        self.replicas.holder.rounds.available_permits() == 0
-            || key.find(desired.as_deref()).is_none_or(|current| {
-                current.sync_request != started.sync_request
-                    || current.pacing_window < started.pacing_window
-            })
-    }
-
     /// Runs each assigned replication whose holder is this node.
     pub(super) async fn pull_replicas(self: &Arc<Self>) {
         let mut changes = self.replicas.desired.subscribe();
@@ -251,18 +219,10 @@ impl Puller {
             self.report(RoundResult::default()).await;
         }
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
-        let mut previous: Option<FinishedRound> = None;
         while let Some(replication) = self.assigned() {
             let began = Instant::now();
-            let window = previous
-                .take()
-                .map_or(Duration::ZERO, |round| round.next_window(&replication));
-            match self.round(&replication, window).await {
+            match self.round(&replication).await {
                 Ok(result) => {
-                    previous = Some(FinishedRound {
-                        sync_request: replication.sync_request,
-                        length: began.elapsed(),
-                    });
                     backoff.reset();
                     self.wait_for_images().await;
                     let reported = self.report(result).await;
@@ -358,13 +318,7 @@ impl Puller {
         self.volumes.replicas.garbage_added.notify_one();
     }
 
-    /// Runs a round, whose transfer is spread over what the snapshot leaves of `window`.
-    async fn round(
-        &self,
-        replication: &AssignedReplication,
-        window: Duration,
-    ) -> Result<RoundResult, ReplicaError> {
-        let began = Instant::now();
+    async fn round(&self, replication: &AssignedReplication) -> Result<RoundResult, ReplicaError> {
         let replicas = &self.volumes.replicas;
         let permit = timeout(replication.every.to_std(), replicas.holder.rounds.acquire()).await;
         let _permit = permit.map_err(|_| ReplicaError::Busy)?;
@@ -393,15 +347,8 @@ impl Puller {
         if !offered.volumes.keys().eq(receivers.keys()) || !offered.volumes.values().all(is_plain) {
             return Err(ReplicaError::WrongVolumes);
         }
-        // A snapshot that was taken for another holder must be released before that one's next round.
-        let age = (self.volumes.clock.now() - offered.taken_at).to_std();
-        let time_left = window.saturating_sub(began.elapsed().max(age));
-        let schedule = Schedule::new(offered.changed_bytes.unwrap_or(0), time_left);
-        let volumes = self.volumes.clone();
-        let started = replication.clone();
         let receiving = blocking::run(move |waiter| {
-            let is_urgent = || waiter.check().is_err() || volumes.is_round_urgent(&started);
-            let mut stream = PacedStream::new(waiter.stream(stream), schedule, &is_urgent);
+            let mut stream = waiter.stream(stream);
             let mut bytes = 0;
             for Receiver { spare, tree, .. } in receivers.values_mut() {
                 bytes += spare.receive(tree, &mut stream, &waiter)?;

@@ -173,7 +173,7 @@ impl Volumes {
                 return framing::send(&mut stream, &refusal).await.map_err(Stream);
             }
         };
-        let offered = self.describe_snapshot(&round, &key.volumes);
+        let offered = self.describe_snapshot(&round.snapshot, &key.volumes);
         let names: Vec<String> = offered.volumes.keys().cloned().collect();
         let sent = framing::send(&mut stream, &ReplicaReply::Accepted(offered)).await;
         sent.map_err(Stream)?;
@@ -219,12 +219,7 @@ impl Volumes {
         Ok(PreparedRound { snapshot, sender })
     }
 
-    fn describe_snapshot(&self, round: &PreparedRound, names: &[String]) -> OfferedSnapshot {
-        let snapshot = &round.snapshot;
-        let changes = names.iter().map(|name| {
-            let source = round.sender.sources.get(name)?;
-            source.changed_bytes(snapshot.mirror(name)?)
-        });
+    fn describe_snapshot(&self, snapshot: &Snapshot, names: &[String]) -> OfferedSnapshot {
         let volumes = names.iter().filter_map(|name| {
             let volume = snapshot.volume(name)?;
             let described = ReplicatedVolume {
@@ -239,7 +234,6 @@ impl Volumes {
             taken_at: snapshot.taken_at(),
             pause: Nanos(i64::try_from(snapshot.pause().as_nanos()).unwrap_or(i64::MAX)),
             volumes: volumes.collect(),
-            changed_bytes: changes.sum(),
         }
     }
 }

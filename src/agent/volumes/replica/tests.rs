@@ -11,7 +11,7 @@ use swarmr_state::objects::volume::{
     BindCause, BindProgress, Binding, CopyRecord, NamespaceIdentity, Pass,
 };
 
-use super::pull::{FinishedRound, reportable_snapshot};
+use super::pull::reportable_snapshot;
 use super::store::{Manifest, obsolete};
 use super::*;
 use crate::volumes::tests::{Node, assign, check_mounts, nodes};
@@ -71,7 +71,6 @@ fn replication(source: NodeId, target: NodeId) -> AssignedReplication {
         source_addr: String::new(),
         target,
         every: Nanos::from_secs(3_600),
-        pacing_window: Nanos::from_secs(1_800),
         sync_request: 0,
         recorded_snapshot: None,
         images: Vec::new(),
@@ -508,32 +507,6 @@ async fn only_changed_blocks_travel_and_a_failed_round_keeps_the_replica() {
     assert_eq!(pair.replication.recorded_snapshot, recorded);
     let tree = pair.holder.volumes.replica_tree("data").await.unwrap();
     assert_eq!(fs::read(tree.join("table")).unwrap(), expected);
-}
-
-#[tokio::test]
-async fn only_rounds_that_nothing_waits_for_are_paced() {
-    let mut pair = Pair::start().await;
-    pair.sync().await.unwrap();
-    let started = pair.replication.clone();
-    let window_after = |seconds: u64, next: &AssignedReplication| {
-        let previous = FinishedRound {
-            sync_request: started.sync_request,
-            length: Duration::from_secs(seconds),
-        };
-        previous.next_window(next).as_secs()
-    };
-    assert_eq!(window_after(1_900, &started), 1_800);
-    assert_eq!(window_after(3_000, &started), 0);
-    assert!(!pair.holder.volumes.is_round_urgent(&started));
-
-    pair.replication.pacing_window = Nanos::ZERO;
-    pair.assign_to(&pair.holder);
-    assert!(pair.holder.volumes.is_round_urgent(&started));
-
-    pair.replication.pacing_window = started.pacing_window;
-    pair.sync().await.unwrap();
-    assert!(pair.holder.volumes.is_round_urgent(&started));
-    assert_eq!(window_after(1, &pair.replication), 0);
 }
 
 #[tokio::test]

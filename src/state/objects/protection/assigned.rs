@@ -10,7 +10,7 @@ use swarmr_spec::{Nanos, NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::{BackupContext, BackupRun, RepositoryAccess, VolumeProtection};
 use crate::objects::volume::{AssignedImage, images_of};
-use crate::{Feature, ServiceFeature, State};
+use crate::{ServiceFeature, State};
 
 /// One node's part in replicas and backups. Empty below format level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,9 +38,6 @@ pub struct AssignedReplication {
     pub source_addr: String,
     pub target: NodeId,
     pub every: Nanos,
-    /// The time over which the target may spread a periodic round. Zero below format level 5.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub pacing_window: Nanos,
     /// A round with a new snapshot starts at once when it changes.
     pub sync_request: u64,
     /// The snapshot that the state has recorded, which the target must keep.
@@ -230,15 +227,6 @@ impl State {
                 .unwrap_or_default()
         };
         let targets = record.replicas.keys().copied();
-        // A first copy needs a new snapshot, so it waits for the rounds of the other holders.
-        let has_all_copies = targets
-            .clone()
-            .all(|target| record.snapshot_on(target).is_some());
-        let pacing_window = if has_all_copies && self.supports(Feature::ReplicationPacing) {
-            pacing_window(policy.every, policy.auto_failover)
-        } else {
-            Nanos::ZERO
-        };
         for target in targets.filter(|target| node == source.id || node == *target) {
             let snapshots = self
                 .group_members(name)
@@ -258,7 +246,6 @@ impl State {
                 source_addr: source.addr.clone(),
                 target,
                 every: policy.every,
-                pacing_window,
                 sync_request: latest(|it| it.sync_request),
                 recorded_snapshot: snapshots.min(),
                 images: if node == target {
@@ -337,26 +324,5 @@ impl State {
             })
             .filter_map(|it| Some((it.id, it.spec.snapshot_command()?.clone())))
             .collect()
-    }
-}
-
-/// Returns half of the time that a round can take before the next is due, or the previous snapshot is
-/// too old for an automatic failover.
-fn pacing_window(every: Nanos, auto_failover: Option<Nanos>) -> Nanos {
-    let slack = auto_failover.map_or(every.0, |age| age.0.saturating_sub(every.0));
-    let limit = slack.min(every.0);
-    Nanos(limit.max(0) / 2)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pacing_leaves_time_for_an_automatic_failover() {
-        for (age, expected) in [(None, 30), (Some(300), 30), (Some(70), 5), (Some(50), 0)] {
-            let window = pacing_window(Nanos::from_secs(60), age.map(Nanos::from_secs));
-            assert_eq!(window, Nanos::from_secs(expected));
-        }
     }
 }

@@ -341,21 +341,6 @@ impl Mirror {
             .writes_after(version.round)
     }
 
-    /// Returns about how much of the copy differs from an earlier version. New files count in full.
-    pub(super) fn bytes_written_after(&self, version: Version) -> Option<u64> {
-        let files = self
-            .records
-            .values()
-            .filter(|record| record.history.is_some());
-        let written = files.map(|record| {
-            let size = record.source.size;
-            record
-                .written_after(version.round)
-                .map_or(size, |bytes| bytes.min(size))
-        });
-        (version.seed == self.seed).then(|| written.fold(0, u64::saturating_add))
-    }
-
     /// Returns the previous path, the path and the stamp of each file of the copy that was ever renamed.
     pub(super) fn renamed_files(&self) -> impl Iterator<Item = (&TreePath, &TreePath, Stamp)> {
         self.records.iter().filter_map(|(path, record)| {
