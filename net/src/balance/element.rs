@@ -142,6 +142,8 @@ impl Set {
             }
             Self::PortBackends(scope) => {
                 let key = scope.key(ip);
+                // nft 1.0.6 cannot add rules for this map once it exists. With `tcp dport` it can,
+                // but silently restricts them to TCP.
                 format!("typeof {key} . numgen inc mod 2 : {ip} daddr . th dport")
             }
             Self::Hairpin => format!("type {address} . {address}"),

@@ -10,7 +10,8 @@ use super::{Address, Chain, Collection, Ruleset};
 pub(super) struct Listing {
     /// All chains as they were printed.
     pub(super) chains: String,
-    chain_names: Vec<String>,
+    /// The name and the printed rules of each chain.
+    chain_rules: Vec<(String, Vec<String>)>,
     blocks: usize,
     rules: usize,
     /// The keys and values of each set or map, without comments.
@@ -30,7 +31,7 @@ impl Listing {
                 listing.blocks += 1;
                 set = Some(name.to_owned());
             } else if let Some(name) = named("chain ") {
-                listing.chain_names.push(name.to_owned());
+                listing.chain_rules.push((name.to_owned(), Vec::new()));
                 listing.blocks += 1;
                 chain = true;
             } else if trimmed == "}" {
@@ -41,6 +42,9 @@ impl Listing {
                 chain = false;
             } else if chain && !trimmed.starts_with("type ") {
                 listing.rules += 1;
+                if let Some((_, rules)) = listing.chain_rules.last_mut() {
+                    rules.push(trimmed.to_owned());
+                }
             } else if set.is_some() && (!elements.is_empty() || trimmed.starts_with("elements = {"))
             {
                 elements.push_str(trimmed);
@@ -54,18 +58,23 @@ impl Listing {
         listing
     }
 
-    /// Returns the listed table as the starting point of a change to `desired`. Its chains hold a
-    /// placeholder, so that the change refills them all. Declarations are taken from `desired`.
+    /// Returns the listed table as the starting point of a change to `desired`. Declarations are
+    /// taken from `desired`. A chain that `nft` prints differently from its source is refilled.
     pub(super) fn as_ruleset(&self, desired: &Ruleset) -> Ruleset {
-        let chains = self.chain_names.iter().map(|name| {
+        let chains = self.chain_rules.iter().map(|(name, rules)| {
             let hook = desired.chains.get(name).and_then(|it| it.hook.clone());
-            let rules = vec![String::new()];
+            let rules = rules.clone();
             (name.clone(), Chain { hook, rules })
         });
         let collections = self.elements.iter().map(|(name, elements)| {
             let kind = desired.collections.get(name).map_or("", |it| &it.kind);
             let mut collection = Collection::new(kind);
-            elements.iter().for_each(|it| collection.insert(it));
+            for element in elements {
+                match element.split_once(" : ") {
+                    Some((key, value)) => collection.map(key, value),
+                    None => collection.insert(element),
+                }
+            }
             (name.clone(), collection)
         });
         Ruleset {

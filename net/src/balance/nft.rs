@@ -167,12 +167,21 @@ impl<A: Address> Nft<A> {
         Ok((put, outcome))
     }
 
-    /// Writes the whole table.
+    /// Writes the whole table. An existing one is changed in place if possible. Deleting it empties
+    /// its maps while packets are still passing its rules, and their connections would be refused.
     async fn write(&mut self, inputs: &FamilyInputs<'_, A>) -> Result<AppliedState<A>, NftError> {
         let mut slots = BackendSlots::default();
         slots.sync(inputs);
         let frame = frame(inputs, &slots);
-        self.commit(&replacement(&frame, &slots)).await?;
+        let listing = list(A::FAMILY).await.ok();
+        let script = listing.and_then(|text| update(&Listing::read(&text), &frame, &slots));
+        let is_updated = match script {
+            Some(script) => self.commit(&script).await.is_ok(),
+            None => false,
+        };
+        if !is_updated {
+            self.commit(&replacement(&frame, &slots)).await?;
+        }
         Ok(AppliedState {
             frame,
             slots,
@@ -290,6 +299,28 @@ fn frame<A: Address>(inputs: &FamilyInputs<'_, A>, slots: &BackendSlots<A>) -> R
 fn replacement<A: Address>(frame: &Ruleset, slots: &BackendSlots<A>) -> String {
     let edits: Vec<Edit<A>> = slots.elements().into_iter().map(Edit::Add).collect();
     frame.replacement() + &render_edits(&edits)
+}
+
+/// Returns a script that corrects a listed table, and leaves its correct elements alone.
+fn update<A: Address>(
+    listing: &Listing,
+    frame: &Ruleset,
+    slots: &BackendSlots<A>,
+) -> Option<String> {
+    let mut observed = listing.as_ruleset(frame);
+    let mut additions = Vec::new();
+    for element in slots.elements() {
+        let key = element.key();
+        match observed.collections.get_mut(&element.set().to_string()) {
+            // The change to `frame` deletes the elements that remain in `observed`.
+            Some(set) if set.elements.get(&key) == Some(&element.value()) => {
+                set.elements.remove(&key);
+            }
+            _ => additions.push(Edit::Add(element)),
+        }
+    }
+    let change = frame.change_from(&observed).into_script()?;
+    Some(frame.declarations(&table(A::FAMILY)) + &change + &render_edits(&additions))
 }
 
 /// Renders edits in `nft` syntax, grouped by set, with deletions before additions.

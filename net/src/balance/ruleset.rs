@@ -25,6 +25,17 @@ pub(super) enum Change {
     Rebuild,
 }
 
+impl Change {
+    /// Returns the script, which may be empty, unless the table must be replaced.
+    pub(super) fn into_script(self) -> Option<String> {
+        match self {
+            Self::None => Some(String::new()),
+            Self::Script(script) => Some(script),
+            Self::Rebuild => None,
+        }
+    }
+}
+
 /// A set, or a map where elements have values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Collection {
@@ -102,22 +113,23 @@ impl Ruleset {
 
     /// Like [`replacement`](Self::replacement), for the table with this family and name.
     pub(super) fn replacement_of(&self, table: &str) -> String {
-        let mut script = removal_of(table);
-        let _ = writeln!(script, "add table {table}");
         // Declare chains before the elements that refer to them, and sets before the rules that use
         // them.
-        for (name, collection) in &self.collections {
-            declare_collection(&mut script, table, name, collection);
-        }
-        for (name, chain) in &self.chains {
-            declare_chain(&mut script, table, name, chain);
-        }
+        let mut script = removal_of(table) + &self.declarations(table);
         for (name, chain) in &self.chains {
             add_rules(&mut script, table, name, &chain.rules);
         }
         for (name, collection) in &self.collections {
             change_elements(&mut script, table, "add", name, &collection.elements);
         }
+        script
+    }
+
+    /// Returns a script that creates the table, and its sets and chains if they are missing. It
+    /// wakes a dormant table, and fails if a chain exists with another hook.
+    pub(super) fn declarations(&self, table: &str) -> String {
+        let mut script = format!("add table {table}\n");
+        self.declare_new(table, &Self::default(), &mut script);
         script
     }
 

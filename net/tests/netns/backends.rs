@@ -9,7 +9,7 @@ use crate::containers::{
     Load, PendingConnection, Server, UdpClient, call, read_response, start_udp,
 };
 use crate::fixtures::published;
-use crate::lab::ip;
+use crate::lab::{exec, ip};
 use crate::site::{CLIENT, SAMPLE_CALLS, Site, distinct_responses, set};
 
 #[test]
@@ -65,6 +65,55 @@ fn backend_removal_fails_no_connection() {
             replies.len()
         );
         assert!(replies.len() > 10);
+    }
+}
+
+#[test]
+fn a_restart_updates_the_tables_in_place() {
+    let mut site = Site::dual();
+    let _servers = site.serve();
+    site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
+    let host = site.lab.hosts[0].netns.clone();
+    // A table's first line has its handle, which changes if the table is replaced.
+    let handles = || {
+        ["ip", "ip6"].map(|family| {
+            let table = exec(
+                &host,
+                "nft",
+                &format!("--handle list table {family} swarmr"),
+            );
+            table.lines().next().unwrap().to_owned()
+        })
+    };
+    let before = handles();
+    for (backends, port) in [(&[12][..], 80), (&[12, 21], 81), (&[21], 81)] {
+        site.lab.hosts[0].stop();
+        site.apply(&[site.vip(backends)], &[site.port(port, backends)]);
+        assert_eq!(handles(), before, "{backends:?}");
+        assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
+    }
+    let response = read_response(&site.containers[0], site.overlay.ip(100), 8080);
+    assert_eq!(response, "c 10.0.1.11");
+}
+
+#[test]
+fn a_restart_corrects_the_declarations_of_a_table() {
+    let mut site = Site::new();
+    let _servers = site.serve();
+    site.apply(&[site.vip(&[21])], &[]);
+    for damage in [
+        "add table ip swarmr { flags dormant ; }",
+        "add chain ip swarmr forward { policy drop ; }",
+        "flush chain ip swarmr prerouting ; delete chain ip swarmr prerouting ; \
+         add chain ip swarmr prerouting { type nat hook output priority 0 ; }",
+    ] {
+        let host = site.lab.hosts[0].netns.clone();
+        site.lab.hosts[0].stop();
+        exec(&host, "nft", damage);
+        site.apply(&[site.vip(&[21])], &[]);
+        let response = read_response(&site.containers[0], site.overlay.ip(100), 8080);
+        assert_eq!(response, "c 10.0.1.11", "{damage}");
+        assert!(!exec(&host, "nft", "list table ip swarmr").contains("policy drop"));
     }
 }
 

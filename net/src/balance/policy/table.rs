@@ -98,7 +98,7 @@ impl PolicyTable {
         self.is_absent = false;
         if let Ok(text) = list("--stateless").await
             && let observed = Listing::read(&text).as_ruleset(ruleset)
-            && let Change::Script(script) = ruleset.change_in(&table(), &observed)
+            && let Some(script) = ruleset.change_in(&table(), &observed).into_script()
             && !is_disabled(&text, ruleset)
             && self.commit(&script).await.is_ok()
         {

@@ -53,7 +53,8 @@ fn changes_and_restarts_never_open_or_close_another_path() {
     // The handle in the first line would change if the table had been deleted.
     assert_eq!(rules().lines().next(), before.lines().next());
     WAIT.block_until("the client has made requests", || allowed.calls() > 10);
-    assert!(allowed.end().iter().all(Result::is_ok));
+    let errors: Vec<_> = allowed.end().into_iter().filter_map(Result::err).collect();
+    assert!(errors.is_empty(), "{errors:?}");
     assert_eq!(denied.end(), None);
     assert_eq!(cluster.nodes.lab.hosts[0].compare(), [""; 0]);
 }
