@@ -69,7 +69,7 @@ impl Network {
             return;
         };
         self.held.remove(offset);
-        if level.supports(Feature::FormerGateways) {
+        if level.supports(Feature::GatewayReuse) {
             self.former_gateways.insert(offset, node);
         }
     }

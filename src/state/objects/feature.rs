@@ -113,7 +113,7 @@ features! {
         BuilderRelease;
         /// A restore is recorded, and supersedes replicas, once it has succeeded.
         RestoreRecords;
-        /// A backup's status says whether it was scheduled, and which snapshot was verified.
+        /// A backup's status records whether it was scheduled, and which snapshot was verified.
         BackupRunDetails;
         /// The planner chooses the target of an automatic failover.
         PlannedFailoverTargets;
@@ -121,7 +121,7 @@ features! {
         ReplicaFailureTracking;
         /// The holder of a replica knows the services that would follow a failover.
         ReplicaFollowers;
-        /// Failovers and waiting tasks say where the data of a lost volume remains.
+        /// Failovers and waiting tasks report where the data of a lost volume remains.
         VolumeLossAdvice;
         /// A missing volume can be released while a task waits for it.
         MissingVolumeRelease;
@@ -245,7 +245,7 @@ features! {
         /// Rejected tasks have their own backoff, which delays their preparation.
         RejectionBackoff;
         /// A network remembers the gateway that a node has released.
-        FormerGateways;
+        GatewayReuse;
         /// A network's spec decides the layout of its subnet.
         AddressLayouts;
         /// The names of services must differ in more than case.
@@ -274,7 +274,7 @@ features! {
         CertificateRevocation;
         /// A node's certificate has the log index at which it was issued.
         CertificateLogIndexes;
-        /// Managers tell a node from its clone.
+        /// Managers distinguish a node from its clone.
         IdentityChecks;
         /// An agent can ask for the leader's time.
         ClockChecks;

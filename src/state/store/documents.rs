@@ -22,7 +22,7 @@ pub(crate) struct Documents {
     deleting: DocumentTable,
     owned: DocumentTable,
     warned: DocumentTable,
-    /// Each local volume with the names of the PersistentVolumes that stand for it.
+    /// Each local volume with the names of the PersistentVolumes that represent it.
     provisioned: OrdSet<(String, String)>,
     pub(super) names: DocumentNames,
     bytes: usize,
@@ -286,7 +286,7 @@ impl State {
             .map(|(resource, _)| &**resource)
     }
 
-    /// Returns the documents of a resource that changed since `former`, ordered by key.
+    /// Returns the documents of a resource that changed since `previous`, ordered by key.
     pub fn changed_documents<'a>(
         &'a self,
         previous: &'a Self,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-/// The hash of a key. Hashes can collide and differ between releases, so whoever reads an index
+/// The hash of a key. Hashes can collide and differ between releases, so the reader of an index
 /// must test each object that it returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Term(u64);

@@ -1,4 +1,4 @@
-//! The schedule on which files are read in full, although nothing says that they have changed.
+//! The schedule on which files are read in full, even without a sign of change.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};

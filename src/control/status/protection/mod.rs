@@ -147,7 +147,7 @@ fn describe_replica(
     if age <= Nanos(policy.every.0.saturating_mul(OVERDUE_INTERVALS.into())) {
         return;
     }
-    let age = in_words(age);
+    let age = format_age(age);
     let what = match replica.snapshot_at {
         Some(_) => format!(
             "{} is {age} old, but is due every {}",
@@ -178,7 +178,7 @@ fn describe_persistent_claims(state: &State, report: &mut StatusReport) {
     }
 }
 
-fn in_words(length: Nanos) -> String {
+fn format_age(length: Nanos) -> String {
     age::in_words(length).to_lowercase()
 }
 
@@ -216,7 +216,7 @@ impl Backups<'_> {
         }
         let now = report.at;
         let last = |at: Option<Timestamp>| match at {
-            Some(at) => format!("the last one was {} ago", in_words(now - at)),
+            Some(at) => format!("the last one was {} ago", format_age(now - at)),
             None => "there has been none".to_owned(),
         };
         if self

@@ -142,7 +142,7 @@ impl<'a> Copies<'a> {
     }
 
     /// Copies a new build to a second node and to those that are expected to run it, all at once. The
-    /// first message to `outcome` tells whether it has a second copy.
+    /// first message to `outcome` reports whether it has a second copy.
     async fn distribute(&self, outcome: &mpsc::Sender<Result<(), CopyError>>) {
         let mut required = self.clone();
         let ensuring = async { drop(outcome.try_send(required.ensure(BUILD_COPIES).await)) };

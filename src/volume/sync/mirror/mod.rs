@@ -484,7 +484,7 @@ impl Record {
         self.is_settled && (is_same || is_reversed)
     }
 
-    /// Returns what the record says about the file with this stamp.
+    /// Returns the recorded content of the file with this stamp.
     fn into_content_of(self, stamp: Stamp) -> Content {
         match self.content {
             content if self.target == stamp => content,

@@ -154,7 +154,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Returns a record that says nothing about content.
+    /// Returns a record without information about content.
     fn record(&self, visit: &Visit<'_>, target: &Inode) -> Record {
         let stat = &visit.inode.stat;
         Record {
