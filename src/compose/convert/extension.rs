@@ -9,9 +9,9 @@ use swarmr_spec::extension::Extension;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::parse::{self, ParseError};
 
-use super::Scope;
 use super::host::host_config;
 use super::routes::routes;
+use super::{Scope, ignored};
 use crate::fields::Fields;
 use crate::forms::is_cdi_name;
 use crate::node::{Node, Value};
@@ -21,6 +21,10 @@ pub(super) fn extension(
     service: &mut Fields<'_>,
     resources: Option<&mut Fields<'_>>,
 ) -> Extension {
+    let ignored_keys: Vec<&str> = ignored::EXTENSION.iter().map(|(key, _)| *key).collect();
+    service
+        .split_off("x-swarmr", &ignored_keys)
+        .warn_ignored(ignored::EXTENSION);
     let mut extension = service
         .take("x-swarmr")
         .map_or_else(Extension::default, |node| {

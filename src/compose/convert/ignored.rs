@@ -1,5 +1,5 @@
-//! Keys of the Compose Specification that a cluster cannot honour. The manual's table of them is
-//! generated from these lists.
+//! Keys of a Compose file that have no effect in a cluster. The manual's table of them is generated
+//! from these lists.
 
 /// Keys, each with the reason or a hint.
 type Keys = &'static [(&'static str, &'static str)];
@@ -34,6 +34,15 @@ pub(super) const SERVICE: Keys = &[
         "set the driver in the top-level \"volumes\"",
     ),
     ("volumes_from", "list the volumes explicitly"),
+];
+
+/// Fields of the API's `Swarmr` object that Compose has its own keys for.
+pub(super) const EXTENSION: Keys = &[
+    ("depends_on", "use the service's own depends_on"),
+    (
+        "device_requests",
+        "use gpus or deploy.resources.reservations.devices",
+    ),
 ];
 
 pub(super) const BUILD: Keys = &[
@@ -87,6 +96,7 @@ pub(super) const EXTERNAL_VOLUME: Keys = &[
 pub(super) const ALL: &[(&str, Keys)] = &[
     ("The top level", TOP_LEVEL),
     ("A service", SERVICE),
+    ("A service's `x-swarmr`", EXTENSION),
     ("`build`", BUILD),
     ("`build.secrets`", BUILD_SECRET),
     ("`ports`", PORT),

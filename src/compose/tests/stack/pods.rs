@@ -411,3 +411,17 @@ fn explicit_names_move_into_the_namespace() {
         );
     }
 }
+
+#[test]
+fn extension_keys_that_compose_has_itself_get_a_warning() {
+    for (key, value) in [
+        ("depends_on", "[{service: db}]"),
+        ("device_requests", "[{count: 1}]"),
+    ] {
+        let text = format!("services: {{web: {{image: a, x-swarmr: {{{key}: {value}}}}}}}");
+        let (services, warnings) = load(&[("c.yml", text)], &[]);
+        assert!(services.is_array(), "{warnings}");
+        let expected = format!("services.web.x-swarmr.{key}: ignored: use ");
+        assert!(warnings.contains(&expected), "{warnings}");
+    }
+}
