@@ -19,6 +19,14 @@ pub const TASK_NAME_DETAIL: &str = "com.docker.swarm.task.name";
 /// Number of restarts from which a container that waits for the next one is in a crash loop.
 pub const CRASH_LOOP_RESTARTS: u32 = 2;
 
+/// Returns the init container that is running or has failed, according to a task's `Err`. A task that
+/// does not report each of its containers has no other record of whose status it holds.
+pub fn current_init_container(err: &str) -> Option<&str> {
+    let reason = err.strip_prefix("waiting for ").unwrap_or(err);
+    let rest = reason.strip_prefix("init container ")?;
+    rest.split([' ', ':']).next()
+}
+
 /// Task information that Docker's API does not have.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]

@@ -41,9 +41,11 @@ fn normalized(spec: &ServiceSpec) -> Value {
     spec.task_template.force_update = 0;
     // Normalize image names, mount sources and aliases, which Docker's client and swarmr's write
     // differently.
+    for image in spec.images_mut() {
+        let name = image.trim_start_matches("docker.io/");
+        *image = name.strip_prefix("library/").unwrap_or(name).to_owned();
+    }
     for container in spec.container_specs_mut() {
-        let image = container.image.trim_start_matches("docker.io/");
-        container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
         for mount in &mut container.mounts {
             if mount.source.len() > 1 && mount.source.ends_with('/') {
                 mount.source.pop();
@@ -116,6 +118,13 @@ mod tests {
             &docker,
             &written("registry.example/mysql:8", "/data", &[])
         ));
+    }
+
+    #[test]
+    fn image_names_of_init_containers_are_normalized() {
+        let written = |image: &str| spec(json!({"Swarmr": {"InitContainers": [{"Image": image}]}}));
+        assert!(same(&written("a:1"), &written("docker.io/library/a:1")));
+        assert!(!same(&written("a:1"), &written("a:2")));
     }
 
     #[test]

@@ -75,6 +75,14 @@ async fn of_task(context: &LogContext, req: &BufferedRequest, name: &str) -> Han
     if sources.is_empty() {
         let which = match &selection.containers {
             _ if selection.previous => return Err(no_previous(&subject)),
+            Containers::Named(name)
+                if task.detail().is_none() && task.status.container.is_some() =>
+            {
+                let why = format!(
+                    "{subject} has no container {name} now: if it has completed, read the logs of the service"
+                );
+                return Err(ApiError::new(StatusCode::NOT_FOUND, why));
+            }
             Containers::Named(name) => format!("container {name}"),
             Containers::Main if task.status.container.is_some() => "main container".to_owned(),
             Containers::Main | Containers::All => "container".to_owned(),

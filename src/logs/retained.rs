@@ -87,6 +87,20 @@ fn may_read(state: &State, roles: &NamespaceRoles, log: &RetainedLog) -> bool {
             .is_some_and(|it| is_same(it.meta.created_at))
 }
 
+/// Returns the name of an init container that its node knows only by position, as `init-1`.
+fn init_container_name(state: &State, owner: &LogOwner) -> Option<String> {
+    let position: usize = owner.container_name.strip_prefix("init-")?.parse().ok()?;
+    let mut revisions = state.service(owner.service)?.revisions.iter();
+    let spec = &revisions
+        .find(|revision| revision.number == owner.revision)?
+        .spec;
+    let init = spec
+        .inheriting_init_containers()
+        .get(position.checked_sub(1)?)?;
+    // In a sandbox, containers are labelled with their names.
+    (!spec.needs_sandbox()).then(|| init.name.clone())
+}
+
 fn is_selected(state: &State, containers: &Containers, owner: &LogOwner) -> bool {
     let name = owner.container_name.as_str();
     let main_names = |service: ServiceId| -> Option<BTreeSet<&str>> {
@@ -144,6 +158,11 @@ pub(super) async fn list(context: &LogContext, scope: &Scope, containers: &Conta
     while let Some((result, node)) = results.next().await {
         match result {
             Ok(mut logs) => {
+                for log in &mut logs {
+                    if let Some(name) = init_container_name(&state, &log.owner) {
+                        log.owner.container_name = name;
+                    }
+                }
                 logs.retain(|log| {
                     let roles = context.caller.namespaces();
                     scope.includes(&state, &log.owner)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_api_types::task_detail::current_init_container;
 use swarmr_http_server::error::ApiError;
 use swarmr_http_server::query::Query;
 use swarmr_spec::ServiceSpec;
@@ -71,7 +72,7 @@ impl Selection {
         let Containers::Named(name) = &self.containers else {
             return Ok(());
         };
-        let containers = specs.flat_map(|spec| spec.containers());
+        let containers = specs.flat_map(ServiceSpec::all_containers);
         let names: BTreeSet<&str> = containers.map(|it| it.name).collect();
         if names.contains(name.as_str()) {
             return Ok(());
@@ -109,7 +110,10 @@ impl Selection {
             });
             return selected.collect();
         }
-        let name = spec_of(state, task).map_or("", |it| it.main_container().name);
+        // The task has one container at a time. That is the default even if it is an init container,
+        // because its log explains why the task does not start.
+        let main = spec_of(state, task).map_or("", |spec| spec.main_container().name);
+        let name = current_init_container(&task.status.err).unwrap_or(main);
         let status = task.status.container.as_ref();
         let status = status.filter(|_| self.includes(name, ContainerRole::Main));
         Vec::from_iter(status.map(|it| Selected { name, id: &it.id }))

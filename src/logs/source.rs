@@ -99,7 +99,16 @@ impl Source {
             details.push_str(&format!(",{CONTAINER_DETAIL}={}", encode(container.name)));
         }
         let mut containers = spec.into_iter().flat_map(|spec| spec.containers());
-        let is_one_of_several = containers.clone().nth(1).is_some();
+        let is_one_of_several = containers.clone().any(|other| other.name != container.name);
+        // `Swarmr.InitContainers` inherit the main container's terminal.
+        let inherited = spec.and_then(|spec| {
+            let mut inits = spec.inheriting_init_containers().iter();
+            let inherits = inits.any(|init| init.name == container.name);
+            inherits.then(|| spec.main_container())
+        });
+        let settings = containers
+            .find(|listed| listed.name == container.name)
+            .or(inherited);
         let label = Some(container.name).filter(|_| is_one_of_several);
         if let Some(label) = label {
             name.push_str(&format!("/{label}"));
@@ -109,7 +118,7 @@ impl Source {
             details,
             container: container.id.clone(),
             label: label.unwrap_or_default().to_owned(),
-            is_raw: containers.any(|it| it.name == container.name && it.spec.tty),
+            is_raw: settings.is_some_and(|settings| settings.spec.tty),
             has_attributes: ATTRIBUTE_OPTIONS.iter().any(has_option),
             task: task.clone(),
         }

@@ -188,6 +188,22 @@ async fn the_login_of_the_client_a_service_or_the_cluster_is_used() {
 }
 
 #[tokio::test]
+async fn the_login_of_a_service_is_used_for_the_image_of_its_init_container() {
+    let name = "reg.example/private:1";
+    let cluster = Cluster::start().await;
+    let mut spec = service("web", APP);
+    spec["Swarmr"] = json!({"InitContainers": [{"Name": "setup", "Image": name}]});
+    let login = URL_SAFE.encode(json!({"username": "u", "password": "secret"}).to_string());
+    let create = Request::post("/services/create").header("x-registry-auth", login);
+    cluster
+        .server
+        .http_request_with(create, &spec.to_string())
+        .await
+        .expect(201);
+    assert_eq!(cluster.resolve(name).await, (CURRENT_DIGEST, String::new()));
+}
+
+#[tokio::test]
 async fn a_slow_registry_is_waited_for() {
     let cluster = Cluster::start().await;
     let name = "reg.example/slow:1";

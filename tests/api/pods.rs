@@ -42,24 +42,38 @@ pub(crate) fn pod_spec(name: &str) -> Value {
     })
 }
 
+/// Returns a spec of `web` in which `proxy` is an entry of `InitContainers`.
+pub(crate) fn init_spec() -> Value {
+    json!({
+        "Name": "web",
+        "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}},
+        "Swarmr": {"InitContainers": [{"Name": "proxy", "Image": "envoy:1"}]},
+    })
+}
+
 impl Pod {
     pub(crate) async fn start() -> Self {
+        let pod = Self::unreported(&pod_spec("web")).await;
+        pod.report(1, 0, ContainerPhase::Running, true);
+        pod
+    }
+
+    /// Starts with a task that has reported no container yet.
+    pub(crate) async fn unreported(spec: &Value) -> Self {
         let engine = FakeEngine::start().await;
         let recorded = Recorded::load("api-1.41");
         let server = Server::start(FakeControl::manager(&recorded), engine.address());
         upgrade(&server);
-        let created = server.post("/services/create", &pod_spec("web")).await;
+        let created = server.post("/services/create", spec).await;
         created.expect(201);
         let control = &server.control;
         let web = control.state().find_service("web").unwrap().id;
         let task = control.run_task(web, Slot::Replica(1), recorded.node, TaskState::Starting);
-        let pod = Self {
+        Self {
             engine,
             server,
             task,
-        };
-        pod.report(1, 0, ContainerPhase::Running, true);
-        pod
+        }
     }
 
     /// Reports the main container. After `restarts` restarts, it is `main-RESTARTS` on the engine.
@@ -242,6 +256,38 @@ async fn logs_are_read_from_the_selected_containers() {
             let is_labelled = log.contains(",io.swarmr.container=proxy a\n");
             assert_eq!(is_labelled, containers.len() == 2, "{log}");
         }
+    }
+}
+
+#[tokio::test]
+async fn logs_of_an_init_container_are_selected_by_name() {
+    let pod = Pod::unreported(&init_spec()).await;
+    pod.engine.add_container("current", 1, &json!({}));
+    pod.engine.set_log(&["2026-11-23T00:00:01.000000000Z a"]);
+    let path = |name: &str| format!("/tasks/{}/logs?stdout=1&container={name}", pod.task);
+    let running = "waiting for init container proxy to complete (1 of 1)";
+    for (err, present, absent) in [
+        (running, "proxy", "main"),
+        ("init container proxy: exit 1", "proxy", "main"),
+        ("", "main", "proxy"),
+    ] {
+        let control = &pod.server.control;
+        control.apply(Op::Report(vec![TaskReport {
+            node: Recorded::load("api-1.41").node,
+            task: pod.task,
+            state: TaskState::Starting,
+            at: control.now(),
+            message: String::new(),
+            err: err.to_owned(),
+            container: Some(ContainerStatus {
+                id: "current".into(),
+                ..ContainerStatus::default()
+            }),
+        }]));
+        for name in [present, ""] {
+            assert!(pod.text(&path(name)).await.ends_with("a\n"), "{err}");
+        }
+        pod.server.get(&path(absent)).await.expect(404);
     }
 }
 

@@ -107,6 +107,29 @@ fn exec_and_cp_reach_the_named_container() {
 }
 
 #[test]
+fn exec_reaches_an_init_container_while_it_runs() {
+    let mut service = service(&Value::Null);
+    let inits = ["one", "two"].map(|name| json!({"Name": name, "Image": "a:1"}));
+    service["Spec"]["Swarmr"] = json!({"InitContainers": inits});
+    let reason = "waiting for init container two to complete (2 of 2)";
+    let mut tasks = task("preparing", reason);
+    tasks[0]["Status"]["ContainerStatus"] = json!({"ContainerID": "c-two"});
+    let daemon = Canned::with_json(&[
+        ("GET /services/", service),
+        ("GET /tasks", tasks),
+        ("GET /networks", json!([])),
+        ("POST /containers/", json!({"Id": "x"})),
+        ("POST /", json!({})),
+    ]);
+    daemon.output("service exec -d -c two web true");
+    assert_eq!(daemon.sent("POST /containers/c-two/exec")["Cmd"][0], "true");
+    daemon.assert_fails("service exec -c one web true", 4, "is not running");
+    daemon.assert_fails("service exec -c six web true", 3, "are: one, two, main.");
+    let pretty = daemon.output("service inspect --pretty web");
+    assert!(pretty.contains("Init Container: one=a:1\n"), "{pretty}");
+}
+
+#[test]
 fn logs_and_stats_select_containers() {
     let daemon = daemon();
     daemon.run_line("service logs --raw -n 5 --container log --previous web");

@@ -108,3 +108,15 @@ fn the_reason_of_a_failure_outlives_the_task_and_a_restart() -> Result<()> {
     node.start()?;
     wait_for_reason()
 }
+
+#[test]
+fn the_log_of_a_completed_init_container_is_read_by_name() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let manager = &local[0];
+    let inits = "--init-container one=chatty-once:1 --init-container two=chatty-once:2";
+    run(
+        manager,
+        &format!("service create -q --no-resolve-image --name web {inits} web:1"),
+    );
+    wait_for_lines(manager, "logs -c two web", &["output of chatty-once:2"])
+}

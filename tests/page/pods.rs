@@ -3,7 +3,7 @@
 use swarmr_state::objects::task::ContainerPhase;
 
 use super::ui_client::{UiClient, assert_shows, text};
-use crate::api::pods::Pod;
+use crate::api::pods::{Pod, init_spec};
 
 #[tokio::test]
 async fn containers_readiness_and_restarts_are_shown() {
@@ -59,5 +59,21 @@ async fn logs_name_their_container_and_can_be_limited_to_one() {
         let page = client.get(&format!("/page/logs?of=web&{query}")).await;
         assert_shows(&text(&page.expect(200)), &[label, "hello"]);
         assert_eq!(pod.logs_read(before), containers);
+    }
+}
+
+#[tokio::test]
+async fn init_containers_are_shown_with_their_images_and_logs() {
+    let pod = Pod::unreported(&init_spec()).await;
+    pod.report(1, 0, ContainerPhase::Running, true);
+    pod.engine.set_log(&["2026-11-23T00:00:01.000000000Z a"]);
+    let client = UiClient::with_role(&pod.server, "viewer").await;
+    let task = format!("/page/tasks/{}", pod.task);
+    for (path, shown) in [
+        ("/page/services/web", "<h3>proxy (init)</h3>"),
+        (task.as_str(), ", envoy:1"),
+        ("/page/logs?of=web&container=proxy", "</a>/proxy"),
+    ] {
+        assert_shows(&text(&client.get(path).await.expect(200)), &[shown]);
     }
 }

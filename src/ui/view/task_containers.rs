@@ -28,7 +28,10 @@ pub(super) fn part(ctx: &ViewContext, task: &Task) -> Option<Part> {
 fn row(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Markup {
     let service = ctx.state.service(task.service);
     let spec = service.and_then(|service| service.spec_at(task.spec_version));
-    let spec = spec.and_then(|spec| spec.containers().find(|it| it.name == container.name));
+    let spec = spec.and_then(|spec| {
+        spec.all_containers()
+            .find(|listed| listed.name == container.name)
+    });
     let tone = match (container.state, container.exit_code) {
         (TaskContainerState::Running, _) if container.ready => Tone::Good,
         (TaskContainerState::Exited, None | Some(0)) => Tone::Idle,
@@ -41,7 +44,7 @@ fn row(ctx: &ViewContext, task: &Task, container: &TaskContainerStatus) -> Marku
                 (container.name)
                 p.detail {
                     (word(&container.role))
-                    @if let Some(it) = spec { ", " (familiar_image(&it.spec.image)) }
+                    @if let Some(spec) = spec { ", " (familiar_image(spec.image)) }
                 }
             }
             td {

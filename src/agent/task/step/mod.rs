@@ -160,7 +160,8 @@ impl Status {
 }
 
 impl MemberState<'_> {
-    /// Returns the reason, with the container's name unless it is the main one.
+    /// Returns the reason, with the container's name unless it is the main one. Clients parse the
+    /// reasons of init containers, in `current_init_container`.
     pub(crate) fn qualified_reason(&self) -> String {
         let Self { name, reason, .. } = self;
         match self.role {

@@ -1,6 +1,7 @@
 //! Resolves `SERVICE[.SLOT]` to a task and its container.
 
 use swarmr_api_types::task::TaskContainerState;
+use swarmr_api_types::task_detail::current_init_container;
 use swarmr_api_types::{Node, Service, Task};
 use swarmr_client::api;
 use swarmr_spec::{ServiceSpec, TaskId};
@@ -33,7 +34,10 @@ enum Selector {
 
 /// Fails unless the spec has a container of this name.
 pub(crate) fn check_container(spec: &ServiceSpec, name: &str) -> Result<(), Failure> {
-    let names: Vec<&str> = spec.containers().map(|it| it.name).collect();
+    let names: Vec<&str> = spec
+        .all_containers()
+        .map(|container| container.name)
+        .collect();
     if names.contains(&name) {
         return Ok(());
     }
@@ -67,6 +71,10 @@ pub(super) async fn find(
         check_container(&service.spec, container)?;
         if service.spec.main_container().name == container {
             return choose(name, &selector, tasks, &nodes);
+        }
+        let inits = service.spec.inheriting_init_containers();
+        if inits.iter().any(|init| init.name == container) {
+            return choose_init_container(name, &selector, tasks, &nodes, container);
         }
     }
     choose_container(name, &selector, tasks, &nodes, container)
@@ -154,6 +162,29 @@ fn choose_container(
                 .unwrap_or_default();
             let message = format!("container {container} of {name} has not been created{reason}");
             let next = format!("See \"swarmr service ps --no-trunc {service}\".");
+            Err(Failure::new(Exit::Conflict, message).next(next))
+        }
+    }
+}
+
+/// Returns an init container of a task that reports only its current container.
+fn choose_init_container(
+    service: &str,
+    selector: &Selector,
+    tasks: Vec<Task>,
+    nodes: &[Node],
+    container: &str,
+) -> Result<TaskContainer, Failure> {
+    let is_current = |task: &Task| current_init_container(&task.status.err) == Some(container);
+    let (name, task) = select_task(service, selector, tasks, nodes, is_current)?;
+    match &task.status.container_status {
+        Some(status) if is_current(&task) && !status.container_id.is_empty() => Ok(TaskContainer {
+            name,
+            container: status.container_id.clone(),
+        }),
+        _ => {
+            let message = format!("init container {container} of {name} is not running");
+            let next = format!("See \"swarmr service logs --container {container} {service}\".");
             Err(Failure::new(Exit::Conflict, message).next(next))
         }
     }

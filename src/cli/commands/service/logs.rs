@@ -158,9 +158,17 @@ async fn open(
         Source::Stack(name) => request(history(), Some(("stack", name))).await,
         Source::Removed(name) => request(history(), Some(("service", name))).await,
         Source::Service { id, .. } if is_search => request(history(), Some(("service", id))).await,
-        Source::Service { id, .. } => {
+        Source::Service {
+            id,
+            init_containers,
+            ..
+        } => {
+            let selects_init = options
+                .container
+                .as_ref()
+                .is_some_and(|name| init_containers.contains(name));
             // A daemon of an earlier release does not have the route.
-            if options.since.is_some()
+            if (options.since.is_some() || (selects_init && !options.previous))
                 && let Some(stream) =
                     none_if_not_found(request(history(), Some(("service", id))).await)?
             {
@@ -205,6 +213,8 @@ enum Source {
         id: String,
         /// Whether it has at most one container at a time.
         is_single: bool,
+        /// The names of `Swarmr.InitContainers`, which may be removed as soon as they complete.
+        init_containers: Vec<String>,
     },
     Task(String),
     /// A name that nothing has now, but that a removed service may have had.
@@ -229,9 +239,11 @@ async fn find(context: &Context, name: &str) -> Result<Source, Failure> {
     if let Some(service) = none_if_not_found(context.call(api::services::inspect(&service)).await)?
     {
         let spec = &service.spec;
+        let inits = spec.inheriting_init_containers().iter();
         return Ok(Source::Service {
             id: service.id.to_string(),
             is_single: spec.replicas().is_some_and(|it| it <= 1) && spec.autoscale().is_none(),
+            init_containers: inits.map(|init| init.name.clone()).collect(),
         });
     }
     let mut by_id = Vec::from_iter(none_if_not_found(

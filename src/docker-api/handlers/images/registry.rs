@@ -64,9 +64,9 @@ impl<'a> Repository<'a> {
                 .filter_map(|service| Some((service, service.logins.get(host)?)))
                 .filter(|(service, _)| {
                     let role = api.caller.role_in(state.namespace_of(service.name()));
-                    let mut containers = service.spec.containers();
+                    let mut images = service.spec.images();
                     role >= Some(ClientRole::Operator)
-                        && containers.any(|it| image::repository(&it.spec.image) == name)
+                        && images.any(|used| image::repository(used) == name)
                 })
                 .min_by_key(|(service, _)| Reverse(service.meta.version));
             logins.extend(stored.map(|(_, auth)| LoginSource::Stored(auth.clone())));

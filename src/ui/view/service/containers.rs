@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use swarmr_api_types::format::{familiar_image, size, word};
 use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::init::InitContainer;
 use swarmr_spec::extension::{
     ContainerRef, ContainerRole, TaskVolume, ValueRef, Variable, VariableValue,
 };
@@ -12,9 +13,12 @@ use crate::credentials;
 use crate::parts::{Part, facts, short_list};
 
 pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
-    let extension = spec.swarmr.as_ref().filter(|_| spec.uses_pod_features())?;
+    let inits = spec.inheriting_init_containers();
+    let is_shown = spec.uses_pod_features() || !inits.is_empty();
+    let extension = spec.swarmr.as_ref().filter(|_| is_shown)?;
     let body = html! {
         @if spec.restarts_in_place() { p { "A container that exits is restarted in place, in the same task." } }
+        @for init in inits { (init_container(init)) }
         @for it in spec.containers() { (container(it)) }
         @if let Some(volumes) = short_list(&extension.task_volumes, task_volume) {
             h3 { "Task volumes" }
@@ -23,6 +27,20 @@ pub(super) fn part(spec: &ServiceSpec) -> Option<Part> {
         @if let Some(group) = extension.fs_group { p { "Volumes belong to group " (group) "." } }
     };
     Some(Part::section("containers", "Containers", Some(body)))
+}
+
+/// Shows only the settings that it does not inherit from the main container.
+fn init_container(init: &InitContainer) -> Markup {
+    let command = [&init.command[..], &init.args[..]].concat().join(" ");
+    html! {
+        h3 { (init.name) " (init)" }
+        (facts(&[
+            ("Image", html! { (familiar_image(&init.image)) }),
+            ("Command", html! { (command) }),
+            ("User", html! { (init.user) }),
+            ("Environment", credentials::lines(init.env.iter())),
+        ]))
+    }
 }
 
 fn container(container: ContainerRef<'_>) -> Markup {

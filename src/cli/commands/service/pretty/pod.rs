@@ -71,6 +71,9 @@ pub(super) fn write_pod(text: &mut SafeText, spec: &ServiceSpec) {
     if spec.restarts_in_place() {
         safe_writeln!(text, "Restart In Place: true");
     }
+    for init in &extension.init_containers {
+        safe_writeln!(text, "Init Container: {}", init);
+    }
     for container in &extension.containers {
         safe_writeln!(text, "Container {} ({}):", container.name, container.role);
         let section = SafeText::build(|section| {
