@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use swarmr_protocol::replica::{OfferedSnapshot, ReplicaReply, ReplicaRequest, Re
 use swarmr_runtime::EngineVolume;
 use swarmr_spec::{Nanos, NodeId, Timestamp};
 use swarmr_state::objects::protection::{AssignedReplication, ProtectionReport};
-use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -47,7 +48,7 @@ pub(super) struct Holder {
     /// A round locks the spares of its volumes until its last thread has ended, so a cancelled round
     /// cannot write to a tree that its successor has verified.
     spares: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<Spare>>>>,
-    rounds: Semaphore,
+    pub(super) rounds: Semaphore,
 }
 
 impl Default for Holder {
@@ -219,9 +220,14 @@ impl Puller {
             self.report(RoundResult::default()).await;
         }
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
-        while let Some(replication) = self.assigned() {
+        loop {
             let began = Instant::now();
-            match self.round(&replication).await {
+            let Some((permit, replication)) = self.wait_for_turn().await else {
+                return;
+            };
+            let outcome = self.round(&replication).await;
+            drop(permit);
+            match outcome {
                 Ok(result) => {
                     backoff.reset();
                     self.wait_for_images().await;
@@ -231,22 +237,39 @@ impl Puller {
                         .await;
                 }
                 Err(error) => {
-                    tracing::warn!(volumes = ?self.key.volumes, %error, "cannot update a replica");
                     if matches!(&error, ReplicaError::Transfer(error) if is_out_of_space(error)) {
                         self.discard_spares().await;
                     }
-                    self.report(RoundResult {
-                        sync_request: replication.sync_request,
-                        error: Some(error.to_string()),
-                        is_holder_at_fault: error.is_holder_at_fault(),
-                        ..RoundResult::default()
-                    })
-                    .await;
+                    self.report_failure(&replication, &error).await;
                     self.wait_for_next_round(&replication, Instant::now(), backoff.pause())
                         .await;
                 }
             }
         }
+    }
+
+    /// Waits until this node may receive another group, and returns the replication as it is then.
+    /// Each missed interval is reported without leaving the queue, or a long one would starve the group.
+    async fn wait_for_turn(&self) -> Option<(SemaphorePermit<'_>, AssignedReplication)> {
+        let mut turn = pin!(self.volumes.replicas.holder.rounds.acquire());
+        loop {
+            let replication = self.assigned()?;
+            if let Ok(permit) = timeout(replication.every.to_std(), &mut turn).await {
+                return permit.ok().zip(self.assigned());
+            }
+            self.report_failure(&replication, &ReplicaError::Busy).await;
+        }
+    }
+
+    async fn report_failure(&self, replication: &AssignedReplication, error: &ReplicaError) {
+        tracing::warn!(volumes = ?self.key.volumes, %error, "cannot update a replica");
+        self.report(RoundResult {
+            sync_request: replication.sync_request,
+            error: Some(error.to_string()),
+            is_holder_at_fault: error.is_holder_at_fault(),
+            ..RoundResult::default()
+        })
+        .await;
     }
 
     async fn wait_until_recorded(&self, snapshot_at: Option<Timestamp>) {
@@ -320,8 +343,6 @@ impl Puller {
 
     async fn round(&self, replication: &AssignedReplication) -> Result<RoundResult, ReplicaError> {
         let replicas = &self.volumes.replicas;
-        let permit = timeout(replication.every.to_std(), replicas.holder.rounds.acquire()).await;
-        let _permit = permit.map_err(|_| ReplicaError::Busy)?;
         let mut receivers = self.open_receivers(replication).await?;
         let seeding = blocking::run(move |waiter| {
             for receiver in receivers.values_mut() {

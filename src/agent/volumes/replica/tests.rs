@@ -510,6 +510,20 @@ async fn only_changed_blocks_travel_and_a_failed_round_keeps_the_replica() {
 }
 
 #[tokio::test]
+async fn a_round_that_misses_its_interval_keeps_its_place_in_the_queue() {
+    let mut pair = Pair::start().await;
+    pair.replication.every = Nanos::from_millis(100);
+    let holder = pair.holder.volumes.clone();
+    let rounds = &holder.replicas.holder.rounds;
+    rounds.forget_permits(rounds.available_permits());
+    assert_eq!(pair.sync().await, Err(ReplicaError::Busy.to_string()));
+
+    rounds.add_permits(1);
+    let _later_round = rounds.acquire().await.unwrap();
+    assert!(holder.replica_tree("data").await.is_some());
+}
+
+#[tokio::test]
 async fn a_move_to_the_holder_starts_from_its_replica() {
     let mut pair = Pair::start().await;
     pair.sync().await.unwrap();
