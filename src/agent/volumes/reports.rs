@@ -3,7 +3,7 @@
 //! The latest report on each subject is kept and repeated on every new session, because an earlier
 //! leader may not have committed what it received.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_state::objects::protection::{AssignedProtection, ProtectionReport};
 use swarmr_state::objects::volume::TransferReport;
@@ -56,26 +56,27 @@ impl Volumes {
     }
 
     pub(super) fn forget_withdrawn_reports(&self, assigned: &AssignedProtection) {
-        self.protection_reports.send_if_modified(|latest| {
-            let count = latest.len();
-            latest.retain(|_, attempt| is_assigned(&attempt.report, assigned));
-            latest.len() != count
-        });
-    }
-}
-
-fn is_assigned(report: &ProtectionReport, assigned: &AssignedProtection) -> bool {
-    match report {
-        ProtectionReport::Replica { volumes, epoch, .. } => assigned
+        let replications: BTreeSet<_> = assigned
             .replications
             .iter()
-            .any(|it| it.group.volumes == *volumes && it.epoch == *epoch),
-        ProtectionReport::Backup { volume, run, .. } => assigned
-            .backups
-            .iter()
-            .filter(|backup| backup.run.id == *run)
-            .flat_map(|backup| &backup.repositories)
-            .any(|repository| repository.volume == *volume),
+            .map(|replication| (&replication.group.volumes, replication.epoch))
+            .collect();
+        let is_assigned = |report: &ProtectionReport| match report {
+            ProtectionReport::Replica { volumes, epoch, .. } => {
+                replications.contains(&(volumes, *epoch))
+            }
+            ProtectionReport::Backup { volume, run, .. } => assigned
+                .backups
+                .iter()
+                .filter(|backup| backup.run.id == *run)
+                .flat_map(|backup| &backup.repositories)
+                .any(|repository| repository.volume == *volume),
+        };
+        self.protection_reports.send_if_modified(|latest| {
+            let count = latest.len();
+            latest.retain(|_, attempt| is_assigned(&attempt.report));
+            latest.len() != count
+        });
     }
 }
 

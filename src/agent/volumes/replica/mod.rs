@@ -31,6 +31,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::pull::PullKey;
+use self::serve::SenderKey;
 use self::store::Store;
 use super::Volumes;
 use super::conflict::Conflict;
@@ -108,7 +109,7 @@ impl ReplicaError {
 #[derive(Debug, PartialEq, Eq)]
 struct DesiredReplicas {
     /// The groups that this node sends.
-    outgoing: Vec<AssignedReplication>,
+    outgoing: BTreeMap<SenderKey, AssignedReplication>,
     /// The groups that this node receives.
     incoming: BTreeMap<PullKey, AssignedReplication>,
     /// The volumes of those groups.
@@ -126,7 +127,7 @@ impl DesiredReplicas {
 
     fn sent_volumes(&self) -> BTreeSet<String> {
         self.outgoing
-            .iter()
+            .values()
             .flat_map(|it| it.group.volumes.clone())
             .collect()
     }
@@ -164,7 +165,9 @@ impl Volumes {
         let incoming = replications.filter(|it| it.target == self.node);
         let kept = protection.replicas.iter();
         let desired = DesiredReplicas {
-            outgoing: outgoing.cloned().collect(),
+            outgoing: outgoing
+                .map(|replication| (SenderKey::of(replication), replication.clone()))
+                .collect(),
             received: incoming
                 .clone()
                 .flat_map(|replication| replication.group.volumes.clone())

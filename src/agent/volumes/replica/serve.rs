@@ -28,15 +28,21 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct SenderKey {
+pub(super) struct SenderKey {
     holder: NodeId,
     volumes: Vec<String>,
 }
 
 impl SenderKey {
+    pub(super) fn of(replication: &AssignedReplication) -> Self {
+        Self {
+            holder: replication.target,
+            volumes: replication.group.volumes.clone(),
+        }
+    }
+
     fn find<'a>(&self, desired: &'a DesiredReplicas) -> Option<&'a AssignedReplication> {
-        let mut outgoing = desired.outgoing.iter();
-        outgoing.find(|it| it.target == self.holder && it.group.volumes == self.volumes)
+        desired.outgoing.get(self)
     }
 }
 
