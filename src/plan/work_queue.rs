@@ -202,9 +202,16 @@ impl WorkQueue {
                 break;
             }
         }
-        // The services that already wait compete too. Besides, any change may have made a
-        // preemption possible, for example by restoring a disruption budget.
-        if !contenders.is_empty() || (state.has_priorities() && !begun.is_empty()) {
+        // Whatever frees capacity makes the waiting services due, so new tasks alone cannot help them.
+        let only_adds_tasks = matches!(&contenders[..], [only] if only.changes().iter().all(creates_task))
+            && changes.is_empty()
+            && due.is_empty()
+            && !self.placed
+            && state.services_waiting_for_neighbours().next().is_none();
+        // Otherwise they compete too. Besides, any change may have made a preemption possible, for
+        // example by restoring a disruption budget.
+        let is_contested = !contenders.is_empty() && !only_adds_tasks;
+        if is_contested || (state.has_priorities() && !begun.is_empty()) {
             let waiting = state.services_waiting_for_nodes();
             let mut waiting = waiting.filter(|it| !begun.contains(it)).collect();
             while let Some(service) = self.begin_next(&mut waiting, Unbounded, state, capacity) {
@@ -308,4 +315,8 @@ impl WorkQueue {
             self.timer_order.insert((at, service));
         }
     }
+}
+
+const fn creates_task(change: &Change) -> bool {
+    matches!(change, Change::CreateTask(_))
 }
