@@ -16,7 +16,7 @@ use swarmr_state::State;
 
 use super::review::{Sent, Verdict};
 use super::{client, conversion};
-use crate::api::Api;
+use crate::api::{Api, Webhooks};
 use crate::auth::Identity;
 use crate::error;
 
@@ -70,13 +70,15 @@ impl<'a> Admission<'a> {
         let webhooks = self.api.webhooks(self.state);
         let mut all = webhooks.mutating.iter().chain(&webhooks.validating);
         let registry = self.api.registry(self.state);
-        all.any(|webhook| self.version_for(webhook, &registry).is_some())
+        let versions = self.versions(&webhooks, &registry);
+        all.any(|webhook| self.version_for(webhook, &versions).is_some())
     }
 
     /// Calls the mutating webhooks in order. Returns whether any has changed the object.
     pub(crate) async fn mutate(&self, object: &mut Value, old: &Value) -> Result<bool, Status> {
         let webhooks = self.api.webhooks(self.state);
         let registry = self.api.registry(self.state);
+        let versions = self.versions(&webhooks, &registry);
         let mut is_changed = false;
         // The reinvocable webhooks that have seen the latest object, and those that have not.
         let mut current = BTreeSet::new();
@@ -86,7 +88,7 @@ impl<'a> Admission<'a> {
                 if is_reinvocation && !outdated.contains(&index) {
                     continue;
                 }
-                let Some(resource) = self.select(webhook, &registry, object, old) else {
+                let Some(resource) = self.select(webhook, &versions, object, old) else {
                     continue;
                 };
                 let invocation = Invocation {
@@ -111,9 +113,10 @@ impl<'a> Admission<'a> {
     pub(crate) async fn validate(&self, object: &Value, old: &Value) -> Result<(), Status> {
         let webhooks = self.api.webhooks(self.state);
         let registry = self.api.registry(self.state);
+        let versions = self.versions(&webhooks, &registry);
         let mut invocations = Vec::new();
         for webhook in &webhooks.validating {
-            let resource = self.select(webhook, &registry, object, old);
+            let resource = self.select(webhook, &versions, object, old);
             invocations.extend(resource.map(|resource| Invocation {
                 webhook,
                 resource,
@@ -135,35 +138,47 @@ impl<'a> Admission<'a> {
         self.validate(object, old).await
     }
 
-    /// Returns the version of the resource that a webhook's rules name.
-    fn version_for<'r>(&self, webhook: &Webhook, registry: &'r Registry) -> Option<&'r Resource>
+    /// Returns the versions of the resource that `webhooks` may name, beginning with the requested one.
+    fn versions<'r>(&self, webhooks: &Webhooks, registry: &'r Registry) -> Vec<&'r Resource>
     where
         'a: 'r,
     {
-        let is_named = |resource: &&Resource| {
-            let mut rules = webhook.rules.iter();
-            rules.any(|it| it.matches(self.operation, resource, self.subresource))
-        };
+        let is_unused = webhooks.mutating.is_empty() && webhooks.validating.is_empty();
+        if is_unused || is_configuration(self.resource.kind) {
+            return Vec::new();
+        }
         let equivalents = registry
             .resources()
-            .filter(|it| webhook.matches_equivalent && it.key() == self.resource.key());
-        let mut versions = std::iter::once(self.resource).chain(equivalents);
-        let found = versions.find(is_named);
-        found.filter(|it| !is_configuration(it.kind))
+            .filter(|resource| resource.key() == self.resource.key());
+        std::iter::once(self.resource).chain(equivalents).collect()
+    }
+
+    /// Returns the first of `versions` that a webhook's rules name.
+    fn version_for<'r>(
+        &self,
+        webhook: &Webhook,
+        versions: &[&'r Resource],
+    ) -> Option<&'r Resource> {
+        let count = if webhook.matches_equivalent {
+            versions.len()
+        } else {
+            1
+        };
+        versions.iter().take(count).copied().find(|resource| {
+            let mut rules = webhook.rules.iter();
+            rules.any(|rule| rule.matches(self.operation, resource, self.subresource))
+        })
     }
 
     /// Returns the version in which a webhook applies, if its rules and its selectors match.
     fn select<'r>(
         &self,
         webhook: &Webhook,
-        registry: &'r Registry,
+        versions: &[&'r Resource],
         object: &Value,
         old: &Value,
-    ) -> Option<&'r Resource>
-    where
-        'a: 'r,
-    {
-        let resource = self.version_for(webhook, registry)?;
+    ) -> Option<&'r Resource> {
+        let resource = self.version_for(webhook, versions)?;
         let selects_object = webhook.object_selector.is_empty()
             || [object, old]
                 .into_iter()
