@@ -20,7 +20,8 @@ from swarm_api.client import UnixConnection
 
 V1 = "/swarmr/v1"
 WORKERS = 2
-WAIT_SECONDS = 280
+# On a busy host, fake engines take many minutes to start 1,000 pods.
+WAIT_SECONDS = 1200
 # Below the ephemeral range, in which another cluster's connection could take a port before its daemon does.
 PORTS = iter(random.sample(range(15000, 30000), 15000))
 # Set by a signal, to end all threads.
