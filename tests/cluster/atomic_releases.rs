@@ -594,6 +594,29 @@ fn crashes_after_the_monitor_time_keep_a_release_from_succeeding() -> Result<()>
 }
 
 #[test]
+fn a_renamed_database_does_not_start_beside_its_predecessor() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut database = quick("db:1");
+    database["volumes"] = json!(["rows:/rows"]);
+    let file = |services: Value| json!({"services": services, "volumes": {"rows": {}}});
+    deploy(node, &file(json!({"db": database})))?.ok()?;
+    let both = file(json!({"db": database, "postgres": database}));
+    stack(node, "deploy --dry-run", &both)?.ok()?;
+
+    let renamed = file(json!({"postgres": database}));
+    let refused = stack(node, "deploy", &renamed)?;
+    assert!(
+        !refused.succeeded() && refused.stderr.contains("shop_rows beside shop_db"),
+        "{refused}"
+    );
+    assert_eq!(run(node, "service ls --format {{.Name}}"), "shop_db");
+    deploy(node, &renamed)?.ok()?;
+    assert_eq!(run(node, "service ls --format {{.Name}}"), "shop_postgres");
+    Ok(())
+}
+
+#[test]
 fn a_release_fails_when_its_migration_loses_its_node() -> Result<()> {
     let local = cluster(1, 2)?;
     let node = &local[0];

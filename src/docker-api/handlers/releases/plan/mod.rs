@@ -96,6 +96,9 @@ impl<'a> Planner<'a> {
             network_policies: decode_all(&desired.network_policies)?,
         };
         self.check_names(&specs)?;
+        if !self.options.prune {
+            self.check_renames(&specs.services)?;
+        }
         for network in decode_all(&desired.networks)? {
             self.plan_network(network)?;
         }

@@ -5,14 +5,62 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_api_types::release::ReleaseSpecs;
 use swarmr_api_types::release_plan::PlannedAction;
 use swarmr_compose::references::{FileRef, files_of};
+use swarmr_http_server::error::ApiError;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::FileId;
+use swarmr_spec::image::repository;
 use swarmr_state::objects::release_progress::{StackObject, are_exclusive};
 use swarmr_state::{Op, Service};
 
 use super::Planner;
 
+/// Returns the volume or path that both services write to in the same way, as after a rename.
+fn common_data<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Option<&'a str> {
+    let program = |spec: &ServiceSpec| repository(&spec.task_template.container_spec.image);
+    let common = old.mounts().find(|mount| {
+        // Unrelated programs often mount the same path of the node, such as /etc/localtime.
+        let is_data = mount.is_named_volume()
+            || (mount.is_bind() && !mount.binds_engine_socket() && program(old) == program(new));
+        is_data
+            && !mount.read_only
+            && !mount.source.contains(".Service.")
+            && new.mounts().any(|other| {
+                !other.read_only && other.source == mount.source && other.target == mount.target
+            })
+    })?;
+    Some(&common.source)
+}
+
 impl Planner<'_> {
+    /// Refuses to start a renamed service beside its predecessor. Lock files with a process ID do not
+    /// work across containers, so two databases would both start, and corrupt their files.
+    pub(super) fn check_renames(&self, specs: &[ServiceSpec]) -> Result<(), ApiError> {
+        let state = self.state;
+        let keeps_running = |spec: &ServiceSpec| !spec.mode.is_job() && spec.replicas() != Some(0);
+        let left_out = state.stack_services(self.stack).filter(|old| {
+            specs.iter().all(|spec| spec.name != old.name())
+                && keeps_running(&old.spec)
+                && !old.stopped
+                && !state.runs_once(old)
+        });
+        for old in left_out {
+            for new in specs {
+                if keeps_running(new)
+                    && state.service_named(&new.name).is_none()
+                    && let Some(data) = common_data(&old.spec, new)
+                {
+                    return Err(ApiError::bad_request(format!(
+                        "the new service {} would write to {data} beside {}, which is no longer \
+                         in the files: deploy with --prune to replace it, or list both services",
+                        new.name,
+                        old.name()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the stack's selector services, network policies and services with `prefix` that `specs` lacks.
     pub(super) fn prune_specs(&mut self, specs: &ReleaseSpecs, prefix: &str) {
         let state = self.state;
