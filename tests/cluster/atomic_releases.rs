@@ -617,6 +617,27 @@ fn a_renamed_database_does_not_start_beside_its_predecessor() -> Result<()> {
 }
 
 #[test]
+fn deploying_again_does_not_pass_between_two_crashes() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut worker = quick("fleeting:1");
+    worker["deploy"]["restart_policy"] = json!({"delay": "100ms"});
+    worker["deploy"]["update_config"]["monitor"] = json!("2s");
+    let file = json!({"services": {"worker": worker}});
+    stack(node, "deploy --detach", &file)?.ok()?;
+    eventually("the worker has crashed twice", WAIT_LIMIT, || {
+        ensure!(tasks(&node.api(), "shop_worker")?.len() > 2);
+        Ok(())
+    })?;
+    let again = stack(node, "deploy --timeout 10s", &file)?;
+    assert!(
+        !again.succeeded() && again.stderr.contains("shop_worker"),
+        "{again}"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_release_fails_when_its_migration_loses_its_node() -> Result<()> {
     let local = cluster(1, 2)?;
     let node = &local[0];

@@ -15,6 +15,8 @@ use crate::State;
 
 /// The number of consecutive early exits that make a crash loop.
 const CRASH_LOOP_EXITS: u64 = 3;
+/// The longest run that counts as a crash during startup.
+const LONGEST_STARTUP: Nanos = Nanos::from_secs(60);
 /// How long the report of a task's exit may take to arrive.
 const REPORT_LATENCY: Nanos = Nanos(500_000_000);
 
@@ -141,7 +143,7 @@ pub fn blocking_service<'a, 's>(services: &'a [Convergence<'s>]) -> Option<&'a C
 struct Assessor<'a> {
     state: &'a State,
     service: &'a Service,
-    /// The start of the release. Earlier crashes say nothing about it.
+    /// The start of the release. Earlier crashes count only if they form a loop.
     since: Timestamp,
     now: Timestamp,
 }
@@ -295,7 +297,8 @@ impl<'a> Assessor<'a> {
             && task.in_rollout
             && completed_at.is_some_and(|at| at >= since);
         // A task must outlive its predecessors to show that it does not crash as they did.
-        let monitored_from = since + crashed_after.unwrap_or(Nanos::ZERO);
+        let to_outlive = crashed_after.max(self.longest_failed_startup(task));
+        let monitored_from = since + to_outlive.unwrap_or(Nanos::ZERO);
         if was_monitored
             || monitored_from + service.spec.update_policy().monitor + REPORT_LATENCY <= self.now
         {
@@ -311,11 +314,24 @@ impl<'a> Assessor<'a> {
 
     /// Returns the longest run among the task's predecessors that have failed during the release.
     fn longest_failed_run(&self, task: &Task) -> Option<Nanos> {
-        self.tasks()
-            .filter(|it| it.slot == task.slot && it.spec_version == task.spec_version)
-            .filter(|it| it.meta.created_at >= self.since && it.has_failed())
-            .filter_map(|it| Some(it.status.applied_at - it.running_since?))
+        self.failed_runs(task, self.since).max()
+    }
+
+    /// Returns how long the tasks of a crash loop last, even if it began before the release.
+    fn longest_failed_startup(&self, task: &Task) -> Option<Nanos> {
+        if task.restarts.streak < 2 {
+            return None;
+        }
+        self.failed_runs(task, Timestamp::default())
+            .filter(|run| *run <= LONGEST_STARTUP)
             .max()
+    }
+
+    fn failed_runs(&self, task: &Task, since: Timestamp) -> impl Iterator<Item = Nanos> {
+        self.tasks()
+            .filter(move |other| other.slot == task.slot && other.spec_version == task.spec_version)
+            .filter(move |other| other.meta.created_at >= since && other.has_failed())
+            .filter_map(|failed| Some(failed.status.applied_at - failed.running_since?))
     }
 
     /// Returns whether the service is meant to exit with 0 and run again, as periodic work is done on Docker Swarm.
