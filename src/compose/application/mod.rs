@@ -4,6 +4,7 @@
 //! production. A release keeps the changes as one more Compose file, so that its files describe it fully.
 
 mod credentials;
+mod defaults;
 mod environment;
 mod mounts;
 
@@ -92,6 +93,8 @@ impl Application {
                 };
                 separation.apply(&mut project, &source.variables);
             }
+            self.pin_shared_volumes(&mut project.tree, request, findings);
+            defaults::monitor_workers(&mut project.tree);
             let changes = difference(&written, &project.tree);
             if !changes.is_empty() && !source.files.is_empty() {
                 let file = ReleaseFile {

@@ -167,6 +167,65 @@ fn deployed_data_stays_where_it_is() {
     assert_eq!(paths(&stack), "volume /other");
 }
 
+fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
+    let application = Application {
+        inspect,
+        deployed,
+        environment: None,
+    };
+    let file = format!("services: {{{services}}}\nvolumes:\n  files: {volume}\n");
+    let (stack, _) = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).unwrap();
+    stack.services
+}
+
+#[test]
+fn replicas_share_one_copy_of_a_new_volume() {
+    let web =
+        |deploy: &str| format!("web: {{image: a, volumes: ['files:/f'], deploy: {{{deploy}}}}}");
+    let pin = |services: &[ServiceSpec]| services[0].mounts().next().unwrap().pin();
+    for (deploy, volume, expected) in [
+        ("replicas: 2", "", Some(true)),
+        ("replicas: 2", "{driver: local}", Some(true)),
+        ("replicas: 2", "{x-swarmr: {pin: false}}", Some(false)),
+        ("replicas: 2", "{external: true}", None),
+        (
+            "replicas: 2, placement: {max_replicas_per_node: 1}",
+            "",
+            None,
+        ),
+        ("replicas: 1", "", None),
+        ("mode: global", "", None),
+    ] {
+        let first = deploying(&web(deploy), volume, Vec::new());
+        assert_eq!(pin(&first), expected, "{deploy} {volume}");
+        assert_eq!(deploying(&web(deploy), volume, first.clone()), first);
+    }
+    let spread = deploying(&web("mode: global"), "", Vec::new());
+    assert_eq!(pin(&deploying(&web("replicas: 2"), "", spread)), None);
+}
+
+#[test]
+fn workers_without_a_check_are_monitored_for_longer() {
+    let waits = "image: a, depends_on: {migrate: {condition: service_completed_successfully}}";
+    let monitor = |keys: &str, name: &str| {
+        let services = format!("worker: {{{keys}}}, migrate: {{build: .}}");
+        let specs = deploying(&services, "", Vec::new());
+        let spec = specs.iter().find(|spec| spec.name == name).unwrap();
+        spec.update_policy().monitor.to_std().as_secs()
+    };
+    for (keys, seconds) in [
+        ("build: .", 20),
+        (waits, 20),
+        ("image: redis", 5),
+        ("build: ., healthcheck: {test: check}", 5),
+        ("build: ., x-swarmr: {routes: [a.test=80]}", 5),
+        ("build: ., deploy: {update_config: {monitor: 1s}}", 1),
+    ] {
+        assert_eq!(monitor(keys, "s_worker"), seconds, "{keys}");
+    }
+    assert_eq!(monitor(waits, "s_migrate"), 5);
+}
+
 fn staging(shared: &str, own: &str, others: &[(&str, &str)]) -> Result<(Stack, String), String> {
     let mut production = request(&["c.yml"], &[]);
     production.env_files = vec!["/app/.env".to_owned()];
