@@ -7,7 +7,7 @@ use swarmr_client::api;
 
 use super::{bound_to, post};
 use crate::connect::context::Context;
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use crate::progress::{self, Line, Operation, ProgressFlags, Step, Wait};
 
 #[derive(Debug, Args)]
@@ -169,7 +169,11 @@ async fn wait_for_tasks(context: &Context, before: &Volume, quiet: bool) -> Resu
         })
     };
     for service in before.services.iter().filter(was_running) {
-        let known = context.call(api::services::inspect(service)).await?;
+        let known = match context.call(api::services::inspect(service)).await {
+            // The job of a console is removed when the move stops it.
+            Err(failure) if failure.exit == Exit::NotFound => continue,
+            result => result?,
+        };
         if !known.spec.mode.is_job() {
             let operation = Operation::update(known.update_status);
             progress::wait(context, service, operation, &ProgressFlags::waiting(quiet)).await?;
