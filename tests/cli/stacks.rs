@@ -154,13 +154,13 @@ fn malicious_compose_files_are_rejected_with_a_location() {
             result.stderr
         );
     }
-    let (folder, path) = file("services: {web: {image: 'web:1', container_name: mine}}\n");
+    let (folder, path) = file("services: {a: {image: a, container_name: b}, b: {image: b}}\n");
     let result = run_with(
         &folder.path().join("no.sock"),
         &["stack", "config", "-c", &path],
     );
     assert_eq!(result.code, 0, "{}", result.stderr);
-    let output = "ignored in a cluster: container_name";
+    let output = "container_name: ignored";
     assert!(result.stderr.contains(output), "{}", result.stderr);
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::NetworkSpec;
-use swarmr_spec::network::{Ipam, IpamConfig};
+use swarmr_spec::network::{Ipam, IpamConfig, is_nodes_own};
 use swarmr_spec::service::NetworkAttachmentConfig;
+use swarmr_spec::{NetworkSpec, ServiceSpec};
 
 use super::{Scope, StackNetwork, ignored};
 use crate::fields::Fields;
@@ -108,6 +108,42 @@ pub(super) fn attachments(
     }
     attachments.sort_by(|left, right| left.target.cmp(&right.target));
     attachments
+}
+
+/// Makes the `container_name` in `fields` an alias of `spec`, because applications connect to it.
+/// External networks are left out: there, a second stack from the same file would get the first
+/// one's traffic.
+pub(super) fn add_container_name(
+    scope: &Scope<'_>,
+    spec: &mut ServiceSpec,
+    fields: &mut Fields<'_>,
+) {
+    let Some(name) = fields.text("container_name") else {
+        return;
+    };
+    if name.is_empty() || name == spec.name {
+        return;
+    }
+    for attachment in &mut spec.task_template.networks {
+        let target = &attachment.target;
+        if is_nodes_own(target) || attachment.aliases.contains(&name) {
+            continue;
+        }
+        let mut defined = scope.networks.values();
+        if scope.services.contains(&name) {
+            fields.warn(format!(
+                "container_name: ignored, because {name} is another service"
+            ));
+            return;
+        } else if defined.any(|network| network.external && network.spec.name == *target) {
+            fields.warn(format!(
+                "container_name: ignored on the external network {target}: add {name} to the \
+                 service's aliases there"
+            ));
+        } else {
+            attachment.aliases.push(name.clone());
+        }
+    }
 }
 
 /// Returns `network_mode` if it is `host` or `none`. Warns about modes that work only on a single

@@ -16,7 +16,7 @@ use crate::finding::Findings;
 use crate::node::{Node, Value};
 
 /// Keys that do not apply in a cluster, and that can be ignored without affecting the container.
-pub(super) const HARMLESS_KEYS: [&str; 4] = ["attach", "container_name", "develop", "expose"];
+pub(super) const HARMLESS_KEYS: [&str; 3] = ["attach", "develop", "expose"];
 
 /// Consumes the `HARMLESS_KEYS` keys of all services, and reports them in a single warning.
 pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {

@@ -13,7 +13,7 @@ use swarmr_spec::service::Placement;
 use swarmr_spec::{RestartPolicy, ServiceSpec};
 
 use super::service::ConvertedService;
-use super::{IMAGE, Scope};
+use super::{IMAGE, Scope, networks};
 
 /// Returns the specs of the stack's services, in which the members of each task are merged into its
 /// owner, and validates them.
@@ -39,12 +39,16 @@ pub(super) fn merge<'a>(
                 .error("x-swarmr.role applies only to a service with network_mode: service:NAME");
         }
         let group = groups.remove(owner.name.as_str()).unwrap_or_default();
-        let members = in_start_order(scope, &owner, group);
+        let mut members = in_start_order(scope, &owner, group);
         for (member, role) in &members {
             moved.insert(member.spec.name.clone(), (owner.spec.name.clone(), *role));
             check_task_settings(&owner, member, *role);
             add_task_settings(&mut owner, member);
             add_container(&mut owner.spec, member, *role);
+        }
+        networks::add_container_name(scope, &mut owner.spec, &mut owner.fields);
+        for (member, _) in &mut members {
+            networks::add_container_name(scope, &mut owner.spec, &mut member.fields);
         }
         add_waits(&mut owner.spec, &members);
         tasks.push((owner, members));

@@ -31,6 +31,8 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
     specs = {name: service(name, keys, defined, set(services)) for name, keys in services.items()}
     for name, owner in owners.items():
         add_peer(specs[owner], name, specs.pop(name))
+    for name, keys in services.items():
+        add_container_name(specs[owners.get(name, name)], keys, defined["networks"])
     created: Json = {"services": list(specs.values()), "builds": builds}
     model.pop("volumes", None)
     for kind in ("networks", "secrets", "configs"):
@@ -98,6 +100,19 @@ def add_peer(owner: Json, name: str, peer: Json) -> None:
     owner["Swarmr"].setdefault("Containers", []).append(container)
     for attachment in owner["TaskTemplate"]["Networks"]:
         attachment["Aliases"] += [name, peer["Name"]]
+
+
+def add_container_name(spec: Json, keys: Json, networks: Json) -> None:
+    name = keys.pop("container_name", None)
+    external = {network["name"] for network in networks.values() if network.get("external")}
+    for attachment in spec["TaskTemplate"]["Networks"]:
+        if not name or "Aliases" not in attachment or name in attachment["Aliases"]:
+            continue
+        if attachment["Target"] in external:
+            # A key that remains needs a warning.
+            keys["container_name"] = name
+        else:
+            attachment["Aliases"].append(name)
 
 
 def hooks(entries: list[Json]) -> list[Json]:

@@ -258,12 +258,11 @@ fn a_service_whose_completion_is_awaited_runs_once() {
 
 #[test]
 fn harmless_keys_share_one_warning() {
-    let compose =
-        format!("{SERVICE}expose: [1]\n  b: {{image: b, expose: [2], container_name: b}}");
+    let compose = format!("{SERVICE}expose: [1]\n  b: {{image: b, expose: [2], attach: false}}");
     let (_, findings) = load(&[("c.yml", compose)], &[]);
     assert_eq!(
         findings,
-        "warning: c.yml:4: ignored in a cluster: container_name, expose\n"
+        "warning: c.yml:4: ignored in a cluster: attach, expose\n"
     );
 }
 
@@ -294,4 +293,23 @@ fn a_file_that_many_services_extend_counts_once_towards_the_size_limit() {
         &[],
     );
     assert_eq!(at(&services, "/99/TaskTemplate/ContainerSpec/Image"), "b:1");
+}
+
+#[test]
+fn a_container_name_is_an_alias_on_the_stacks_own_networks() {
+    let external = "db\nnetworks: {default: {external: true, name: proxy}}";
+    let member = "a\n  b: {image: b, network_mode: 'service:a', container_name: db}";
+    for (rest, aliases, warning) in [
+        ("db", json!(["a", "db"]), ""),
+        ("a", json!(["a"]), ""),
+        (member, json!(["a", "b", "s_b", "db"]), ""),
+        ("b\n  b: {image: b}", json!(["a"]), "b is another service"),
+        (external, json!(["a"]), "external network proxy"),
+    ] {
+        let compose = format!("{SERVICE}container_name: {rest}");
+        let (services, findings) = load(&[("c.yml", compose)], &[]);
+        assert_eq!(at(&services, "/0/TaskTemplate/Networks/0/Aliases"), aliases);
+        assert!(findings.contains(warning), "{findings}");
+        assert_eq!(findings.is_empty(), warning.is_empty(), "{findings}");
+    }
 }
