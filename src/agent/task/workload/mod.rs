@@ -1,8 +1,9 @@
 //! The kubelet's rules for the tasks of Kubernetes workloads. This module has the downward API and
 //! the names of a pod, `environment` and `service_links` its variables, `user` the user of its
-//! containers, and `termination` their termination messages.
+//! containers, `processes` their process namespace, and `termination` their termination messages.
 
 pub(crate) mod environment;
+pub(crate) mod processes;
 pub(crate) mod service_links;
 pub(crate) mod termination;
 pub(crate) mod user;

@@ -16,6 +16,7 @@ use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::{SANDBOX, TaskConfig};
 use crate::task::pod::{Member, Sandbox, fs_group, is_held};
+use crate::task::workload::processes::shares_processes;
 use crate::worker::container::{ContainerError, base_container, desired_container, labels, oom};
 
 /// An unprivileged user that is within the smallest range of remapped IDs.
@@ -58,6 +59,9 @@ pub(super) fn desired_member(
         let name = member.name.clone();
         desired.labels.insert(LABEL_CONTAINER.to_owned(), name);
         join(&mut desired, sandbox, uses_host_ipc(config));
+        if shares_processes(&config.spec) {
+            desired.host_config.pid_mode = format!("container:{sandbox}");
+        }
     }
     Ok(desired)
 }
@@ -114,7 +118,8 @@ pub(super) fn desired_sandbox(
         command: vec![SANDBOX_PROGRAM.to_owned()],
         user: SANDBOX_USER.to_owned(),
         read_only: true,
-        init: Some(false),
+        // The containers' orphans become children of PID 1, which must reap them.
+        init: Some(shares_processes(&config.spec)),
         capability_drop: vec!["ALL".to_owned()],
         // As PID 1 without handlers, it ignores all other signals.
         stop_signal: "SIGKILL".to_owned(),

@@ -52,3 +52,21 @@ debug -c shell -i -- sh <<<'echo "$(hostname)-from-stdin"; exit 7' >/dev/null 2>
 soon '^web-from-stdin$' kubectl logs web -c shell
 soon '^7$' field pod/web '.status.ephemeralContainerStatuses[1].state.terminated.exitCode'
 says '^true 0$' field pod/web '.status.containerStatuses[0].ready} {.status.containerStatuses[0].restartCount'
+
+# A container signals another, as a configuration reloader does.
+apply <<'END'
+apiVersion: v1
+kind: Pod
+metadata: {name: shared}
+spec:
+  shareProcessNamespace: true
+  containers:
+    - name: server
+      image: curl:1
+      command: [sh, -c, 'trap "echo reloaded" HUP; echo $$$$; while :; do sleep 1; done']
+    - {name: reloader, image: "curl:1", command: [sleep, "3600"]}
+END
+ready pod/shared
+soon '^[0-9]+$' kubectl logs shared -c server
+kubectl exec shared -c reloader -- sh -c "kill -HUP $(kubectl logs shared -c server)"
+soon 'reloaded' kubectl logs shared -c server
