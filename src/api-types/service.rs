@@ -6,6 +6,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::container::DnsConfig;
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_spec::policy::{
     FailureAction, RestartCondition, RestartPolicy, UpdateConfig, UpdateOrder, UpdatePolicy,
@@ -270,9 +271,13 @@ pub fn final_tasks<'a>(
     } else {
         state.newest_tasks(service.id)
     };
-    newest.into_values().filter(|task| {
+    let is_bare_pod = service.spec.is_workload_of(WorkloadKind::Pod);
+    newest.into_values().filter(move |task| {
         let has_slot = task.slot.node().is_none_or(|id| state.node(id).is_some());
-        has_slot && task.ended_by_itself() && task.desired == DesiredState::Shutdown
+        // The planner leaves the desired state of a bare pod that has ended.
+        let is_final = task.desired == DesiredState::Shutdown
+            || (is_bare_pod && task.status.state == TaskState::Complete);
+        has_slot && task.ended_by_itself() && is_final
     })
 }
 

@@ -70,3 +70,7 @@ ready pod/shared
 soon '^[0-9]+$' kubectl logs shared -c server
 kubectl exec shared -c reloader -- sh -c "kill -HUP $(kubectl logs shared -c server)"
 soon 'reloaded' kubectl logs shared -c server
+
+# A pod that has succeeded, such as that of a Helm test, is not a missing replica.
+kubectl run once --image=curl:1 --restart=Never --command -- sh -c true >/dev/null
+soon '1/1 completed' swarmr service ls --filter "name=${CASE}_once"
