@@ -22,7 +22,7 @@ use tokio::io::{ReadHalf, WriteHalf};
 
 use super::backup_restore::BackupSource;
 use super::blocking::{self, Waiter};
-use super::{Claim, Purpose, Volumes, data_directory};
+use super::{Claim, Conflict, Purpose, Volumes, data_directory};
 
 struct RestoreRequest {
     volume: String,
@@ -394,12 +394,12 @@ async fn extract_upload(
 }
 
 /// Fails if one of the `running` containers is not a task, because managers can stop only tasks.
-fn check_stoppable(name: &str, running: &[VolumeUser]) -> Result<(), ArchiveError> {
+pub(super) fn check_stoppable(name: &str, running: &[VolumeUser]) -> Result<(), Conflict> {
     match running.iter().find(|user| user.task.is_none()) {
-        Some(user) => Err(ArchiveError::Conflict(format!(
-            "container {0} mounts volume {name} and is not a task; run `docker stop {0}` on its node",
-            user.name
-        ))),
+        Some(user) => Err(Conflict::Standalone {
+            volume: name.to_owned(),
+            container: user.name.clone(),
+        }),
         None => Ok(()),
     }
 }

@@ -18,6 +18,11 @@ pub(super) enum Conflict {
     Paused,
     #[error("the running container {container} mounts volume {volume}; stop it")]
     Mounted { volume: String, container: String },
+    #[error(
+        "container {container} mounts volume {volume} and is not a task; run `docker stop \
+         {container}` on its node"
+    )]
+    Standalone { volume: String, container: String },
     /// The engine cannot list the containers that use the volume.
     #[error("{0}")]
     UnknownUsers(#[from] RuntimeError),

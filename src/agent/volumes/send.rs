@@ -18,6 +18,7 @@ use swarmr_volume::sync::{Round, Source};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::archive::check_stoppable;
 use super::{TransferKey, Volumes, blocking, data_directory, find};
 
 /// Deadline for receiving a request, and then for the requested transfer to appear in this node's
@@ -133,6 +134,11 @@ impl Volumes {
         if requested.pass == Pass::Final {
             let unused = self.check_unused(name).await;
             unused.map_err(TransferRefusal::transient)?;
+        } else {
+            // The tasks must not be stopped for a final pass that cannot begin.
+            let running = self.running_users(name).await;
+            check_stoppable(name, &running.map_err(TransferRefusal::transient)?)
+                .map_err(|conflict| TransferRefusal::permanent(conflict.to_string()))?;
         }
         // In the final pass, this also records that the move may finish without this node learning of it.
         let checked = self.check_source(&volume).await;

@@ -162,7 +162,6 @@ async fn the_final_pass_waits_for_the_sources_containers_and_brings_the_last_cha
     volume.labels.insert("a".to_owned(), "b".to_owned());
     let file = source.create(&volume).await.join("file");
     fs::write(&file, "first").unwrap();
-    let container = source.run_container().await;
     assign(&source, &target, Some(Pass::Live));
     target.reports(Pass::Live, "Done").await;
     assert_eq!(target.data().await.unwrap().labels, volume.labels);
@@ -170,6 +169,7 @@ async fn the_final_pass_waits_for_the_sources_containers_and_brings_the_last_cha
     let error = target.volumes.remove("data").await.unwrap_err();
     assert!(error.to_string().contains("is being moved"));
 
+    let container = source.run_container().await;
     assign(&source, &target, None);
     fs::write(&file, "later").unwrap();
     assign(&source, &target, Some(Pass::Final));
@@ -187,6 +187,16 @@ async fn the_final_pass_waits_for_the_sources_containers_and_brings_the_last_cha
         [source.read().await, target.read().await],
         ["later", "later"]
     );
+}
+
+#[tokio::test]
+async fn a_standalone_container_fails_a_move_before_its_tasks_stop() {
+    let [source, target] = nodes();
+    source.create(&EngineVolume::local("data")).await;
+    source.run_container().await;
+    assign(&source, &target, Some(Pass::Live));
+    let status = target.reports(Pass::Live, "docker stop intruder").await;
+    assert!(matches!(status, TransferStatus::Failed(_)), "{status:?}");
 }
 
 #[tokio::test]
