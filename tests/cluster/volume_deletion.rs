@@ -100,6 +100,36 @@ fn a_restore_can_be_undone() {
 }
 
 #[test]
+fn a_restore_leaves_a_linked_volume_on_its_disk() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    database_on(&local, 0);
+    let archive = node.state_dir().with_file_name("rows.tar");
+    let archive = archive.display();
+    run(node, &format!("volume backup rows --pause -o {archive}"));
+    run(node, "service stop db");
+    converged(node, "db", 0).unwrap();
+    let disk = tempfile::tempdir().unwrap();
+    let data = disk.path().join("rows");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("row"), "newer").unwrap();
+    fs::remove_dir_all(directory(node)).unwrap();
+    std::os::unix::fs::symlink(&data, directory(node)).unwrap();
+
+    run(node, &format!("volume restore rows --force -i {archive}"));
+    assert_eq!(fs::read(data.join("row")).unwrap(), b"precious");
+    eventually("the replaced data is undeleted", WAIT_LIMIT, || {
+        node.swarmr(&["volume", "undelete", "--force", "rows"])?
+            .ok()
+    })
+    .unwrap();
+    run(node, "volume rm --deleted rows");
+    assert_eq!(row(node), "newer");
+    assert_eq!(fs::read_link(directory(node)).unwrap(), data);
+    assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 1);
+}
+
+#[test]
 fn data_is_purged_on_request_and_after_its_retention() {
     let local = cluster(1, 1).unwrap();
     let node = &local[0];

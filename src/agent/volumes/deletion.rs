@@ -186,7 +186,8 @@ impl Volumes {
             return run_blocking(move || staged.commit(&root).map_err(io::Error::other)).await;
         };
         self.with_trash(move |trash| {
-            let entry = trash.add(manifest.clone(), |data| staged.persist(data))?;
+            let entry =
+                trash.add_replacement(manifest.clone(), &root, |data| staged.persist(data))?;
             trash.exchange(&entry, &root, Some(manifest))
         })
         .await?;

@@ -2,11 +2,12 @@
 //!
 //! Each entry is a directory with the data in `_data` and its description in `manifest.json`. Data
 //! arrives and leaves by renaming, so it is always either in its volume or in a complete entry.
+//! What a restore replaces on another disk stays there, and `_data` is a symbolic link to it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags};
@@ -137,6 +138,29 @@ impl Trash {
         Ok(entry)
     }
 
+    /// Like [`Self::add`], for data that will be exchanged with `root`. That may be on another disk,
+    /// through a symbolic link or a mount, and the volume must then stay there.
+    pub(super) fn add_replacement(
+        &mut self,
+        manifest: Manifest,
+        root: &Path,
+        place_data: impl Fn(&Path) -> io::Result<()>,
+    ) -> io::Result<Entry> {
+        if !root.is_symlink() {
+            match self.add(manifest.clone(), &place_data) {
+                Err(error) if error.kind() == ErrorKind::CrossesDevices => {}
+                added => return added,
+            }
+        }
+        let beside = root
+            .canonicalize()?
+            .with_file_name(external_name(&manifest.volume.id));
+        self.add(manifest, |data| {
+            symlink(&beside, data)?;
+            place_data(&beside)
+        })
+    }
+
     /// Exchanges an entry's data with the directory `root`, whose previous content `manifest` describes.
     /// The entry is removed if that content is empty, or if there is no manifest for it.
     pub(super) fn exchange(
@@ -146,7 +170,12 @@ impl Trash {
         manifest: Option<Manifest>,
     ) -> io::Result<()> {
         let is_empty = fs::read_dir(root)?.next().is_none();
-        rustix::fs::renameat_with(CWD, entry.data(), CWD, root, RenameFlags::EXCHANGE)?;
+        let resolved = root.canonicalize()?;
+        let (data, root) = match external_data(&entry.directory) {
+            Some(data) if data.parent() == resolved.parent() => (data, resolved.as_path()),
+            _ => (entry.data(), root),
+        };
+        rustix::fs::renameat_with(CWD, data, CWD, root, RenameFlags::EXCHANGE)?;
         sync_parent(root)?;
         let Some(manifest) = manifest.filter(|_| !is_empty) else {
             return self.remove(entry);
@@ -192,6 +221,10 @@ impl Trash {
     /// release its lock on the trash.
     pub(super) fn take_garbage(&mut self) -> Vec<PathBuf> {
         std::mem::take(&mut self.garbage)
+            .into_iter()
+            .flat_map(|directory| [external_data(&directory), Some(directory)])
+            .flatten()
+            .collect()
     }
 
     pub(super) fn find(&self, id: &str) -> Option<&Entry> {
@@ -209,6 +242,17 @@ impl Trash {
             evicted: self.evicted.clone(),
         }
     }
+}
+
+fn external_name(id: &str) -> String {
+    format!(".swarmr-deleted-{id}")
+}
+
+/// Returns the directory outside the trash that an entry owns. The target of a user's own link is not one.
+fn external_data(directory: &Path) -> Option<PathBuf> {
+    let name = external_name(directory.file_name()?.to_str()?);
+    let target = fs::read_link(directory.join(DATA)).ok()?;
+    target.ends_with(name).then_some(target)
 }
 
 fn create_entry(

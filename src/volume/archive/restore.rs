@@ -131,7 +131,8 @@ fn locate(root: &Path) -> Result<(Inode, Vec<u8>)> {
         }
     }
     Err(Error::Unsupported(format!(
-        "{} is a mount point, so it cannot be replaced atomically",
+        "{} is a mount point, so it cannot be replaced atomically; move the volume to another \
+         node first, or restore to a new volume and copy its files",
         root.display()
     )))
 }
