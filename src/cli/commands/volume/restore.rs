@@ -71,6 +71,17 @@ impl RestoreArgs {
             && (is_own_backup || short_names::has_environment(&self.project))
         {
             *name = short_names::volume(context, &self.project, name, from).await?;
+        } else if let Some(name) = &self.name
+            && (self.stop || self.force)
+        {
+            // These flags show that an existing volume is meant.
+            let own = short_names::volume(context, &self.project, name, None).await?;
+            if own != context.scope.qualify_checked(name)? {
+                let message = format!("no such volume: {name}");
+                return Err(Failure::new(Exit::NotFound, message).next(format!(
+                    "This project's volume is {own}. To create {name}, omit --stop and --force."
+                )));
+            }
         }
         Ok(())
     }
