@@ -271,3 +271,16 @@ volumes: {data: }
     swarmr("volume restore data -i data.tar")?.ok()?;
     Ok(())
 }
+
+#[test]
+fn replicas_that_would_miss_restored_data_get_a_warning() {
+    let fixture = Fixture::new();
+    let file = fixture.file("data.tar");
+    fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    run(
+        &fixture.local[0],
+        &format!("volume restore site --node self -i {file}"),
+    );
+    let create = "service create -d --replicas 2 --mount src=site,dst=/site,readonly web:1";
+    fixture.expect(create, 0, "swarmr volume bind site");
+}

@@ -112,6 +112,26 @@ fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option
                 )
             })
         }
-        Affinity::Binds | Affinity::Preferred | Affinity::None => None,
+        Affinity::Preferred => single_copy_warning(state, spec, name),
+        Affinity::Binds | Affinity::None => None,
     }
+}
+
+/// Replicas do not follow an unbound volume, even if it was filled for them.
+fn single_copy_warning(state: &State, spec: &ServiceSpec, name: &str) -> Option<String> {
+    let [holder] = state.volume_holders(name)[..] else {
+        return None;
+    };
+    let may_spread = spec.replicas()? > 1
+        && spec.named_volumes().any(|mount| mount.source == name)
+        && state.nodes().any(|node| {
+            node.id != holder && node.takes_tasks() && node.unmet_constraint(spec).is_none()
+        });
+    may_spread.then(|| {
+        let host = state.volume_host(name, holder);
+        format!(
+            "only node {host} has volume {name}, so tasks on other nodes start without its data; \
+             keep them there with `swarmr volume bind {name} {host}`, or mount it with pin=false"
+        )
+    })
 }
