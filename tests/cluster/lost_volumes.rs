@@ -123,6 +123,22 @@ fn the_hint_for_a_missing_volume_releases_it_under_its_task() {
 }
 
 #[test]
+fn the_hint_for_a_host_that_joined_again_keeps_its_data() {
+    let local = two_named_nodes();
+    let manager = &local[0];
+    let worker = &local[1];
+    database_on(&local, 0);
+    run(manager, "volume move --quiet rows n2");
+    fs::write(directory(worker).join("row"), "newest").unwrap();
+    run(worker, "leave --force");
+    let token = run(manager, "join-token -q worker");
+    worker.join(manager, &token).unwrap();
+    wait_for_output(manager, "status", "has joined again");
+    follow_hint(manager, "volume bind");
+    wait_for_row(&local, Some("newest"));
+}
+
+#[test]
 fn extended_hints_recover_a_volume_from_its_replica() {
     for loss in LOSSES {
         let local = database();

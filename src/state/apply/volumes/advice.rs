@@ -17,6 +17,13 @@ impl State {
         if problem == VolumeProblem::Down {
             options.push("bring the node back".to_owned());
         }
+        if let Some(successor) = self.rejoined_node(name) {
+            let host = self.node_argument(successor);
+            options.push(format!(
+                "if its host has joined again as node {host}, keep all data with `swarmr volume \
+                 bind {name} {host}`"
+            ));
+        }
         if let Ok(plan) = self.failover_plan(name, None, false)
             && self.protection(name).and_then(|it| it.backed_up_at()) > Some(plan.snapshot_at)
         {
@@ -48,7 +55,9 @@ impl State {
                 && self.copy_record(name, node.id) != Some(CopyRecord::Partial)
                 && self.check_users_fit(name, node).is_ok()
         });
-        if let Some(node) = copy {
+        if let Some(node) = copy
+            && self.rejoined_node(name).is_none()
+        {
             let host = self.node_argument(node.id);
             options.push(format!(
                 "use another copy, which may be old, with `swarmr volume bind {name} {host}`"
@@ -70,6 +79,22 @@ impl State {
             ));
         }
         options
+    }
+
+    /// Returns another node that reports the bound copy itself. Its host has left and joined again, or
+    /// has a clone of that disk, which only the user can tell apart.
+    fn rejoined_node(&self, name: &str) -> Option<NodeId> {
+        let binding = self.volume_binding(name)?;
+        let current = CopyRecord::Current {
+            bound_at: binding.since,
+        };
+        self.volume_holders(name).into_iter().find(|id| {
+            *id != binding.node
+                && self.copy_record(name, *id) == Some(current)
+                && self.node(*id).is_some_and(|node| {
+                    node.takes_tasks() && self.check_users_fit(name, node).is_ok()
+                })
+        })
     }
 
     fn loss(&self, name: &str, node: NodeId) -> Option<VolumeProblem> {
