@@ -122,6 +122,22 @@ fn a_users_own_context_of_that_name_is_left_alone() {
 }
 
 #[test]
+fn other_files_in_the_state_directory_are_kept() {
+    let hosts = hosts(1).unwrap();
+    let host = &hosts[0];
+    sh(host, "mkdir -p /var/lib/disk/tls /var/lib/disk/photos");
+    sh(host, "ln -s disk /var/lib/link");
+    let option = "--state-dir /var/lib/link";
+    let refused = init(host, "", option).unwrap_err().to_string();
+    assert!(refused.contains("would delete the files"), "{refused}");
+
+    sh(host, "rmdir /var/lib/disk/tls");
+    init(host, "", option).unwrap();
+    sh(host, &format!("swarmr uninstall -f --engine fake {option}"));
+    assert_eq!(sh(host, "ls -A /var/lib/disk"), "photos");
+}
+
+#[test]
 fn daemon_options_are_stored_and_the_unit_runs_with_them() {
     let hosts = hosts(1).unwrap();
     let host = &hosts[0];

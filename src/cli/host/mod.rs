@@ -4,3 +4,4 @@ pub(crate) mod artifact;
 pub(crate) mod check;
 pub(crate) mod launch;
 pub(crate) mod remote;
+pub(crate) mod state_dir;

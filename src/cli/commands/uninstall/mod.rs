@@ -18,6 +18,7 @@ use crate::connect::docker_context;
 use crate::connect::options::Global;
 use crate::connect::options::{MachineFlags, hide_machine_flags_except};
 use crate::host::launch::unit::{self, UNIT, Units};
+use crate::host::state_dir;
 use crate::output::failure::{Exit, Failure};
 
 /// Filter that matches swarmr's containers and engine networks.
@@ -25,8 +26,6 @@ const LABEL: &str = r#"{"label":{"io.swarmr.cluster":true}}"#;
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 /// Deadline for engine requests. Removing a container waits for it to exit.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
-/// Entries of a state directory. A directory with none of them is not swarmr's.
-const STATE_ENTRIES: [&str; 5] = ["node", "tls", "raft", "agent", "daemon.log"];
 /// A file in the state directory that exists only while the node is in a cluster.
 const MEMBER_FILE: &str = "node/settings.json";
 
@@ -229,13 +228,11 @@ fn remove_mount_points(socket: &Path) -> Result<String, Failure> {
 }
 
 fn remove_state(state_dir: &Path) -> Result<String, Failure> {
-    if !state_dir.exists() {
+    let is_empty = std::fs::read_dir(state_dir).is_ok_and(|mut entries| entries.next().is_none());
+    if is_empty || !state_dir.exists() {
         return Ok(String::new());
     }
-    let is_ours = STATE_ENTRIES
-        .iter()
-        .any(|entry| state_dir.join(entry).exists());
-    if !is_ours {
+    if !state_dir::is_used(state_dir) {
         return Err(Failure::error(format!(
             "{} does not look like a state directory: it was not removed",
             state_dir.display()
@@ -246,9 +243,10 @@ fn remove_state(state_dir: &Path) -> Result<String, Failure> {
         // This tmpfs holds the containers' secrets and configs.
         detach(&memory);
     }
-    std::fs::remove_dir_all(state_dir)
+    let is_gone = state_dir::remove(state_dir)
         .map_err(|error| Failure::error(format!("{}: {error}", state_dir.display())))?;
-    Ok(format!("Removed {}", state_dir.display()))
+    let part = if is_gone { "" } else { "swarmr's files from " };
+    Ok(format!("Removed {part}{}", state_dir.display()))
 }
 
 fn remove_socket(socket: &Path) -> Result<String, Failure> {
@@ -284,6 +282,9 @@ mod tests {
         );
         assert!(dir.path().join("letters").exists());
         std::fs::create_dir(dir.path().join("raft")).unwrap();
+        assert!(remove_state(dir.path()).is_ok());
+        assert!(!dir.path().join("raft").exists());
+        std::fs::rename(dir.path().join("letters"), dir.path().join("lock")).unwrap();
         assert!(remove_state(dir.path()).is_ok());
         assert!(!dir.path().exists());
         assert_eq!(remove_state(dir.path()).unwrap(), "");

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use self::daemon_options::DaemonOption;
 use self::unit::{UNIT, Units};
 use super::check::{self, Requirements};
+use super::state_dir;
 use crate::connect::context::Context;
 use crate::connect::options::Global;
 use crate::connect::options::MachineFlags;
@@ -42,6 +43,7 @@ pub(crate) async fn ensure_daemon(
         Err(ClientError::NotRunning { .. }) => {}
         Err(error) => return Err(error.into()),
     }
+    state_dir::ensure_usable(&machine.state_dir)?;
     check::preflight(context, machine, expected).await?;
     if let Some(units) = Units::of_host() {
         if unit::applies(global, machine) {
@@ -130,6 +132,7 @@ async fn apply_to_running(
         && unit::main_pid() == Some(pid)
         && context.swarm_info().await?.local_node_state == "inactive"
     {
+        state_dir::ensure_usable(&machine.state_dir)?;
         configure_unit(context, &units, global, machine)?;
         unit::systemctl(&["enable", UNIT])?;
         unit::systemctl(&["restart", UNIT])?;
