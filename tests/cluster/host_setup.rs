@@ -9,9 +9,9 @@ use testhosts::{Host, Hosts, Output, Setup, eventually};
 use super::helpers::WAIT_LIMIT;
 
 const OPTIONS: &str = "/etc/systemd/system/swarmr.service.d/daemon-options.conf";
-/// Stands in for systemd: logs its calls, and runs the last `ExecStart=` of the unit and its drop-ins.
+/// Stands in for systemd: logs its changes, and runs the last `ExecStart=` of the unit and its drop-ins.
 const SYSTEMCTL: &str = r#"#!/bin/bash
-echo "$*" >>/run/systemctl.log
+[[ $1 == show ]] || echo "$*" >>/run/systemctl.log
 stop() {
     local pid=$(cat /run/main.pid)
     kill "$pid"
@@ -28,6 +28,7 @@ case $* in
     restart*) stop; start ;;
     'disable --now'*) stop ;;
     *MainPID*) cat /run/main.pid ;;
+    *UnitFileState*) cat /run/unit-state ;;
 esac
 true
 "#;
@@ -190,6 +191,14 @@ fn daemon_options_are_stored_and_the_unit_runs_with_them() {
         Some(std::io::ErrorKind::ConnectionRefused),
         "{error:#}"
     );
+
+    // Both units were started by hand.
+    sh(host, "swarmr leave --force");
+    sh(host, "echo disabled >/run/unit-state");
+    let address = host.address();
+    sh(host, &format!("swarmr init --advertise-addr {address}"));
+    let calls = sh(host, "tail -2 /run/systemctl.log");
+    assert_eq!(calls, "enable swarmr.service\nenable docker.service");
 
     sh(host, "swarmr uninstall --force --engine fake");
     assert!(!host.path(OPTIONS).unwrap().exists());

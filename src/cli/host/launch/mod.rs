@@ -17,12 +17,12 @@ use self::unit::{UNIT, Units};
 use super::check::{self, Requirements};
 use super::state_dir;
 use crate::connect::context::Context;
-use crate::connect::options::Global;
-use crate::connect::options::MachineFlags;
+use crate::connect::options::{DEFAULT_ENGINE, Global, MachineFlags};
 use crate::output::failure::{Exit, Failure};
 use crate::output::{SafeText, safe_format};
 
 const DETACHED: &str = "--detached";
+const ENGINE_UNIT: &str = "docker.service";
 const START_DEADLINE: Duration = Duration::from_secs(30);
 /// A new daemon is ready after about 15 ms, and a refused connection costs almost nothing.
 const PING_PERIOD: Duration = Duration::from_millis(5);
@@ -30,6 +30,39 @@ const LOG_TAIL_LINES: usize = 15;
 
 /// Returns once a daemon responds on the socket. If none is running, runs the preflight checks and starts one.
 pub(crate) async fn ensure_daemon(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+    expected: &Requirements,
+) -> Result<(), Failure> {
+    ensure_running(context, global, machine, expected).await?;
+    if Units::of_host().is_some_and(|units| units.is_installed())
+        && let Some(pid) = context.client.server_pid().await
+        && unit::main_pid() == Some(pid)
+    {
+        enable_at_boot(context, UNIT);
+        if machine.engine.to_string() == DEFAULT_ENGINE {
+            enable_at_boot(context, ENGINE_UNIT);
+        }
+    }
+    Ok(())
+}
+
+/// A unit that was started by hand would stay off after a reboot.
+fn enable_at_boot(context: &Context, name: &str) {
+    let state = unit::systemctl(&["show", "--property=UnitFileState", "--value", name]);
+    if state.is_ok_and(|state| state.trim() == "disabled") {
+        context.say(&match unit::systemctl(&["enable", name]) {
+            Ok(_) => format!("Enabled {name}, so that it starts at boot"),
+            Err(failure) => format!(
+                "Warning: {name} will not start at boot: {}",
+                failure.message
+            ),
+        });
+    }
+}
+
+async fn ensure_running(
     context: &Context,
     global: &Global,
     machine: &MachineFlags,

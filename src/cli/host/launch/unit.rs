@@ -86,9 +86,13 @@ impl Units {
         let program = self
             .program()
             .unwrap_or_else(|| quote(&program.to_string_lossy()));
+        // The boot does not wait for a disk that is mounted with `nofail`, or over the network.
+        let state_dir = arguments.windows(2).find(|pair| pair[0] == "--state-dir");
+        let mounts = state_dir.map(|pair| format!("[Unit]\nRequiresMountsFor={}\n", pair[1]));
+        let mounts = mounts.unwrap_or_default();
         let text = format!(
             "# The daemon options of \"swarmr init\" or \"swarmr join\".\n\
-             [Service]\n{START}\n{START}{program} daemon {}\n",
+             {mounts}[Service]\n{START}\n{START}{program} daemon {}\n",
             arguments.join(" ")
         );
         let path = self.options_file();
@@ -227,6 +231,7 @@ mod tests {
         let expected = "[Service]\nExecStart=\nExecStart=\"/opt/my tools/swarmr\" daemon \
                         --state-dir \"/a b\" --traces http://u:50%%$$x@h\n";
         assert!(text.ends_with(expected), "{text}");
+        assert!(text.contains("[Unit]\nRequiresMountsFor=\"/a b\"\n"));
 
         assert_eq!(units.remove().unwrap().len(), 2);
         assert_eq!(fs::read_dir(&units.directories[0]).unwrap().count(), 0);
