@@ -35,7 +35,7 @@ pub fn open_sub_path(root: &Path, path: &str, creates: bool) -> Result<File> {
                 return Err(Error::Invalid(why));
             }
             Err(Errno::NOSYS) => {
-                let why = "a subpath needs Linux 5.6 or newer";
+                let why = "a subpath needs Linux 5.6 or newer, and a unit without RestrictSUIDSGID";
                 return Err(Error::Unsupported(why.to_owned()));
             }
             next => next.context("open", &current_path)?,
