@@ -224,6 +224,7 @@ mod tests {
         units.install(Path::new("/opt/my tools/swarmr")).unwrap();
         let unit = fs::read_to_string(units.unit_file().unwrap()).unwrap();
         assert!(unit.contains("\nExecStart=\"/opt/my tools/swarmr\" daemon\nRestart=always\n"));
+        assert!(!unit.contains("\nStateDirectory="), "it refuses links");
 
         let arguments = words(&["--state-dir", "/a b", "--traces", "http://u:50%$x@h"]);
         let path = units.store_options(Path::new("/tmp/copy"), &arguments);
