@@ -50,15 +50,25 @@ pub(crate) struct ObtainedImage {
 impl LocalImage {
     /// Like [`Images::obtained`], for an image that has just been inspected, so that its tags are current.
     fn obtained(&self, reference: &str) -> ObtainedImage {
-        let mut name = image::familiar(reference);
-        if !self.view.tags.contains(&name) {
-            name = self.view.id.to_string();
-        }
         ObtainedImage {
-            name: (!self.is_direct).then_some(name),
+            name: (!self.is_direct).then(|| engine_name(&self.view, reference)),
             warning: None,
         }
     }
+}
+
+/// Returns what a container is created from. Engines list it with that, so a name is better than the ID.
+/// The tag of a pinned reference will not do, because another image may take it before the container exists.
+fn engine_name(view: &ImageView, reference: &str) -> String {
+    let name = if reference.contains('@') {
+        let repository = image::repository(reference);
+        view.build_names()
+            .find(|name| image::repository(name) == repository)
+            .cloned()
+    } else {
+        Some(image::familiar(reference)).filter(|name| view.tags.contains(name))
+    };
+    name.unwrap_or_else(|| view.id.to_string())
 }
 
 impl Images {
@@ -141,20 +151,15 @@ impl Images {
         }
     }
 
-    /// Builds the result for the image `id`. Uses the image's name if that resolves to `id`,
-    /// because engines list a container with the reference that it was created from.
+    /// Builds the result for the image `id`.
     async fn obtained_by_id(
         &self,
         id: Digest,
         reference: &str,
     ) -> Result<ObtainedImage, RuntimeError> {
-        let name = image::familiar(reference);
-        let named = self.engine.find(&name).await?;
+        let view = self.engine.find(&id.to_string()).await?;
         Ok(ObtainedImage {
-            name: Some(match named {
-                Some(view) if view.id == id => name,
-                _ => id.to_string(),
-            }),
+            name: Some(view.map_or_else(|| id.to_string(), |view| engine_name(&view, reference))),
             warning: None,
         })
     }

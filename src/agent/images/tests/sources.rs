@@ -245,12 +245,15 @@ async fn the_copy_of_an_older_build_does_not_take_the_name() {
 }
 
 #[tokio::test]
-async fn a_pinned_build_runs_by_its_name_only_while_it_has_that_name() {
+async fn a_pinned_image_never_runs_by_a_tag_that_can_move() {
     let nodes = nodes(1);
-    let (older, _) = build_with_swarmr(&nodes[0], 2, NAME).await;
-    let (newer, _) = build_with_swarmr(&nodes[0], 3, NAME).await;
-    for (id, name) in [(older, older.to_string()), (newer, NAME.to_owned())] {
+    let older = build_with_swarmr(&nodes[0], 2, NAME).await;
+    let newer = build_with_swarmr(&nodes[0], 3, NAME).await;
+    for (id, name) in [older, newer] {
         let obtained = nodes[0].obtain_image(&format!("{NAME}@{id}")).await;
         assert_eq!(obtained.unwrap().name, Some(name));
     }
+    let loaded = nodes[0].engine.add(build(4), NAME);
+    let obtained = nodes[0].obtain_image(&format!("{NAME}@{loaded}")).await;
+    assert_eq!(obtained.unwrap().name, Some(loaded.to_string()));
 }
