@@ -30,6 +30,9 @@ use crate::limits::{
 };
 use crate::refusal::Refusal;
 
+/// How many pooled connections in a row must be found open before a backend counts as keeping them alive.
+pub(crate) const KEEP_ALIVE_EVIDENCE: usize = 32;
+
 /// The configured endpoints, and the removed ones that still have requests in flight.
 #[derive(Default)]
 pub(crate) struct Endpoints {
@@ -143,6 +146,8 @@ pub(crate) struct Endpoint {
     created: Instant,
     /// In milliseconds since `created`.
     avoided_until: AtomicU64,
+    /// How many pooled connections were found open since one was found closed.
+    open_streak: AtomicUsize,
     /// The most recently used is last and is taken first, so that a surplus expires.
     idle: Mutex<Vec<Pooled<Box<Http1>>>>,
     /// Each request on one of these holds a reference to it.
@@ -173,6 +178,7 @@ impl Endpoint {
             drained,
             created: Instant::now(),
             avoided_until: AtomicU64::new(0),
+            open_streak: AtomicUsize::new(0),
             idle: Mutex::default(),
             multiplexed: Mutex::default(),
             connecting: tokio::sync::Mutex::default(),
@@ -243,6 +249,19 @@ impl Lease {
         Some(BackendConnection::http2(Arc::clone(&open.connection)))
     }
 
+    /// Returns whether a pooled connection is safe for a request that cannot be sent twice. Some servers, such
+    /// as uWSGI, close each connection just after its response without announcing that.
+    pub(crate) fn is_reliable(&self, link: &mut BackendConnection) -> bool {
+        let BackendConnection::Http1(connection) = link else {
+            return true;
+        };
+        if !connection.is_still_open() {
+            self.0.open_streak.store(0, Relaxed);
+            return false;
+        }
+        self.0.open_streak.fetch_add(1, Relaxed) >= KEEP_ALIVE_EVIDENCE
+    }
+
     /// `first_target` replaces the target of the first request, if the connection is for HTTP/1.
     pub(crate) async fn connect(
         &self,
@@ -281,6 +300,7 @@ impl Lease {
 
     /// Sends no further requests over a connection on which one failed. Those in flight go on.
     pub(crate) fn discard(&self, link: BackendConnection) {
+        self.0.open_streak.store(0, Relaxed);
         if let BackendConnection::Http2(failed, _) = link {
             self.0
                 .multiplexed

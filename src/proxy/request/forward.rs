@@ -87,6 +87,8 @@ pub(super) async fn forward(
         // Only a new connection can replace a target. It takes a pooled one's place, or the pool would grow.
         let sent_target = requirements.sent_target.clone().filter(|_| !http2);
         let pooled = pooled.filter(|_| sent_target.is_none());
+        let pooled = pooled
+            .and_then(|mut link| (is_repeatable || lease.is_reliable(&mut link)).then_some(link));
         let was_pooled = pooled.is_some();
         let link = match pooled {
             Some(link) => Ok(link),

@@ -154,6 +154,28 @@ async fn connections_are_reused_and_a_stale_one_is_no_error() {
 }
 
 #[tokio::test]
+async fn a_post_reuses_a_connection_only_once_the_backend_has_kept_many_open() {
+    let (listener, address) = listen().await;
+    let fixture = TestProxy::new(vec![route("a.test", &[address])]).await;
+    let request = post("Content-Length: 0", "");
+    let mut client = fixture.begin(&request).await;
+    let (mut backend, _) = RawConnection::accept(&listener).await;
+    for _ in 0..crate::backend::KEEP_ALIVE_EVIDENCE {
+        backend.send(OK).await;
+        client.message().await;
+        client.send(&request).await;
+        assert_eq!(backend.read_until_closed().await, "");
+        (backend, _) = RawConnection::accept(&listener).await;
+    }
+    backend.send(OK).await;
+    client.message().await;
+    client.send(&request).await;
+    backend.head().await;
+    backend.send(OK).await;
+    assert_eq!(client.message().await.body, "ok");
+}
+
+#[tokio::test]
 async fn unused_connections_close_when_they_expire_or_their_backend_is_removed() {
     let expiring = Limits {
         backend_idle_timeout: SHORT,
