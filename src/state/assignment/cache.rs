@@ -37,6 +37,8 @@ pub struct AssignmentCache {
     lists: NodeLists,
     published: PublishedTable,
     routing: RoutingTables,
+    /// The services whose routes depend on more than [`Changes`] compares.
+    routes_in_transition: BTreeSet<ServiceId>,
     selectors: SelectorCache,
     policies: PolicyCache,
     pods: PodContext,
@@ -101,6 +103,9 @@ impl AssignmentCache {
             state,
             &changes.services,
         );
+        for service in &take(&mut self.routes_in_transition) | &changes.services {
+            self.update_routes(state, service, &mut changes.secrets);
+        }
         for service in changes.services {
             self.update_service(&old, state, service);
         }
@@ -213,13 +218,26 @@ impl AssignmentCache {
         }
     }
 
+    /// Adds the secrets that the service's routes used, or use now, to `secrets`.
+    fn update_routes(&mut self, state: &State, id: ServiceId, secrets: &mut BTreeSet<String>) {
+        let service = state.service(id);
+        if service.is_some_and(|service| state.has_routes_in_transition(service)) {
+            self.routes_in_transition.insert(id);
+        }
+        let routed = service
+            .and_then(|service| state.routed_service(service))
+            .map(Arc::new);
+        for entry in routed.iter().chain(self.routing.services.get(&id)) {
+            secrets.extend(entry.option_secrets().map(str::to_owned));
+        }
+        set(&mut self.routing.services, id, routed);
+    }
+
     fn update_service(&mut self, old: &State, state: &State, id: ServiceId) {
         let service = state.service(id);
         let ports = service.map(|it| state.published_ports_of(it));
         let ports = ports.filter(|it| !it.is_empty()).map(Arc::new);
         set(&mut self.published, id, ports);
-        let routed = service.and_then(|it| state.routed_service(it));
-        set(&mut self.routing.services, id, routed.map(Arc::new));
 
         let before = networks_of(old, id);
         let after = networks_of(state, id);

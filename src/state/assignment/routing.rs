@@ -100,6 +100,10 @@ pub(super) struct RoutedService {
 }
 
 impl RoutedService {
+    pub(super) fn option_secrets(&self) -> impl Iterator<Item = &str> {
+        self.routes.iter().flat_map(|route| route.option_secrets())
+    }
+
     pub(super) fn assigned(&self) -> impl Iterator<Item = AssignedRoute> {
         self.routes.iter().map(|route| AssignedRoute {
             service: self.service,
@@ -178,7 +182,12 @@ impl State {
         let mut hosts: BTreeSet<&str> = routes.iter().map(|it| it.route.host.as_str()).collect();
         hosts.extend(self.ui_host());
         let passwords = routes.iter().flat_map(|it| it.route.option_secrets());
-        let passwords: BTreeSet<&str> = passwords.collect();
+        let mut passwords: BTreeSet<&str> = passwords.collect();
+        // A route in transition may not use its new secret yet.
+        for route in &routes {
+            let specified = self.route_index.routes_of(route.service).iter();
+            passwords.extend(specified.flat_map(|route| route.option_secrets()));
+        }
         let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name)?));
         AssignedRouting {
             settings: Some(settings),
@@ -195,14 +204,18 @@ impl State {
     pub(super) fn routed_service(&self, service: &Service) -> Option<RoutedService> {
         let routes = self.route_index.routes.get(&service.id)?;
         let network = self.backend_network(service, self.route_network(&service.spec)?);
-        Some(RoutedService {
+        let mut routed = RoutedService {
             service: service.id,
             name: service.name().to_owned(),
             routes: routes.to_vec(),
             network,
             backends: self.route_backends(service, network),
             wakes: service.wakes(),
-        })
+        };
+        if self.has_routes_in_transition(service) {
+            self.adapt_routes_to_tasks(service, &mut routed);
+        }
+        Some(routed)
     }
 
     /// Returns a selector service's routes, with the serving members of `assigned` as backends.
@@ -304,7 +317,8 @@ impl State {
     pub(super) fn assigned_passwords(&self, name: &str) -> Option<SecretPayload> {
         let users = self.route_index.secret_users(name);
         let mut routes = users.flat_map(|id| self.route_index.routes_of(id));
-        let is_used = routes.any(|route| route.option_secrets().any(|it| it == name));
+        let is_used = routes.any(|route| route.option_secrets().any(|it| it == name))
+            || self.transition_uses_secret(name);
         is_used.then(|| self.route_secret(name).cloned().unwrap_or_default())
     }
 }

@@ -218,3 +218,45 @@ fn the_host_of_the_web_ui_gets_challenges_but_no_routes() {
     }
     refused(log.apply(name(log, "b.test")), "cannot share");
 }
+
+#[test]
+fn old_tasks_keep_their_protection_while_they_serve() {
+    for old in [
+        &["a.test=80,basic-auth=staff"][..],
+        &["a.test=80", "a.test/admin=80,basic-auth=staff"],
+    ] {
+        let mut cluster = CheckedCluster::new();
+        let before = cluster.after(|log| {
+            create_secret(log, 1, "staff", "old");
+            log.create(1, routed("web", old));
+            log.running(1, 1, 1);
+        });
+        let open = image(routed("web", &["a.test=80"]), "web:2");
+        assert_eq!(cluster.after(|log| update_spec(log, 1, open)), before);
+        let mixed = cluster.after(|log| log.running(2, 1, 2));
+        assert_eq!(mixed.passwords, before.passwords);
+        let after = cluster.after(|log| log.report(task(1), TaskState::Shutdown));
+        assert_eq!(after.routes.len(), 1);
+        assert!(after.routes[0].route.basic_auth.is_none() && after.passwords.is_empty());
+    }
+}
+
+#[test]
+fn tasks_get_requests_only_in_the_form_of_their_own_route() {
+    for option in ["strip-prefix", "protocol=h2c", "backend-tls=insecure"] {
+        let mut cluster = CheckedCluster::new();
+        let before = cluster.after(|log| {
+            log.create(1, routed("web", &["a.test/api=80"]));
+            log.running(1, 1, 1);
+        });
+        let new = image(
+            routed("web", &[&format!("a.test/api=80,{option}")]),
+            "web:2",
+        );
+        assert_eq!(cluster.after(|log| update_spec(log, 1, new)), before);
+        let after = cluster.after(|log| log.running(2, 1, 2));
+        assert_ne!(after.routes[0].route, before.routes[0].route);
+        let backends = after.routes[0].backends.iter();
+        assert!(backends.map(|backend| backend.task).eq([task(2)]));
+    }
+}
