@@ -295,6 +295,10 @@ impl WorkQueue {
             if let Some(service) = state.service(id) {
                 // Its dependents may be waiting for this change.
                 due.extend(state.dependents_of(service.name()));
+                // A migration is also awaited indirectly.
+                if let Some(stack) = service.spec.stack().filter(|_| state.is_migration(service)) {
+                    due.extend(state.stack_services(stack).map(|member| member.id));
+                }
             }
         }
         if state.documents_written("serviceaccounts") > seen {

@@ -41,6 +41,7 @@ pub(crate) mod random;
 mod reads;
 mod refusal;
 mod registries;
+mod release_transitions;
 mod releases;
 mod remote;
 pub(crate) mod replicas;

@@ -6,6 +6,7 @@ use swarmr_spec::extension::dependency::{Condition, Dependency};
 use swarmr_spec::{Mode, Nanos, ServiceSpec, Timestamp, UpdatePolicy};
 use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
+use swarmr_state::objects::release_progress::ActiveRelease;
 use swarmr_state::objects::revision::RevisionCause;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
@@ -27,7 +28,54 @@ pub(crate) fn unmet(reconciler: &ServiceReconciler<'_>, for_update: bool) -> Opt
         .iter()
         .filter(|dependency| dependency.on_update || !for_update)
         .find_map(|dependency| unmet_dependency(reconciler.state, dependency, for_update))
+        .or_else(|| unfinished_migration(reconciler))
         .or_else(|| absent_for_rerun(reconciler))
+}
+
+/// Returns the unfinished release that has changed the service.
+pub(crate) fn changing_release<'a>(
+    reconciler: &ServiceReconciler<'a>,
+) -> Option<ActiveRelease<'a>> {
+    let service = reconciler.service;
+    let active = reconciler.state.active_release(service.spec.stack()?)?;
+    active
+        .progress
+        .changed
+        .contains(&service.id)
+        .then_some(active)
+}
+
+pub(crate) fn unfinished_migration(reconciler: &ServiceReconciler<'_>) -> Option<Unmet> {
+    awaited_migrations(reconciler.state, reconciler.service)
+        .into_iter()
+        .find_map(|dependency| unmet_dependency(reconciler.state, dependency, true))
+}
+
+/// Returns the migrations that a service awaits, directly or through other services. One in between that
+/// a release leaves unchanged meets its condition all along.
+fn awaited_migrations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Dependency> {
+    let mut migrations = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut pending = vec![service];
+    while let Some(next) = pending.pop() {
+        let dependencies = next
+            .spec
+            .swarmr
+            .iter()
+            .flat_map(|extension| &extension.depends_on);
+        for dependency in dependencies.filter(|dependency| dependency.on_update) {
+            let Some(awaited) = state.find_service_named(&dependency.service) else {
+                continue;
+            };
+            if dependency.condition == Condition::Completed && state.is_migration(awaited) {
+                migrations.push(dependency);
+            }
+            if seen.insert(awaited.id) {
+                pending.push(awaited);
+            }
+        }
+    }
+    migrations
 }
 
 /// A migration that is repeated after a restore waits for its database, even if that is scaled to 0.
@@ -93,7 +141,8 @@ pub(crate) fn failure(
     } else {
         SAME_RELEASE_WITHIN
     };
-    for dependency in dependencies.iter().filter(|it| it.on_update) {
+    let direct = dependencies.iter().filter(|it| it.on_update);
+    for dependency in direct.chain(awaited_migrations(state, reconciler.service)) {
         let service = state.find_service_named(&dependency.service);
         if service.is_some_and(|it| has_failed(state, it, dependency.condition, since, margin)) {
             return Some(format!("because service {} has failed", dependency.service));

@@ -268,7 +268,7 @@ impl<'a> Assessor<'a> {
                 self.last_exit(rollout.started_at),
             );
         }
-        if task.status.state == TaskState::Complete && can_complete(&service.spec) {
+        if task.status.state == TaskState::Complete && self.may_finish() {
             return self.converged(task.status.applied_at);
         }
         let crashed_after = self.longest_failed_run(task);
@@ -310,6 +310,13 @@ impl<'a> Assessor<'a> {
                 Some(task),
             )
         }
+    }
+
+    /// Returns whether an exit with 0 is a success. For a server it is not, whatever its restart policy is.
+    fn may_finish(&self) -> bool {
+        let spec = &self.service.spec;
+        let is_server = spec.has_routes() || !spec.ports().is_empty();
+        can_complete(spec) && (!is_server || self.state.runs_once(self.service))
     }
 
     /// Returns the longest run among the task's predecessors that have failed during the release.
@@ -403,7 +410,7 @@ impl<'a> Assessor<'a> {
 
     /// Returns the newest task from `since` on that has ended unexpectedly.
     fn last_exit(&self, since: Timestamp) -> Option<&'a Task> {
-        let must_run = !can_complete(&self.service.spec);
+        let must_run = !self.may_finish();
         self.tasks()
             .filter(|it| it.meta.created_at >= since)
             .filter(|it| it.has_failed() || (must_run && it.ended_by_itself()))

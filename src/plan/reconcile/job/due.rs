@@ -7,6 +7,7 @@ use swarmr_spec::{Nanos, Schedule, Timestamp};
 use swarmr_state::Job;
 use swarmr_state::objects::job::{Cause, Why, completed_by_run};
 
+use crate::reconcile::depends;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::Wait;
 
@@ -16,6 +17,8 @@ const MISSED_MAX: usize = 1_000;
 /// How long schedules wait after a jump of the clock, so that a clock that is wrong only for a
 /// moment starts no run.
 const AFTER_JUMP: Nanos = Nanos::from_secs(10);
+/// How often a run that awaits a migration checks for the end of the release, which touches no service.
+const RELEASE_POLL: Nanos = Nanos::from_secs(5);
 
 /// Starts the run that is due, or records why it was skipped. Returns whether a run was started.
 ///
@@ -46,7 +49,26 @@ pub(super) fn start(reconciler: &mut ServiceReconciler<'_>) -> bool {
     // The wait must not make a run miss its window.
     let wait = AFTER_JUMP.min(Nanos(schedule.missed_window().0 / 2));
     let held_until = reconciler.state.clock_jumped_at().map(|at| at + wait);
-    let due = Due::at(now, since, &clock, schedule);
+    let release = depends::changing_release(reconciler);
+    // Nor must the wait for a migration.
+    let extended = release.map(|active| Schedule {
+        missed_window: Some(
+            schedule
+                .missed_window()
+                .max(now - active.release.meta.created_at),
+        ),
+        ..schedule.clone()
+    });
+    let due = Due::at(now, since, &clock, extended.as_ref().unwrap_or(schedule));
+    // A run keeps the spec that it starts with, which may yet be rolled back.
+    if due.is_some()
+        && release.is_some()
+        && let Some(unmet) = depends::unfinished_migration(reconciler)
+    {
+        reconciler.wake(now + RELEASE_POLL);
+        reconciler.wait(Wait::Dependency(unmet));
+        return false;
+    }
     if let Some(until) = held_until.filter(|until| *until > now && due.is_some()) {
         reconciler.wake(until);
         reconciler.wait(Wait::NextRun(until));

@@ -184,9 +184,10 @@ fn is_failure(
 fn ended_unexpectedly(reconciler: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
-        // A clean exit is a failure only if the policy would restart the task.
+        // A clean exit is a failure only if the policy would restart the task, or a route needs it.
         TaskState::Complete => {
             reconciler.restart_policy_of(task).condition() == RestartCondition::Any
+                || reconciler.service.spec.has_routes()
         }
         _ => false,
     }

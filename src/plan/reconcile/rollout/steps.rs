@@ -8,6 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::extension::{Step, StepUnit};
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 
+use crate::reconcile::depends;
 use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
 
@@ -51,6 +52,18 @@ pub(crate) fn next(reconciler: &ServiceReconciler<'_>) -> Option<CurrentStep> {
         // The remaining slots form an implicit last step.
         of: steps.len() as u64 + 1,
     })
+}
+
+/// Skips all steps if the update belongs to the rollback of a stack.
+pub(crate) fn skip_in_stack_rollback(reconciler: &mut ServiceReconciler<'_>) {
+    let is_rollback = depends::changing_release(reconciler)
+        .is_some_and(|active| active.release.rollback_to.is_some());
+    if is_rollback
+        && let Some(current) = next(reconciler)
+        && let Some(rollout) = reconciler.rollout.as_mut()
+    {
+        rollout.step = current.of - 1;
+    }
 }
 
 /// Advances the rollout once the step's delay has passed, or holds it for `service promote` if the

@@ -53,6 +53,7 @@ enum SlotState {
 /// Replaces the outdated tasks in `slots` as far as the policy allows now, and updates the
 /// rollout's state.
 pub(crate) fn step(reconciler: &mut ServiceReconciler<'_>, slots: &[Slot]) {
+    steps::skip_in_stack_rollback(reconciler);
     let strategy = Strategy::of(reconciler);
     let mut policy = policy(reconciler);
     let probation = probation::required(reconciler, &policy);

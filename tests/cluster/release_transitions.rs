@@ -1,0 +1,139 @@
+//! Tests what runs and serves between the start of a release and its end.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use testhosts::{LocalNode, eventually};
+
+use super::helpers::{WAIT_LIMIT, cluster, image, run, running, tasks};
+
+fn deploy(node: &LocalNode, flags: &str, services: &Value) -> Result<()> {
+    let path = node.state_dir().with_file_name("compose.yml");
+    fs::write(&path, json!({"services": services}).to_string())?;
+    let path = path.display();
+    run(
+        node,
+        &format!("stack deploy {flags} --resolve-image never -c {path} shop"),
+    );
+    Ok(())
+}
+
+fn service(image: &str, migration: Option<&str>) -> Value {
+    let mut service = json!({"image": image, "deploy": {"update_config": {"monitor": "100ms"}}});
+    if let Some(name) = migration {
+        service["depends_on"] = json!({name: {"condition": "service_completed_successfully"}});
+    }
+    service
+}
+
+fn web_images(node: &LocalNode) -> Result<Vec<String>> {
+    let tasks = running(&node.api(), "shop_web")?;
+    Ok(tasks.iter().map(image).collect())
+}
+
+fn wait_until_held(node: &LocalNode, name: &str, limit: Duration) -> Result<()> {
+    eventually("the service awaits the migration", limit, || {
+        let explanation = run(node, &format!("service explain {name}"));
+        ensure!(
+            explanation.contains("service shop_migrate"),
+            "{explanation}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_stack_rollback_has_no_canary_steps() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    for image in ["web:1", "web:2"] {
+        let mut web = service(image, None);
+        web["deploy"]["replicas"] = json!(2);
+        web["x-swarmr"] = json!({"update": {"steps": ["50%", "100%"]}});
+        deploy(node, "-q", &json!({"web": web}))?;
+    }
+    run(node, "service promote shop_web");
+    run(node, "stack rollback --to 1 shop");
+    assert_eq!(web_images(node)?, ["web:1", "web:1"]);
+    Ok(())
+}
+
+#[test]
+fn a_migration_is_awaited_through_an_unchanged_service() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let file = |migration: &str, web: &str| {
+        json!({
+            "migrate": service(migration, None),
+            "grants": service("once:1", Some("migrate")),
+            "web": service(web, Some("grants")),
+        })
+    };
+    deploy(node, "-q", &file("once:1", "web:1"))?;
+    deploy(node, "-d", &file("endless:2", "web:2"))?;
+    wait_until_held(node, "shop_web", WAIT_LIMIT)?;
+    assert_eq!(web_images(node)?, ["web:1"]);
+    deploy(node, "--stop-migrations", &file("once:3", "web:3"))?;
+    assert_eq!(web_images(node)?, ["web:3"]);
+    Ok(())
+}
+
+#[test]
+fn a_new_service_takes_over_a_path_once_it_serves() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let mut file = json!({"web": service("web:1", None)});
+    file["web"]["x-swarmr"] = json!({"routes": ["shop.test=80,tls=off"]});
+    deploy(node, "-q", &file)?;
+    file["api"] = service("pulls-for-600:1", None);
+    file["api"]["x-swarmr"] = json!({"routes": ["shop.test/api=80,tls=off"]});
+    deploy(node, "-d", &file)?;
+    assert!(!run(node, "route ls").contains("shop_api"));
+    file["api"]["image"] = json!("api:2");
+    deploy(node, "--supersede", &file)?;
+    assert!(run(node, "route ls").contains("shop_api"));
+    Ok(())
+}
+
+#[test]
+fn a_server_that_exits_with_0_fails_its_release() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    for (image, status) in [
+        ("once:1", "failed"),
+        ("web:2", "succeeded"),
+        ("once:3", "failed"),
+    ] {
+        let routes = json!({"routes": ["shop.test=80,tls=off"]});
+        let web = json!({"image": image, "restart": "on-failure", "x-swarmr": routes});
+        deploy(node, "-d", &json!({"web": web}))?;
+        eventually("the release has ended", WAIT_LIMIT, || {
+            let history = run(node, "stack history --format {{.Status}} shop");
+            ensure!(history.starts_with(status), "{image}: {history}");
+            Ok(())
+        })?;
+    }
+    assert_eq!(web_images(node)?, ["web:2"]);
+    Ok(())
+}
+
+#[test]
+fn extended_a_scheduled_run_awaits_the_migration_of_its_release() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let file = |migration: &str, report: &str| {
+        let mut report = service(report, Some("migrate"));
+        report["deploy"] = json!({"mode": "replicated-job"});
+        report["x-swarmr"] = json!({"schedule": {"cron": "* * * * *"}});
+        json!({"migrate": service(migration, None), "report": report})
+    };
+    deploy(node, "-q", &file("once:1", "once:1"))?;
+    deploy(node, "-d", &file("endless:2", "once:2"))?;
+    wait_until_held(node, "shop_report", WAIT_LIMIT + Duration::from_secs(60))?;
+    run(node, "stack rollback --stop-migrations shop");
+    let runs = tasks(&node.api(), "shop_report")?;
+    assert!(runs.iter().all(|task| image(task) == "once:1"), "{runs:?}");
+    Ok(())
+}
