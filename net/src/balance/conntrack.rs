@@ -51,6 +51,9 @@ pub enum Flows {
     Departed(UdpTargets, Vec<Range>),
     /// UDP flows and unanswered connections from these VIP ports to these former backends.
     Abandoned(BTreeSet<(SocketAddrV4, Ipv4Addr)>),
+    /// Unanswered UDP flows from these networks or to these ports that were not load-balanced. They
+    /// may have begun while the NAT rules were missing.
+    Untranslated(Vec<Range>, BTreeSet<u16>),
 }
 
 impl Flows {
@@ -91,6 +94,12 @@ impl Flows {
             Self::Before(protocol, port) => {
                 let is_untranslated = !is_balanced(flow) && !flow.dnat;
                 is_untranslated && flow.protocol == protocol.number() && flow.port == *port
+            }
+            Self::Untranslated(ranges, ports) => {
+                flow.protocol == Protocol::Udp.number()
+                    && !flow.seen_reply
+                    && !flow.dnat
+                    && (ports.contains(&flow.port) || origin(ranges, flow.source).is_some())
             }
             Self::UnredirectedLookups(gateways) => {
                 gateways.contains(&flow.original_destination)

@@ -20,15 +20,17 @@ pub struct UdpTargets(BTreeSet<(Destination, Ipv4Addr)>);
 impl UdpTargets {
     /// Returns the pairs that `before` has and `now` does not.
     pub(crate) fn departed(before: &DesiredBalancing, now: &DesiredBalancing) -> Self {
-        Self(&Self::of(before).0 - &Self::of(now).0)
+        // A VIP can become switchable in the change that removes a backend.
+        let switchable = &before.switchable | &now.switchable;
+        Self(&Self::of(before, &switchable).0 - &Self::of(now, &switchable).0)
     }
 
-    fn of(balance: &DesiredBalancing) -> Self {
+    fn of(balance: &DesiredBalancing, switchable: &BTreeSet<Ipv4Addr>) -> Self {
         let mut pairs = BTreeSet::new();
-        if balance.switchable.is_empty() {
+        if switchable.is_empty() {
             return Self(pairs);
         }
-        let is_switchable = |vip: Ipv4Addr| balance.switchable.contains(&vip);
+        let is_switchable = |vip: Ipv4Addr| switchable.contains(&vip);
         for vip in balance.vips.iter().filter(|it| is_switchable(it.address)) {
             let destination = Destination::Vip(vip.address);
             pairs.extend(vip.backends.iter().map(|it| (destination, *it)));

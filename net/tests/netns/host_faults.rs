@@ -1,12 +1,13 @@
-//! Changes to a host that cut its containers off: forwarding that is off, and unplugged interfaces.
+//! Changes to a host that cut its containers off: lost settings and rules, and unplugged interfaces.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::process::{Command, Stdio};
 
+use net::balance::{DesiredPort, Protocol};
 use net::inside::Inside;
 use net::overlay::{LinkChanges, disconnected_addresses};
 
-use crate::containers::read_response;
+use crate::containers::{UdpClient, read_response, start_udp};
 use crate::lab::{Lab, WAIT, exec, inside, ip};
 use crate::site::{CLIENT, Site};
 
@@ -83,5 +84,55 @@ fn a_container_is_disconnected_by_any_change_but_a_port_that_is_down() {
         }
         process.kill().unwrap();
         process.wait().unwrap();
+    }
+}
+
+#[test]
+fn a_udp_flow_leaves_a_backend_whose_node_is_out_of_reach() {
+    let mut site = Site::new();
+    start_udp(&site.containers[1], 8080, "near");
+    start_udp(&site.containers[2], 8080, "far");
+    site.held = vec![12, 21];
+    site.apply(&[site.vip(&[21])], &[]);
+    let vip = site.overlay.ip(100);
+    let client = UdpClient::new(&site.containers[0], vip, 8080);
+    assert_eq!(client.send_query().unwrap(), "far 10.0.1.11");
+
+    let mut desired = site.desired(0, &[site.vip(&[12])], &[]);
+    desired.balance.switchable.insert(vip);
+    site.lab.hosts[0].apply(desired);
+    assert_eq!(client.send_query().unwrap(), "near 10.0.1.11");
+}
+
+#[test]
+fn udp_flows_that_began_during_a_firewall_reload_recover() {
+    let mut site = Site::new();
+    start_udp(&site.containers[1], 8080, "b");
+    let port = DesiredPort {
+        protocol: Protocol::Udp,
+        ..site.port(8000, &[12])
+    };
+    site.apply(&[site.vip(&[12])], &[port]);
+    let flows = [
+        (site.lab.outside(), (site.lab.hosts[0].address, 8000_u16)),
+        (site.containers[0].clone(), (site.overlay.ip(100), 8080)),
+    ];
+    let host = &mut site.lab.hosts[0];
+    // A stateful rule keeps conntrack running.
+    let reload = "flush ruleset ; add table ip own ; add chain ip own input ; \
+                  add rule ip own input ct state established accept";
+    exec(&host.netns, "nft", reload);
+    let flows = flows.map(|(netns, destination)| {
+        let socket = inside(&netns, || UdpSocket::bind("0.0.0.0:0").unwrap());
+        socket.set_nonblocking(true).unwrap();
+        socket.send_to(b"?", destination).unwrap();
+        (socket, destination)
+    });
+    host.reconcile();
+    for (socket, destination) in flows {
+        WAIT.block_until("the flow is answered", || {
+            socket.send_to(b"?", destination).unwrap();
+            socket.recv(&mut [0; 64]).is_ok()
+        });
     }
 }

@@ -276,6 +276,7 @@ impl Worker {
         let repaired = self.tables.repair().await;
         if were_rules_damaged {
             self.forget_unredirected_lookups().await;
+            self.forget_untranslated_flows().await;
         }
         let restored = self.restore_engine_rules().await;
         let plane_result = self.services.reconcile().await;

@@ -26,6 +26,7 @@ impl Worker {
             self.firewall.doubt();
             self.repair_history
                 .add(drifts(Part::Firewall, restored).collect());
+            self.forget_untranslated_flows().await;
         }
         result
     }
@@ -46,6 +47,20 @@ impl Worker {
     /// Returns the repairs that [`restore_engine_rules`](Self::restore_engine_rules) would make.
     pub(super) async fn lost_engine_rules(&mut self) -> impl Iterator<Item = Drift> + use<> {
         drifts(Part::Firewall, self.engine_rules.compare().await)
+    }
+
+    /// Removes the conntrack entries of UDP flows that began while the NAT rules were missing. Only a
+    /// flow's first packet passes those rules, so a sender that never pauses would never recover.
+    pub(super) async fn forget_untranslated_flows(&mut self) {
+        let networks = self
+            .desired
+            .iter()
+            .flat_map(|desired| &desired.overlay.networks);
+        let ranges = networks.map(|network| network.range()).collect();
+        let flows = Flows::Untranslated(ranges, self.balanced_udp.clone());
+        if let Err(error) = flows.forget().await {
+            tracing::warn!(%error, "cannot remove the conntrack entries of earlier UDP flows");
+        }
     }
 
     /// Removes the conntrack entries of lookups that were made while port 53 was

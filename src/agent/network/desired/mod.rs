@@ -144,6 +144,7 @@ fn balancing(
                 )
             })
             .collect(),
+        switchable: vips_with_failed_nodes(&services, exclusions),
         held: assignment
             .networks
             .iter()
@@ -167,6 +168,20 @@ fn balancing(
         redirect: api_server::redirect(assignment, exclusions),
         ..DesiredBalancing::default()
     }
+}
+
+/// Returns the VIPs with an endpoint on an unresponsive node. The leader may never replace it, and a
+/// UDP sender that never pauses would stay with it.
+fn vips_with_failed_nodes(
+    services: &backend_selection::Services<'_>,
+    exclusions: &Exclusions,
+) -> BTreeSet<Ipv4Addr> {
+    let has_failed = |endpoint: &NetworkEndpoint| peer_failure(endpoint, exclusions).is_some();
+    services
+        .values()
+        .filter(|service| service.endpoints.iter().any(has_failed))
+        .filter_map(|service| service.virtual_address)
+        .collect()
 }
 
 fn addresses_of(

@@ -268,6 +268,8 @@ fn unresponsive_node_keeps_connections_but_gets_no_new_ones() {
         );
         assert_eq!(names(&desired, 0, "web.2"), Some(Vec::new()));
         assert!(desired.balance.held.contains(ip(1, 22)), "it was cut off");
+        let vip = desired.balance.vips[0].address;
+        assert!(desired.balance.switchable.contains(&vip));
     }
 }
 
