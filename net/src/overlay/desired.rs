@@ -122,6 +122,14 @@ impl DesiredNetwork {
         std::iter::once(address.into()).chain(derived)
     }
 
+    /// Returns this host's addresses on the bridge, with their prefix lengths.
+    pub(super) fn gateways(&self) -> impl Iterator<Item = (IpAddr, u8)> {
+        let gateway = (IpAddr::V4(self.gateway), self.subnet.prefix());
+        let derived = self.twin(self.gateway).zip(self.subnet6);
+        let derived = derived.map(|(address, subnet)| (IpAddr::V6(address), subnet.prefix()));
+        std::iter::once(gateway).chain(derived)
+    }
+
     /// Returns all remote endpoints: the peers' gateways and their containers.
     pub(super) fn remote_endpoints(&self) -> impl Iterator<Item = DesiredRemote> + '_ {
         let gateways = self

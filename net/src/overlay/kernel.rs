@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{ObservedTunnel, Step, messages, sysctl};
 
 /// Deadline for one netlink request.
-const DEADLINE: Duration = Duration::from_secs(5);
+pub(super) const DEADLINE: Duration = Duration::from_secs(5);
 
 /// A netlink request failed.
 #[derive(Debug, Error)]

@@ -38,9 +38,8 @@ pub(super) fn neighbour_key(bridge: u32, ip: IpAddr) -> NeighbourMessage {
     message
 }
 
-/// Builds a bridge address that the host answers on but does not use as a source. For IPv6 it is
-/// marked deprecated, so that source selection avoids it. Duplicate address detection is off,
-/// because every host on the network has the address.
+/// Builds a bridge address. An IPv6 VIP is marked deprecated, so that source selection avoids it.
+/// Duplicate address detection is off, because every host on the network has the VIP.
 pub(super) fn address(bridge: u32, address: IpAddr, prefix: u8) -> AddressMessage {
     match address {
         IpAddr::V4(address) => AddressMessageBuilder::<Ipv4Addr>::new()
@@ -54,7 +53,7 @@ pub(super) fn address(bridge: u32, address: IpAddr, prefix: u8) -> AddressMessag
                 .build();
             message.header.flags = AddressHeaderFlags::Nodad;
             let mut lifetime = CacheInfo::default();
-            lifetime.ifa_preferred = 0;
+            lifetime.ifa_preferred = if prefix == 128 { 0 } else { u32::MAX };
             lifetime.ifa_valid = u32::MAX;
             message
                 .attributes

@@ -20,6 +20,7 @@ mod messages;
 mod observe;
 mod observed;
 mod reconciler;
+mod repair;
 mod subnet6;
 mod sysctl;
 mod watch;

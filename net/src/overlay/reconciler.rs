@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use thiserror::Error;
@@ -11,9 +11,11 @@ use super::cache;
 use super::diff::is_bridge_ready;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
+use super::repair::{restore_gateways, restore_route};
 use super::sysctl::{self, Sysctl};
 use super::watch::{CONTAINER_PORT_PREFIX, LinkEvent};
 use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
+use crate::tunnel::{DEVICE, DesiredTunnel};
 
 /// A problem that keeps an overlay from reaching its desired state.
 #[derive(Debug, Error)]
@@ -148,7 +150,10 @@ impl Overlay {
         let observed = match cached {
             Some(observed) => observed,
             None => {
-                let observed = self.observe_kernel(desired, problems).await?;
+                let mut observed = self.observe_kernel(desired, problems).await?;
+                for network in &desired.networks {
+                    restore_gateways(&mut self.kernel, network, &mut observed).await;
+                }
                 self.prepare(desired, &observed, problems).await;
                 observed
             }
@@ -170,6 +175,33 @@ impl Overlay {
         let lost: Vec<String> = lost.map(|sysctl| sysctl.to_string()).collect();
         self.sysctls_set &= lost.is_empty();
         Some((self.diff_and_cache(desired, observed, problems), lost))
+    }
+
+    /// Restores the routes to the subnets of the bridges and the tunnel, and describes those repairs.
+    pub(crate) async fn restore_routes(
+        &self,
+        desired: &DesiredOverlay,
+        tunnel: Option<&DesiredTunnel>,
+    ) -> Vec<String> {
+        let mut addresses = Vec::new();
+        for network in &desired.networks {
+            let observed = self.observed.as_ref();
+            let bridge = observed.and_then(|observed| observed.bridges.get(&network.bridge));
+            if bridge.is_some_and(|bridge| is_bridge_ready(network, bridge)) {
+                let device = network.bridge.as_str();
+                addresses.extend(network.gateways().map(|gateway| (device, gateway)));
+            }
+        }
+        if let Some(tunnel) = tunnel {
+            addresses.push((DEVICE, (IpAddr::V4(tunnel.address), tunnel.prefix)));
+        }
+        let mut repairs = Vec::new();
+        for (device, (address, prefix)) in addresses {
+            if restore_route(&self.kernel, device, address, prefix).await {
+                repairs.push(format!("add the route of {address}/{prefix} to {device}"));
+            }
+        }
+        repairs
     }
 
     fn diff_and_cache(

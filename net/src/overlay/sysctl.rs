@@ -220,9 +220,18 @@ pub fn prepare_ipv6() -> Vec<OverlayProblem> {
     sysctls.iter().filter_map(|it| it.set().err()).collect()
 }
 
-/// Returns whether IPv6 is enabled on this host.
+/// Returns whether IPv6 is enabled on this host, or still on an overlay's bridge. The engine cannot
+/// take IPv6 off a network that containers use.
 pub fn has_ipv6() -> bool {
     fs::read_to_string(format!("{DEVICES6}/all/disable_ipv6")).is_ok_and(|now| now.trim() == "0")
+        || fs::read_to_string("/proc/net/if_inet6").is_ok_and(|table| has_overlay_address(&table))
+}
+
+/// Each line of the kernel's `table` starts with an address and ends with its device.
+fn has_overlay_address(table: &str) -> bool {
+    table
+        .lines()
+        .any(|line| line.contains(" swr-") && !line.starts_with("fe80"))
 }
 
 /// Returns the sysctls of one swarmr bridge.
@@ -258,6 +267,13 @@ pub(crate) fn turn_off_ipv6(device: &str) {
     }
 }
 
+/// Enables IPv6 on a bridge, as the engine does when it creates one.
+pub(super) fn turn_on_ipv6(bridge: &str) {
+    if let Err(error) = Sysctl::new(format!("{DEVICES6}/{bridge}/disable_ipv6"), "0").set() {
+        tracing::debug!(%error, "cannot enable IPv6 on a bridge");
+    }
+}
+
 fn of_device(device: &str, name: &str) -> PathBuf {
     PathBuf::from(format!("/proc/sys/net/ipv4/conf/{device}/{name}"))
 }
@@ -265,6 +281,16 @@ fn of_device(device: &str, name: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_routable_address_shows_that_an_overlay_has_ipv6() {
+        let has = |start: &str, device: &str| {
+            has_overlay_address(&format!("{start:0<32} 05 40 00 82 {device}\n"))
+        };
+        assert!(has("fd00", "swr-1"));
+        assert!(!has("fe80", "swr-1"));
+        assert!(!has("fd00", "docker0"));
+    }
 
     #[test]
     fn a_limit_is_raised_but_never_lowered() {

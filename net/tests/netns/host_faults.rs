@@ -136,3 +136,26 @@ fn udp_flows_that_began_during_a_firewall_reload_recover() {
         });
     }
 }
+
+#[test]
+fn a_bridge_gets_its_gateway_addresses_and_routes_back() {
+    let mut site = Site::dual();
+    let _servers = site.serve();
+    site.apply(&[], &[site.port(8000, &[11])]);
+    let outside = site.lab.outside();
+    let host = &mut site.lab.hosts[2];
+    for (program, change) in [
+        ("ip", "route flush dev dpbr1"),
+        ("ip", "-6 route flush dev dpbr1"),
+        ("ip", "link set dpbr1 down"),
+        ("ip", "addr del 10.0.1.3/24 dev dpbr1"),
+        ("sysctl", "-qw net.ipv6.conf.dpbr1.disable_ipv6=1"),
+    ] {
+        exec(&host.netns, program, change);
+        host.reconcile();
+        let response = read_response(&outside, host.address, 8000);
+        assert_eq!(response, format!("a {CLIENT}"), "{change}");
+        let response = read_response(&host.netns, site.overlay.ip6(11), 8080);
+        assert_eq!(response, format!("a {}", site.overlay.ip6(3)), "{change}");
+    }
+}

@@ -286,6 +286,12 @@ impl Worker {
         failed_repairs.extend(restored.err().map(Problem::from));
         self.repair_errors = failed_repairs.iter().map(Problem::explain).collect();
         let mut problems = self.reapply().await;
+        if let Some(desired) = &self.desired {
+            let tunnel = desired.tunnel.as_ref();
+            let routes = self.overlay.restore_routes(&desired.overlay, tunnel).await;
+            self.repair_history
+                .add(drifts(Part::Overlay, routes).collect());
+        }
         problems.extend(failed_repairs);
         problems.extend(plane_result.err().map(Problem::from));
         problems

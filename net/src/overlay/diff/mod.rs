@@ -151,10 +151,7 @@ pub fn diff(desired: &DesiredOverlay, observed: &ObservedOverlay) -> Plan {
 /// address. swarmr must wait for that, because the engine fails if another process configures the
 /// bridge's address first.
 pub(super) fn is_bridge_ready(desired: &DesiredNetwork, observed: &ObservedBridge) -> bool {
-    let gateway = (desired.gateway.into(), desired.subnet.prefix());
-    let derived = desired.twin(desired.gateway).zip(desired.subnet6);
-    let derived = derived.map(|(address, subnet)| (address.into(), subnet.prefix()));
-    let mut gateways = std::iter::once(gateway).chain(derived);
+    let mut gateways = desired.gateways();
     gateways.all(|gateway| observed.addresses.contains(&gateway))
 }
 
