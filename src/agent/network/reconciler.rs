@@ -138,7 +138,9 @@ impl NetworkReconciler {
                     node_description.host_network.engine_subnets().collect();
                 // The proxy goes first, so that a slow kernel does not keep a dead backend in use.
                 let in_force = data_path.in_force.clone();
-                self.proxy.submit(assignment, &exclusions, &in_force);
+                let broken = data_path.problems.clone();
+                self.proxy
+                    .submit(assignment, &exclusions, &in_force, &broken);
                 let desired_networks =
                     self.desired(assignment, &exclusions, &node_description, &tasks, &scan);
                 let stamp = self
@@ -149,9 +151,13 @@ impl NetworkReconciler {
                         desired_networks,
                     )
                     .await;
-                if data_path.in_force != in_force {
-                    self.proxy
-                        .submit(assignment, &exclusions, &data_path.in_force);
+                if data_path.in_force != in_force || data_path.problems != broken {
+                    self.proxy.submit(
+                        assignment,
+                        &exclusions,
+                        &data_path.in_force,
+                        &data_path.problems,
+                    );
                 }
                 if stamp.is_some() {
                     data_path.scan = scan.number;

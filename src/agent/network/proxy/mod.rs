@@ -10,7 +10,7 @@ mod driver;
 mod external_names;
 pub(crate) mod readiness;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 
@@ -102,12 +102,14 @@ pub(crate) fn connect(
 }
 
 impl Submitter {
-    /// `in_force` lists the networks that this agent has seen to be installed.
+    /// `in_force` lists the networks that this agent has seen to be installed, and `broken` those
+    /// whose bridge or tunnel has failed.
     pub(crate) fn submit(
         &mut self,
         assignment: &Assignment,
         exclusions: &Exclusions,
         in_force: &BTreeSet<NetworkId>,
+        broken: &BTreeMap<NetworkId, String>,
     ) {
         let mut next = Submitted {
             stamp: assignment.stamp,
@@ -131,7 +133,7 @@ impl Submitter {
         }
         publish(
             &self.findings,
-            Findings::of(assignment, exclusions, in_force),
+            Findings::of(assignment, exclusions, in_force, broken),
         );
         publish(&self.submitted, next);
     }

@@ -1,7 +1,7 @@
 //! Decides whether this node should get requests, for the readiness endpoint and for floating IP
 //! addresses. What affects all nodes alike leaves it ready, because they would withdraw together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,6 +50,8 @@ impl Verdict {
 pub(super) struct Findings {
     /// Whether the networks of the routes and published ports are installed.
     has_networks: bool,
+    /// What follows from those of them that are broken on this host.
+    isolation: Isolation,
     pub(super) dependencies: Dependencies,
 }
 
@@ -59,6 +61,7 @@ impl Findings {
         assignment: &Assignment,
         exclusions: &Exclusions,
         in_force: &BTreeSet<NetworkId>,
+        broken: &BTreeMap<NetworkId, String>,
     ) -> Option<Self> {
         let entry_point = &assignment.routing.entry_point;
         if entry_point.ready_port.is_none() && entry_point.floating_ips.is_empty() {
@@ -68,7 +71,13 @@ impl Findings {
         let published = assignment.published.iter().map(|it| it.network);
         let needed = BTreeSet::from_iter(routed.chain(published));
         let mut networks = assignment.networks.iter().map(|it| it.id);
+        let isolation = match broken.keys().filter(|id| needed.contains(id)).count() {
+            0 => Isolation::None,
+            count if count < needed.len() => Isolation::Partial,
+            _ => Isolation::CutOff,
+        };
         Some(Self {
+            isolation,
             has_networks: networks.all(|id| in_force.contains(&id) || !needed.contains(&id)),
             dependencies: Dependencies::of(assignment, exclusions),
         })
@@ -149,7 +158,7 @@ impl ReadinessMonitor {
         } else if self.proxy.borrow().is_unbound {
             Verdict::Unbound
         } else {
-            match *self.isolation.borrow() {
+            match findings.isolation.max(*self.isolation.borrow()) {
                 Isolation::None => Verdict::Ready,
                 Isolation::Partial => Verdict::Degraded,
                 Isolation::CutOff => Verdict::CutOff,
@@ -197,6 +206,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_node_withdraws_when_its_networks_break() {
+        let (submitter, tracker) =
+            super::super::connect(None, watch::channel(Default::default()).1);
+        let isolation = watch::channel(Isolation::None).1;
+        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
+        monitor.set_started(true);
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.routing.entry_point.ready_port = Some(8099);
+        assignment.published.clear();
+        for (network, expected) in [
+            (assignment.routing.routes[0].network, Verdict::CutOff),
+            (NetworkId::from_bits(999), Verdict::Ready),
+        ] {
+            let broken = BTreeMap::from([(network, String::new())]);
+            let findings = Findings::of(
+                &assignment,
+                &Exclusions::default(),
+                &BTreeSet::new(),
+                &broken,
+            );
+            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+        }
+    }
+
+    #[test]
     fn a_restarted_daemon_is_ready_at_once_and_a_rebooted_host_is_not() {
         let directory = tempfile::tempdir().unwrap();
         let start = || {
@@ -209,8 +243,15 @@ mod tests {
         };
         let mut assignment = routed(&["shop.test=80"]);
         assignment.routing.entry_point.ready_port = Some(8099);
-        let findings =
-            |in_force| Findings::of(&assignment, &Exclusions::default(), &in_force).unwrap();
+        let findings = |in_force| {
+            Findings::of(
+                &assignment,
+                &Exclusions::default(),
+                &in_force,
+                &BTreeMap::new(),
+            )
+            .unwrap()
+        };
         let installed = findings(assignment.networks.iter().map(|it| it.id).collect());
 
         let (mut monitor, tracker) = start();
