@@ -21,7 +21,6 @@ pub(super) const SERVICE: Keys = &[
         "external_links",
         "services on one network find each other by name",
     ),
-    ("links", "services on one network find each other by name"),
     ("mac_address", ASSIGNED_ADDRESSES),
     ("models", "models are not supported"),
     ("pre_start", "use x-swarmr.init_containers"),

@@ -8,6 +8,7 @@ mod files;
 mod grouping;
 mod host;
 mod ignored;
+mod links;
 #[cfg(test)]
 mod manual_tests;
 mod mounts;
@@ -242,6 +243,7 @@ pub(crate) fn convert(
         .into_iter()
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
+    links::add_aliases(&scope, &mut services);
     let builds = services.iter_mut().filter_map(|it| it.build.take());
     let builds = builds.collect();
     let written_cycle = extension::cycle(services.iter().map(|it| &it.spec));

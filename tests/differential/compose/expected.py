@@ -29,6 +29,11 @@ def objects(model: Json, variables: Mapping[str, str]) -> Json:
     builds = [build(name, keys, defined) for name, keys in services.items() if "build" in keys]
     owners = {name: owner for name, keys in services.items() if (owner := take_task_owner(keys))}
     specs = {name: service(name, keys, defined, set(services)) for name, keys in services.items()}
+    for keys in services.values():
+        # The key remains, because the start order that it implies needs a warning.
+        for target, alias in (link.split(":") for link in keys.get("links", []) if ":" in link):
+            for attachment in specs[target]["TaskTemplate"]["Networks"]:
+                attachment["Aliases"].append(alias)
     for name, owner in owners.items():
         add_peer(specs[owner], name, specs.pop(name))
     for name, keys in services.items():

@@ -313,3 +313,24 @@ fn a_container_name_is_an_alias_on_the_stacks_own_networks() {
         assert_eq!(findings.is_empty(), warning.is_empty(), "{findings}");
     }
 }
+
+#[test]
+fn the_alias_of_a_link_resolves_unless_it_could_take_other_traffic() {
+    let rival = "  c: {image: c, links: ['b:db']}";
+    let external = "networks: {default: {external: true, name: proxy}}";
+    for (link, rest, aliases, warning) in [
+        ("a:db", "", json!(["a", "db"]), ""),
+        ("a", "", json!(["a"]), ""),
+        ("a:b", "", json!(["a"]), "names another service"),
+        ("a:db", rival, json!(["a"]), "names another service"),
+        ("a:db", external, json!(["a"]), "own networks"),
+        ("z:db", "", json!(["a"]), "no such service"),
+    ] {
+        let client = format!("b: {{image: b, depends_on: [a], links: ['{link}']}}");
+        let compose = format!("services:\n  a: {{image: a}}\n  {client}\n{rest}");
+        let (services, findings) = load(&[("c.yml", compose)], &[]);
+        assert_eq!(at(&services, "/0/TaskTemplate/Networks/0/Aliases"), aliases);
+        assert!(findings.contains(warning), "{findings}");
+        assert_eq!(findings.is_empty(), warning.is_empty(), "{findings}");
+    }
+}
