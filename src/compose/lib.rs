@@ -11,6 +11,7 @@
 
 mod advice;
 pub mod application;
+mod braces;
 pub mod compare;
 mod convert;
 mod dotenv;

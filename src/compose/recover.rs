@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use swarmr_spec::ServiceSpec;
 
+use crate::braces::unescape;
 use crate::convert::{IMAGE, Stack, StackFile};
 use crate::file_set::{Content, FileSet};
 use crate::finding::Findings;
@@ -162,7 +163,7 @@ fn observe(
                 exact.extend(
                     values
                         .get(name)
-                        .map(|value| (pattern.to_owned(), (*value).to_owned())),
+                        .map(|value| (unescape(pattern), unescape(value))),
                 );
             }
         }
@@ -352,6 +353,7 @@ mod tests {
             ("environment: [A, 'X=${B-b}']", "A=$a=61000 B= TAG=v2"),
             ("environment: ['U=db://$A:$B@db/$C']", "A=a B=b:@ C=c"),
             ("environment: ['U=$A$B', 'V=${B:?}']", "A=a B=b"),
+            ("environment: [A]", "A={{x}}"),
             ("command: serve --workers $A", "A=4"),
             ("deploy: {replicas: $A}", "A=3"),
             ("ports: ['$A:80', '9000:90']", "A=8080"),

@@ -9,6 +9,7 @@ use swarmr_spec::{ContainerSpec, parse};
 
 use super::files::references;
 use super::{Scope, mounts};
+use crate::braces::escape;
 use crate::dotenv;
 use crate::fields::Fields;
 use crate::node::Value;
@@ -127,7 +128,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         };
     }
     all.iter()
-        .map(|(name, value)| format!("{name}={value}"))
+        .map(|(name, value)| format!("{name}={}", escape(value)))
         .collect()
 }
 

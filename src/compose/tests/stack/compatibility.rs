@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use swarmr_compose as stack;
 use swarmr_compose::Content;
+use swarmr_spec::template::{TemplateFields, expand};
 
 use super::{render_findings, request, run_with_files};
 
@@ -333,4 +334,30 @@ fn the_alias_of_a_link_resolves_unless_it_could_take_other_traffic() {
         assert!(findings.contains(warning), "{findings}");
         assert_eq!(findings.is_empty(), warning.is_empty(), "{findings}");
     }
+}
+
+#[test]
+fn braces_in_a_variable_reach_the_container_unless_they_are_placeholders() {
+    let fields = TemplateFields {
+        task_slot: "3".to_owned(),
+        ..TemplateFields::default()
+    };
+    let in_container = |value: &str| {
+        let compose = format!("{SERVICE}environment: ['V={value}']");
+        let (services, _) = load(&[("c.yml", compose)], &[]);
+        let entry = services.pointer(&format!("{CONTAINER}/Env/0"))?.as_str()?;
+        Some(expand(entry, &fields).unwrap())
+    };
+    for value in [
+        "{{x}}",
+        "a{{b",
+        "{{{x}}}",
+        "{{json .}}",
+        "{{ .ServiceName }}",
+    ] {
+        assert_eq!(in_container(value), Some(format!("V={value}")));
+    }
+    assert_eq!(in_container("{{.Task.Slot}}").unwrap(), "V=3");
+    assert_eq!(in_container(r#"{{"{{"}}x}}"#).unwrap(), "V={{x}}");
+    assert_eq!(in_container("{{.Task.Nope}}"), None);
 }
