@@ -275,8 +275,7 @@ pub fn final_tasks<'a>(
     newest.into_values().filter(move |task| {
         let has_slot = task.slot.node().is_none_or(|id| state.node(id).is_some());
         // The planner leaves the desired state of a bare pod that has ended.
-        let is_final = task.desired == DesiredState::Shutdown
-            || (is_bare_pod && task.status.state == TaskState::Complete);
+        let is_final = task.desired == DesiredState::Shutdown || is_bare_pod;
         has_slot && task.ended_by_itself() && is_final
     })
 }

@@ -1,6 +1,6 @@
 //! Status findings about services: their progress, and what blocks it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::format::word;
 use swarmr_api_types::service;
@@ -161,7 +161,14 @@ fn describe_job(state: &State, service: &Service, job: &Job, report: &mut Status
 fn describe_stuck_tasks(state: &State, service: &Service, report: &mut StatusReport) {
     let mut reasons: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     let deadline = service.spec.update_policy().progress_deadline;
-    for task in state.tasks_of(service.id) {
+    // A bare pod that has failed is still wanted, but is reported as a final failure.
+    let ended: BTreeSet<_> = service::final_tasks(service, state)
+        .map(|task| task.id)
+        .collect();
+    for task in state
+        .tasks_of(service.id)
+        .filter(|task| !ended.contains(&task.id))
+    {
         let overdue = || Some((TASKS_PENDING, overdue(task, deadline?, report.at)?));
         if let Some((kind, reason)) = stuck_reason(task).or_else(overdue) {
             reasons.entry(reason).or_insert((kind, 0)).1 += 1;

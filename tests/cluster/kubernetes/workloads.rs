@@ -177,6 +177,22 @@ fn stateful_set_claim_is_created_and_deleted_with_its_volume_once_unused() {
 }
 
 #[test]
+fn a_failed_bare_pod_is_reported_once_and_is_not_converging() {
+    let cluster = Cluster::start(1);
+    let spec =
+        json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": "broken:1"}]});
+    cluster.create(PODS, &json!({"metadata": {"name": "check"}, "spec": spec}));
+    cluster.wait_for(&format!("{PODS}/check"), "/status/phase", &json!("Failed"));
+    let status = cluster.node().swarmr(&["status"]).unwrap().stdout;
+    assert!(
+        status.contains("has failed and is not restarted"),
+        "{status}"
+    );
+    assert!(!status.contains("0/1 running"), "{status}");
+    assert!(!status.contains("is not running:"), "{status}");
+}
+
+#[test]
 fn a_finished_job_is_removed_after_its_time_to_live() {
     let cluster = Cluster::start(1);
     let jobs = "/apis/batch/v1/namespaces/default/jobs";
