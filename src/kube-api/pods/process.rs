@@ -112,14 +112,7 @@ pub(crate) async fn attach(
     let found = process.inspect().await.map_err(status)?;
     streams.tty = found["Config"]["Tty"] == true;
     streams.stdin &= found["Config"]["OpenStdin"] == true;
-    let stdin = streams.stdin.to_string();
-    let parameters = [
-        ("stream", "1"),
-        ("stdout", "1"),
-        ("stderr", "1"),
-        ("stdin", stdin.as_str()),
-    ];
-    let path = target(&["containers", &process.id, "attach"], &parameters);
+    let path = attach_target(&process.id, streams.stdin);
     require_running(&found)?;
     let engine = upgrade(&process.client, &path).await?;
     // An engine also attaches to a container that has just exited, and then never ends the stream.
@@ -129,6 +122,18 @@ pub(crate) async fn attach(
     connection.upgrade(&pod, request, move |link| async move {
         relay(link, Ok(engine), streams, &process).await;
     })
+}
+
+fn attach_target(container: &str, stdin: bool) -> String {
+    let stdin = stdin.to_string();
+    let parameters = [
+        ("stream", "1"),
+        ("stdout", "1"),
+        ("stderr", "1"),
+        ("stdin", stdin.as_str()),
+        ("detachKeys", DETACH_KEYS),
+    ];
+    target(&["containers", container, "attach"], &parameters)
 }
 
 fn requested(pod: &PodRequest, query: &Query) -> Result<(ContainerReport, Streams), Status> {
@@ -250,6 +255,12 @@ mod tests {
     use hyper::header::{HeaderValue, UPGRADE};
 
     use super::*;
+
+    #[test]
+    fn an_attachment_replaces_the_engines_detach_keys() {
+        let path = attach_target("c", true);
+        assert!(path.contains("&detachKeys=ctrl-%5E"), "{path}");
+    }
 
     #[test]
     fn version_3_adds_the_resize_stream_and_version_4_the_json_status() {
