@@ -155,6 +155,36 @@ fn stack_deploy_moves_and_swaps_hosts() -> Result<()> {
 }
 
 #[test]
+fn a_pruned_service_keeps_its_route_until_a_successor_serves() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("compose.yml");
+    for (name, image, flags, serving) in [
+        ("a", "web:1", "--timeout 60s", "a"),
+        ("b", "closed:1", "--detach", "a"),
+        ("c", "web:1", "--timeout 60s --supersede", "c"),
+    ] {
+        let service = json!({
+            "image": image,
+            "deploy": {"update_config": {"monitor": "100ms"}},
+            "x-swarmr": {"routes": ["one.test=80"]},
+        });
+        std::fs::write(&file, json!({"services": {name: service}}).to_string())?;
+        let path = file.display();
+        run(
+            node,
+            &format!("stack deploy --prune --resolve-image never {flags} -c {path} s"),
+        );
+        assert_eq!(routes(node)?, [format!("http://one.test=s_{serving}")]);
+        let listed = list(&node.api(), "/swarmr/v1/routes")?;
+        assert_eq!(listed[0]["Problems"], json!([]));
+    }
+    assert_eq!(list(&node.api(), "/services")?.len(), 1);
+    Ok(())
+}
+
+#[test]
 fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

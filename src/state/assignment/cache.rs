@@ -103,7 +103,16 @@ impl AssignmentCache {
             state,
             &changes.services,
         );
-        for service in &take(&mut self.routes_in_transition) | &changes.services {
+        let mut rerouted = &take(&mut self.routes_in_transition) | &changes.services;
+        for service in changes.services.iter().filter_map(|id| state.service(*id)) {
+            rerouted.extend(
+                state
+                    .route_rivals(service)
+                    .iter()
+                    .map(|(rival, _)| rival.id),
+            );
+        }
+        for service in rerouted {
             self.update_routes(state, service, &mut changes.secrets);
         }
         for service in changes.services {

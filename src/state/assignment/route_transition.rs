@@ -3,13 +3,24 @@
 
 use std::collections::BTreeSet;
 
-use swarmr_spec::ServiceId;
 use swarmr_spec::routing::HttpRoute;
+use swarmr_spec::{ServiceId, Timestamp};
 
 use super::routing::{RouteBackend, RoutedService};
 use crate::State;
+use crate::allocate::routes::route_conflict;
 use crate::objects::release_progress::{ActiveRelease, StackObject};
 use crate::objects::service::{Rollout, Service};
+
+/// Decides which of two services serves a route that both have. Earlier fields count more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Precedence {
+    can_serve: bool,
+    has_all_replicas: bool,
+    outlasts_release: bool,
+    created_at: Timestamp,
+    id: ServiceId,
+}
 
 impl State {
     /// Returns whether the service's routes can differ from those of its spec. They then also depend
@@ -17,10 +28,59 @@ impl State {
     pub(super) fn has_routes_in_transition(&self, service: &Service) -> bool {
         !self.route_index.routes_of(service.id).is_empty()
             && (service.rollout.as_ref().is_some_and(Rollout::is_unfinished)
-                || self.creating_release(service.id).is_some())
+                || self.creating_release(service.id).is_some()
+                || !self.route_rivals(service).is_empty())
+    }
+
+    /// Returns the other services of the stack that have one of this service's routes, as during a
+    /// rename, each with that route. Both remain if the release neither succeeds nor rolls back.
+    pub(super) fn route_rivals(&self, service: &Service) -> Vec<(&Service, &HttpRoute)> {
+        let Some(stack) = service.spec.stack() else {
+            return Vec::new();
+        };
+        let own = self.route_index.routes_of(service.id);
+        let is_contested = |other: &HttpRoute| {
+            own.iter().any(|route| {
+                (&route.host, &route.path, route.exact) == (&other.host, &other.path, other.exact)
+                    && route_conflict(route, other).is_some()
+            })
+        };
+        let hosts: BTreeSet<&str> = own.iter().map(|route| route.host.as_str()).collect();
+        let mut rivals = Vec::new();
+        for host in hosts {
+            for (owner, route) in self.routes_for_host(host) {
+                if owner.id != service.id
+                    && is_contested(route)
+                    && let Some(rival) = self.service(owner.id)
+                    && rival.spec.stack() == Some(stack)
+                {
+                    rivals.push((&**rival, route));
+                }
+            }
+        }
+        rivals
+    }
+
+    fn route_precedence(&self, service: &Service) -> Precedence {
+        let tasks = self.tasks_of(service.id);
+        let serving = tasks.filter(|task| self.is_serving(task)).count() as u64;
+        let release = service.spec.stack().and_then(|it| self.active_release(it));
+        let object = StackObject::Service(service.id);
+        Precedence {
+            can_serve: serving > 0 || service.wakes(),
+            has_all_replicas: serving >= service.spec.replicas().unwrap_or(1),
+            outlasts_release: release.is_none_or(|it| !it.progress.removals.contains(&object)),
+            created_at: service.meta.created_at,
+            id: service.id,
+        }
     }
 
     pub(super) fn adapt_routes_to_tasks(&self, service: &Service, routed: &mut RoutedService) {
+        for (rival, route) in self.route_rivals(service) {
+            if self.route_precedence(rival) > self.route_precedence(service) {
+                routed.routes.retain(|it| it.address() != route.address());
+            }
+        }
         if let Some(release) = self.creating_release(service.id)
             && routed.backends.is_empty()
             && !routed.wakes

@@ -184,9 +184,8 @@ impl State {
         let passwords = routes.iter().flat_map(|it| it.route.option_secrets());
         let mut passwords: BTreeSet<&str> = passwords.collect();
         // A route in transition may not use its new secret yet.
-        for route in &routes {
-            let specified = self.route_index.routes_of(route.service).iter();
-            passwords.extend(specified.flat_map(|route| route.option_secrets()));
+        for specified in self.route_index.routes.values() {
+            passwords.extend(specified.iter().flat_map(|route| route.option_secrets()));
         }
         let password = |name: &str| Some((name.to_owned(), self.assigned_passwords(name)?));
         AssignedRouting {

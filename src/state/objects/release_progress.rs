@@ -135,12 +135,24 @@ impl State {
 /// Returns whether two services should not exist together, as after a rename: they have a published port or
 /// a route's host in common, or write to the same volume or path.
 pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let hosts =
+        |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
+    !hosts(one).is_disjoint(&hosts(other)) || cannot_overlap(one, other)
+}
+
+/// Like [`are_exclusive`], for the time in which one service takes over the routes of the other. They can
+/// then have a host in common, if they agree on its certificate.
+pub fn cannot_overlap(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let ports = |spec: &ServiceSpec| -> BTreeSet<_> {
         let fixed = spec.ports().iter().filter(|it| it.published_port != 0);
         fixed.map(|it| (it.protocol, it.published_port)).collect()
     };
-    let hosts =
-        |spec: &ServiceSpec| -> BTreeSet<_> { spec.routes().iter().map(|it| it.host()).collect() };
+    let other_routes = other.routes();
+    let differ_in_tls = one.routes().iter().any(|route| {
+        other_routes.iter().any(|it| {
+            it.host() == route.host() && it.certificate_source() != route.certificate_source()
+        })
+    });
     let written = |spec: &ServiceSpec| -> BTreeSet<_> {
         let mounts = spec
             .mounts()
@@ -155,7 +167,7 @@ pub fn are_exclusive(one: &ServiceSpec, other: &ServiceSpec) -> bool {
                 .any(|(_, port)| matches!(port, 80 | 443))
     };
     !ports(one).is_disjoint(&ports(other))
-        || !hosts(one).is_disjoint(&hosts(other))
+        || differ_in_tls
         || !written(one).is_disjoint(&written(other))
         || replaces_proxy(one, other)
         || replaces_proxy(other, one)

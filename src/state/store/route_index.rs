@@ -280,7 +280,7 @@ impl State {
     }
 
     /// Updates the index after a service was created, changed or removed.
-    pub(super) fn index_routes(&mut self, id: ServiceId) {
+    pub(crate) fn index_routes(&mut self, id: ServiceId) {
         let spec = self.service(id).map(|service| &service.spec);
         let spec = spec.filter(|spec| self.route_network(spec).is_some());
         let new = spec.map_or_else(Vec::new, |spec| self.effective_routes(spec));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_spec::routing::HttpRoute;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Nanos, OperationId, ServiceId, ServiceSpec, Timestamp};
 
@@ -90,7 +91,11 @@ impl State {
         let written: BTreeSet<ServiceId> = commit.written_services().map(|(id, _)| id).collect();
         for effect in &commit.effects {
             check(effect, &next)?;
+            let predecessors = next.free_obsolete_routes(effect, &commit.removals);
             next.apply_release_effect(index, at, effect.clone(), &written, commit.is_rotation)?;
+            for id in predecessors {
+                next.index_routes(id);
+            }
         }
         next.releases.extend(history.map(|it| (stack.clone(), it)));
         let mut skipped = progress.obsolete_migrations.clone();
@@ -249,6 +254,27 @@ impl State {
         } else if let Op::WriteSelectorService { spec, .. } = effect {
             self.unindex_routes_except(route_id(&spec.name), &spec.routes);
         }
+    }
+
+    /// Lets an operation repeat the routes of services that stay only until the release has succeeded.
+    /// Returns those services, which must be indexed again after it.
+    fn free_obsolete_routes(&mut self, effect: &Op, removals: &[StackObject]) -> Vec<ServiceId> {
+        let Some((_, spec)) = effect.written_service() else {
+            return Vec::new();
+        };
+        let taken: BTreeSet<String> = spec.routes().iter().map(HttpRoute::address).collect();
+        let mut predecessors = Vec::new();
+        for object in removals {
+            if let StackObject::Service(id) = object {
+                let mut kept = self.route_index.routes_of(*id).to_vec();
+                kept.retain(|route| !taken.contains(&route.address()));
+                if kept != self.route_index.routes_of(*id) {
+                    self.unindex_routes_except(*id, &kept);
+                    predecessors.push(*id);
+                }
+            }
+        }
+        predecessors
     }
 
     pub(super) fn free_claims(&mut self, id: ServiceId, next: &ServiceSpec) {

@@ -9,7 +9,7 @@ use swarmr_http_server::error::ApiError;
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::file::FileId;
 use swarmr_spec::image::repository;
-use swarmr_state::objects::release_progress::{StackObject, are_exclusive};
+use swarmr_state::objects::release_progress::{StackObject, cannot_overlap};
 use swarmr_state::{Op, Service};
 
 use super::Planner;
@@ -140,7 +140,7 @@ impl Planner<'_> {
             Op::CreateService { .. } if holds_capacity => true,
             _ => op
                 .written_service()
-                .is_some_and(|(_, spec)| are_exclusive(old, spec)),
+                .is_some_and(|(_, spec)| cannot_overlap(old, spec)),
         })
     }
 
