@@ -273,8 +273,10 @@ impl Worker {
         self.foreign_generation = self.tables.foreign_generation().await;
         let were_rules_damaged = self.record_drift().await;
         self.tunnel_backend.doubt(&mut self.services);
-        let repaired = self.tables.repair().await;
+        // Damage since the check is left to the next poll, which records it and cleans up after it.
+        let mut repaired = Ok(());
         if were_rules_damaged {
+            repaired = self.tables.repair().await;
             self.forget_unredirected_lookups().await;
             self.forget_untranslated_flows().await;
         }
