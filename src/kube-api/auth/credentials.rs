@@ -23,8 +23,9 @@ pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io."
 #[derive(Clone)]
 pub(crate) enum Credentials {
     Certificate(ClientId),
-    /// A token whose signature has been verified.
-    Token(AccountToken),
+    /// A token whose signature has been verified, and the key that signed it. A watch or stream can
+    /// outlast that key.
+    Token(Box<AccountToken>, Vec<u8>),
 }
 
 impl Credentials {
@@ -45,10 +46,16 @@ impl Credentials {
         };
         let token = verify_token(text.trim(), state)?;
         if token.audiences.is_empty() || token.audiences.iter().any(|it| it == ISSUER) {
-            Ok(Self::Token(token))
+            Ok(Self::verified(token, state))
         } else {
             Err(unauthorized("the token is for another audience"))
         }
+    }
+
+    /// Wraps a token that [`verify_token`] has returned for `state`.
+    pub(crate) fn verified(token: AccountToken, state: &State) -> Self {
+        let key = state.token_key().unwrap_or_default();
+        Self::Token(Box::new(token), key.to_vec())
     }
 
     pub(crate) fn identify(&self, api: &Api, state: &State) -> Result<Identity, Status> {
@@ -60,7 +67,10 @@ impl Credentials {
                     "this certificate is no longer valid: ask an admin for a new one (swarmr client create)",
                 )),
             },
-            Self::Token(token) => {
+            Self::Token(token, key) => {
+                if state.token_key() != Some(key.as_slice()) {
+                    return Err(unauthorized("the key that signed the token was replaced"));
+                }
                 check_token(token, state, now).map_err(unauthorized)?;
                 let rbac = api.rbac(state);
                 check_lasting_token(token, state, &rbac).map_err(unauthorized)?;
@@ -79,7 +89,7 @@ impl Credentials {
     pub(crate) const fn client(&self) -> Option<ClientId> {
         match self {
             Self::Certificate(id) => Some(*id),
-            Self::Token(token) => token.client,
+            Self::Token(token, _) => token.client,
         }
     }
 
@@ -89,7 +99,7 @@ impl Credentials {
             Self::Certificate(id) => state
                 .client(*id)
                 .map_or_else(|| format!("client:{id}"), |it| it.name.clone()),
-            Self::Token(token) => Identity::of_account(&token.namespace, &token.account).name,
+            Self::Token(token, _) => Identity::of_account(&token.namespace, &token.account).name,
         }
     }
 
@@ -97,7 +107,7 @@ impl Credentials {
     pub(crate) fn owner(&self) -> Owner {
         match self {
             Self::Certificate(id) => Owner::Client(*id),
-            Self::Token(token) => {
+            Self::Token(token, _) => {
                 let mut hasher = DefaultHasher::new();
                 (&token.namespace, &token.account, token.task).hash(&mut hasher);
                 Owner::Token(hasher.finish())

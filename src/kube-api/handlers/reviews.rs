@@ -124,7 +124,7 @@ fn token(call: &Call<'_>, spec: k8s::TokenReviewSpec<'_>) -> Result<Value, Statu
         return unauthenticated("the token is for another audience");
     }
     let uid = state.account_uid(&token.namespace, &token.account);
-    match Credentials::Token(token).identify(call.api, state) {
+    match Credentials::verified(token, state).identify(call.api, state) {
         Ok(identity) => Ok(json!({
             "authenticated": true,
             "audiences": audiences,

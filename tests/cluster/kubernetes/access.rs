@@ -250,6 +250,20 @@ fn emergency_rotation_revokes_all_tokens() {
 }
 
 #[test]
+fn emergency_rotation_closes_the_watches_of_tokens() {
+    let cluster = Cluster::start(1);
+    cluster.create(ACCOUNTS, &named("app"));
+    cluster.create(ROLES, &role("maps", &["list", "watch"], &["configmaps"]));
+    cluster.create(BINDINGS, &binding("app", ("Role", "maps")));
+    let app = cluster
+        .admin
+        .with_token(&token(&cluster, "app", &json!({})));
+    let mut watch = app.watch(CONFIG_MAPS, "labelSelector=none");
+    run(cluster.node(), "ca --rotate --emergency --yes");
+    watch.assert_closed();
+}
+
+#[test]
 fn bindings_tokens_and_pods_allow_no_privilege_escalation() {
     let cluster = Cluster::start(1);
     let operator = cluster.client("otto", "--role operator");
