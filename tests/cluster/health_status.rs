@@ -67,6 +67,23 @@ fn repeated_exits_with_0_are_no_crash_loop() -> Result<()> {
 }
 
 #[test]
+fn extended_a_crash_loop_is_a_problem_while_its_task_runs() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    run(
+        node,
+        "service create -d --name worker --restart-delay 50ms fleeting:1",
+    );
+    eventually("it has crashed twice", WAIT_LIMIT, || {
+        ensure!(tasks(&node.api(), "worker")?.len() >= 3);
+        Ok(())
+    })?;
+    wait_for_status(node, "worker is in a crash loop")?;
+    run(node, "service update -d --image web:1 worker");
+    wait_for_status(node, HEALTHY).map(drop)
+}
+
+#[test]
 fn a_route_without_backends_is_a_problem() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -1,5 +1,5 @@
 //! Status findings about tasks that are placed but do not serve: failing probes, containers that keep
-//! restarting in place, and secrets or configs that do not exist.
+//! crashing, and secrets or configs that do not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,10 @@ const SLOW_START: Nanos = Nanos::from_secs(60);
 /// How long a restarted container must run before its crash loop counts as over. Otherwise every
 /// attempt would reset the alert's delay.
 const RECOVERY: Nanos = Nanos::from_secs(10);
+/// The number of consecutive crashes from which a task is distrusted although it runs.
+const REPEATED_CRASHES: u32 = 3;
+/// A crash after a longer run is an isolated one.
+const LONGEST_LOOP: Nanos = Nanos::from_secs(120);
 
 /// Returns the secrets and configs that a spec requires by name but that do not exist, each as
 /// `secret NAME` or `config NAME`, or as `Secret NAME` or `ConfigMap NAME` if Kubernetes owns them.
@@ -61,6 +65,19 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
         };
         report.problem(REFERENCE_MISSING, (name, None), what, next.to_owned());
     }
+    if service.job.is_none()
+        && let Some(crashed) = live().find_map(|task| recurring_crash(state, task, report.at))
+    {
+        report.problem(
+            CRASH_LOOP,
+            (name, None),
+            format!(
+                "{name} is in a crash loop, last exit: {}",
+                crashed.status.err
+            ),
+            format!("swarmr service logs {name} shows the output"),
+        );
+    }
     let mut findings: BTreeMap<String, (&Kind, u64)> = BTreeMap::new();
     for task in live().filter(|task| task.detail().is_some()) {
         // The last report of a node that is down says nothing about the present.
@@ -86,6 +103,39 @@ pub(super) fn describe(state: &State, service: &Service, report: &mut StatusRepo
     }
 }
 
+/// Returns the last of a task's predecessors if they kept crashing, and it has yet to outlast them.
+fn recurring_crash<'a>(state: &'a State, task: &Task, now: Timestamp) -> Option<&'a Task> {
+    let crashes = task
+        .restarts
+        .streak
+        .saturating_sub(task.restarts.rejections);
+    // A task that waits is reported with its reason.
+    if crashes < u64::from(REPEATED_CRASHES) || task.waiting.is_some() {
+        return None;
+    }
+    let mut failed: Vec<&Task> = state
+        .tasks_of(task.service)
+        .map(|other| &**other)
+        .filter(|other| other.slot == task.slot && other.status.state == TaskState::Failed)
+        .collect();
+    failed.sort_by_key(|other| other.meta.created_at);
+    let started_at = task.running_since.unwrap_or(now);
+    // The first crash of a streak ended a run that may have been sound.
+    let repeats = usize::try_from(crashes - 1).unwrap_or(usize::MAX);
+    let is_suspect = failed
+        .iter()
+        .rev()
+        .take(repeats)
+        .filter_map(|other| Some(other.status.applied_at - other.running_since?))
+        .any(|run| may_crash_again(now - started_at, run));
+    failed.pop().filter(|_| is_suspect)
+}
+
+/// Runs vary in length, so only twice the length of a failed one shows a recovery.
+fn may_crash_again(uptime: Nanos, failed_run: Nanos) -> bool {
+    failed_run <= LONGEST_LOOP && uptime.0 / 2 < failed_run.0
+}
+
 fn finding(task: &Task, now: Timestamp) -> Option<(&'static Kind, String)> {
     let detail = task.detail()?;
     if let Some(container) = detail.containers.iter().find(|it| is_crashing(it, now)) {
@@ -105,10 +155,17 @@ fn finding(task: &Task, now: Timestamp) -> Option<(&'static Kind, String)> {
 }
 
 fn is_crashing(container: &ContainerReport, now: Timestamp) -> bool {
+    let failed_run = container
+        .previous
+        .as_ref()
+        .filter(|_| container.restarts >= REPEATED_CRASHES)
+        .and_then(|previous| Some(previous.finished_at - previous.started_at?));
     keeps_failing(container)
         && match container.phase {
             ContainerPhase::Waiting => true,
-            ContainerPhase::Running => container.started_at.is_some_and(|at| now - at < RECOVERY),
+            ContainerPhase::Running => container.started_at.is_some_and(|at| {
+                now - at < RECOVERY || failed_run.is_some_and(|run| may_crash_again(now - at, run))
+            }),
             ContainerPhase::Exited => false,
         }
 }
