@@ -241,6 +241,15 @@ impl Runtime for Docker {
             .unwrap_or(0)
     }
 
+    async fn failed_health_check(&self, container: &str) -> Option<(i64, String)> {
+        let client = self.client().await.ok()?;
+        let options = None::<InspectContainerOptions>;
+        let found = client.bollard.inspect_container(container, options).await;
+        let log = found.ok()?.state?.health?.log?;
+        let check = log.into_iter().rfind(|check| check.exit_code != Some(0))?;
+        Some((check.exit_code?, check.output.unwrap_or_default()))
+    }
+
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
         exit::record(&*self.client().await?, container).await
     }

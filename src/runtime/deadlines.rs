@@ -205,6 +205,11 @@ impl Runtime for Bounded {
         .await
     }
 
+    async fn failed_health_check(&self, container: &str) -> Option<(i64, String)> {
+        let lookup = self.inner.failed_health_check(container);
+        timeout(self.deadlines.look, lookup).await.ok().flatten()
+    }
+
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
         let call = self.inner.exit_record(container);
         within("read events", self.deadlines.look, call).await

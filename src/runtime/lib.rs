@@ -151,6 +151,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         0
     }
 
+    /// Returns the exit code and the output of a container's last failed health check, if known.
+    async fn failed_health_check(&self, _container: &str) -> Option<(i64, String)> {
+        None
+    }
+
     /// Returns the engine's record of how a container exited. The default implementation is for
     /// engines that keep no history.
     async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {

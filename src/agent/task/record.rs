@@ -71,7 +71,30 @@ impl TaskRecord {
 /// The error of a task that failed although its container exited with 0.
 pub(crate) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
 /// The error of a container that is stopped because of the engine's health check.
-pub(crate) const UNHEALTHY: &str = "unhealthy container";
+const UNHEALTHY: &str = "unhealthy container";
+const CHECK_OUTPUT_BYTES_MAX: usize = 300;
+
+/// Describes a failed health check by its exit code and the end of its output, which has the cause.
+pub(crate) fn unhealthy_text(check: Option<(i64, String)>, has_secrets: bool) -> String {
+    let Some((code, output)) = check else {
+        return UNHEALTHY.to_owned();
+    };
+    let summary = if code < 0 {
+        format!("{UNHEALTHY}: its check timed out or could not run")
+    } else {
+        format!("{UNHEALTHY}: its check exited with {code}")
+    };
+    let line = Vec::from_iter(output.split_whitespace()).join(" ");
+    if line.is_empty() {
+        return summary;
+    }
+    // The error is stored in the cluster's state and shown to viewers.
+    if has_secrets {
+        return format!("{summary} (output withheld, because the task has secrets)");
+    }
+    let start = line.floor_char_boundary(line.len().saturating_sub(CHECK_OUTPUT_BYTES_MAX));
+    format!("{summary}: {}", &line[start..])
+}
 
 pub(crate) fn exit_text(
     stop_reason: Option<&str>,
@@ -94,4 +117,17 @@ pub(crate) fn exit_text(
         err.push_str(detail);
     }
     err
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_of_a_check_is_shortened_and_reveals_no_secret() {
+        let check = || Some((1, format!("{} password\n", "é".repeat(2000))));
+        let text = unhealthy_text(check(), false);
+        assert!(text.len() < 400 && text.ends_with("é password"), "{text}");
+        assert!(!unhealthy_text(check(), true).contains("password"));
+    }
 }

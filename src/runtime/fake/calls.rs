@@ -242,6 +242,10 @@ impl Runtime for FakeRuntime {
         Ok(u64::from(found.number_after("writes-").unwrap_or(0)) << 20)
     }
 
+    async fn failed_health_check(&self, _container: &str) -> Option<(i64, String)> {
+        Some((1, "connection\nrefused\n".to_owned()))
+    }
+
     async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
         self.wait_until_available().await?;
         let record = lock(&self.inner.state).find(container).map(|it| it.exit);

@@ -28,7 +28,8 @@ async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_
     wait_for_state(&agent, task, TaskState::Running).await;
     node.engine.set_health(task, Health::Unhealthy);
     let failed = wait_for_state(&agent, task, TaskState::Failed).await;
-    assert!(failed.err.contains("unhealthy container"), "{}", failed.err);
+    let reason = "unhealthy container: its check exited with 1: connection refused";
+    assert!(failed.err.contains(reason), "{}", failed.err);
     assert_eq!(node.engine.running(), 0);
     agent.close().await;
 }

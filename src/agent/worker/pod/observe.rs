@@ -14,8 +14,8 @@ use super::{MemberRuntime, PodWorker};
 use crate::task::config::stage_of;
 use crate::task::pod::record::{Checks, Exit, ExitKind, Instance, MemberRecord};
 use crate::task::pod::restart::Run;
-use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS};
-use crate::task::record::{INTERRUPTED, UNHEALTHY, exit_text};
+use crate::task::pod::{LABEL_POSITION, LABEL_RESTARTS, has_secrets};
+use crate::task::record::{INTERRUPTED, exit_text, unhealthy_text};
 use crate::worker::readiness::ReadinessCheck;
 
 /// The exit code of a container that was removed while it ran: that of `SIGKILL`.
@@ -175,12 +175,24 @@ impl PodWorker {
         let current = self
             .observe_instance(known.clone(), view)
             .or(had_exited.then_some(known));
+        let unhealthy = match &current {
+            Some(current) if current.phase == Phase::Running(Health::Unhealthy) => {
+                let runtime = &self.base.shared.runtime;
+                let check = runtime.failed_health_check(&current.id).await;
+                Some(unhealthy_text(check, has_secrets(&self.config.spec)))
+            }
+            _ => None,
+        };
         match &current {
             _ if had_exited => self.resume_backoff(position),
             Some(current) if current.runs() && self.is_plain => {
-                self.observe_running_plain(position, current)
+                self.observe_running_plain(position, unhealthy)
             }
-            Some(current) if current.runs() => self.observe_running(position, current, had_run),
+            Some(current) if current.runs() => {
+                let checks = &mut self.pod.members[position].checks;
+                checks.stop_reason = checks.stop_reason.take().or(unhealthy);
+                self.observe_running(position, current, had_run);
+            }
             Some(Instance {
                 id,
                 phase: phase @ Phase::Exited { code, .. },
@@ -223,26 +235,22 @@ impl PodWorker {
     }
 
     /// A plain task has no probes or hooks, so only the engine's health check counts.
-    fn observe_running_plain(&mut self, position: usize, current: &Instance) {
+    fn observe_running_plain(&mut self, position: usize, unhealthy: Option<String>) {
         let checks = &mut self.pod.members[position].checks;
         checks.has_started = true;
         checks.ready = Some(true);
         self.live[position].post_start_pending = false;
-        let is_unhealthy = current.phase == Phase::Running(Health::Unhealthy);
-        if is_unhealthy && !self.is_stopped() && self.base.record.stop_reason.is_none() {
-            self.base.abort_task(UNHEALTHY);
+        if let Some(reason) = unhealthy
+            && !self.is_stopped()
+            && self.base.record.stop_reason.is_none()
+        {
+            self.base.abort_task(&reason);
         }
     }
 
     fn observe_running(&mut self, position: usize, current: &Instance, had_run: bool) {
         let member = &mut self.pod.members[position];
         let live = &mut self.live[position];
-        if current.phase == Phase::Running(Health::Unhealthy) {
-            member
-                .checks
-                .stop_reason
-                .get_or_insert_with(|| UNHEALTHY.to_owned());
-        }
         if live.running_since.is_some() {
             return;
         }
