@@ -52,7 +52,10 @@ fn a_removed_volume_is_undeleted_after_a_restart_and_after_its_name_was_reused()
     fs::write(directory(worker).join("row"), "second").unwrap();
     wait_for_copies(manager, "n2 bound");
     let refusal = stderr(manager, "volume undelete --force rows", 4);
-    assert!(refusal.contains("stop it"), "{refusal}");
+    assert!(
+        refusal.contains("stop it with `swarmr service stop db`"),
+        "{refusal}"
+    );
     run(manager, "service stop db");
     converged(manager, "db", 0).unwrap();
     assert!(stderr(manager, "volume undelete rows", 4).contains("use --force"));

@@ -10,6 +10,7 @@ use swarmr_protocol::volume::DeletionRequest;
 use swarmr_spec::NodeId;
 use swarmr_spec::namespace::DEFAULT;
 use swarmr_state::objects::protection::ProtectionChange;
+use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::{CopyRecord, DeletedVolume, DeletionReason, VolumeAction};
 use swarmr_state::{Op, Rejected, State};
 
@@ -127,6 +128,14 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
         );
         return Err(refused(name, problem).into());
     }
+    // The node would name only the container, and a task that is stopped there is replaced.
+    if let Some(service) = running_service(&state, name, node) {
+        let problem = format!(
+            "service {service} runs on a volume of this name; stop it with `swarmr service stop {service}`, \
+             undelete with --force, which sets the present content aside, and run `swarmr service start {service}`"
+        );
+        return Err(refused(name, problem).into());
+    }
     let other_holder = state
         .volume_holders(name)
         .into_iter()
@@ -156,6 +165,22 @@ pub(crate) async fn undelete(api: &Api, req: &BufferedRequest, name: &str) -> Ha
     supersede_replicas(api, name, node).await?;
     propose_follow_up(api, change(name, VolumeAction::Bind { node })).await?;
     reply::empty(StatusCode::OK)
+}
+
+/// Returns the name of a service that keeps a task running on a node's copy of a volume.
+fn running_service<'a>(state: &'a State, name: &str, node: NodeId) -> Option<&'a str> {
+    state
+        .tasks_on(node)
+        .filter(|task| task.is_wanted() && task.status.state == TaskState::Running)
+        .filter(|task| {
+            state
+                .task_volumes(task)
+                .iter()
+                .any(|used| used.name == name)
+        })
+        .filter_map(|task| state.service(task.service))
+        .find(|service| !service.stopped && service.job.is_none() && !service.spec.is_workload())
+        .map(|service| service.name())
 }
 
 /// Records that `node` has replaced a volume's content, so that no failover brings the previous one back.
