@@ -113,3 +113,30 @@ impl Interface {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::{UnixDatagram, UnixListener};
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_socket_without_a_listener_is_no_engine() {
+        let directory = tempfile::tempdir().unwrap();
+        let [live, stale] = ["live", "stale"].map(|name| directory.path().join(name));
+        let _engine = UnixListener::bind(&live).unwrap();
+        // A closed listener could live on in a process that another test is starting.
+        drop(UnixDatagram::bind(&stale).unwrap());
+        for (socket, expected) in [(live, true), (stale, false)] {
+            let output = Command::new("sh")
+                .args(["-c", SCRIPT, "sh"])
+                .arg(socket)
+                .arg(directory.path())
+                .output()
+                .unwrap();
+            let facts = Facts::parse(&String::from_utf8_lossy(&output.stdout));
+            assert_eq!(facts.has_engine_socket, expected);
+        }
+    }
+}

@@ -2,6 +2,15 @@
 # Prints the facts about a host, one on each line after its name. Changes nothing. facts.rs reads the output.
 # The arguments are the engine's socket and the daemon's state directory.
 prefix() { sed "s/^/$1 /"; }
+# An engine that was killed leaves its socket behind. Minimal hosts have one of these two programs.
+refuses() {
+    if perl -MIO::Socket::UNIX -e 1; then
+        perl -MIO::Socket::UNIX -e 'alarm 5; exit 1 if IO::Socket::UNIX->new(shift)' "$1"
+    else
+        curl -q --max-time 5 --noproxy '*' --unix-socket "$1" http://localhost/_ping
+        [ $? -eq 7 ]
+    fi
+} >/dev/null 2>&1
 
 uname -m | prefix machine
 sed -n 's/^ID=//p' /etc/os-release | tr -d "\"'" | prefix distribution
@@ -9,7 +18,7 @@ for program in apt-get dnf dockerd ip keepalived modprobe nft swarmr; do
     if command -v "$program" >/dev/null; then echo "program $program"; fi
 done
 if [ -d /run/systemd/system ]; then echo "has systemd"; fi
-if [ -S "$1" ]; then echo "has engine-socket"; fi
+if [ -S "$1" ] && ! refuses "$1"; then echo "has engine-socket"; fi
 if [ -e /etc/docker/daemon.json ]; then echo "has engine-settings"; fi
 if [ -e "$2/node/settings.json" ]; then echo "has cluster-state"; fi
 if ! command -v restic >/dev/null; then echo "lacks restic"; fi
