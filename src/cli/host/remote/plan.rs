@@ -344,7 +344,7 @@ fn install_prerequisites(goal: &Goal, facts: &Facts, plan: &mut HostPlan) -> Res
     if !packages.is_empty() {
         let names = packages.join(" ");
         let script = if has_apt {
-            format!("{APT} update && {APT} install {names}")
+            after_apt_update(&format!("{APT} install {names}"))
         } else if facts.has_program("dnf") {
             format!("dnf -y install {names}")
         } else {
@@ -390,11 +390,20 @@ fn install_restic(goal: &Goal, facts: &Facts) -> Option<Change> {
 fn install_script(facts: &Facts, package: &str) -> Option<String> {
     if facts.has_program("apt-get") {
         let install = format!("{APT} --no-install-recommends install {package}");
-        return Some(format!("{APT} update && {install}"));
+        return Some(after_apt_update(&install));
     }
     facts
         .has_program("dnf")
         .then(|| format!("dnf -y install {package}"))
+}
+
+/// One dead source fails the update, although the others may have the package. Only a held lock ends
+/// the step, which is then repeated.
+pub(super) fn after_apt_update(install: &str) -> String {
+    format!(
+        "errors=$({APT} update 2>&1 >/dev/null) || echo \"$errors\" >&2; \
+         case $errors in *'E: Could not get lock'*) exit 100;; esac; {install}"
+    )
 }
 
 fn engine_package(facts: &Facts) -> Result<&'static str, PlanError> {

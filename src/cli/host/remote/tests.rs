@@ -1,12 +1,14 @@
 //! Plans for hosts that are described by the output of `facts.sh`.
 
+use std::process::Command;
+
 use swarmr_api_types::SwarmInfo;
 use swarmr_api_types::info::RemoteManager;
 use swarmr_client::SshAddress;
 use swarmr_spec::Role;
 
 use super::facts::Facts;
-use super::plan::{EngineChoice, Entry, Goal, HostPlan, plan};
+use super::plan::{EngineChoice, Entry, Goal, HostPlan, after_apt_update, plan};
 use crate::host::artifact::{Architecture, Artifact, Kind};
 
 const DEBIAN: &str = "machine x86_64\ndistribution debian\nprogram apt-get\nprogram ip\nprogram modprobe\nhas systemd\n";
@@ -327,4 +329,18 @@ fn a_host_that_denies_outgoing_traffic_may_reach_the_other_nodes() {
         script.ends_with("tcp && ufw allow out 2378/udp && ufw allow out 4789/udp"),
         "{script}"
     );
+}
+
+#[test]
+fn a_dead_apt_source_does_not_stop_an_installation_but_a_lock_does() {
+    for (error, installs) in [
+        ("E: Failed to fetch", true),
+        ("E: Could not get lock", false),
+    ] {
+        let step = after_apt_update("true").replace("apt-get", "failing");
+        let script = format!("failing() {{ echo '{error}' >&2; return 100; }}; {step}");
+        let output = Command::new("sh").arg("-c").arg(script).output().unwrap();
+        assert_eq!(output.status.success(), installs, "{error}");
+        assert!(output.stderr.starts_with(error.as_bytes()));
+    }
 }
