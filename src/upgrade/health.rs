@@ -1,5 +1,6 @@
 //! Decides, through its socket, whether a restarted daemon does its work.
 
+use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,9 +9,37 @@ use swarmr_api_types::{Node, SwarmInfo, UnlockKey};
 use swarmr_client::{Client, ClientError};
 use swarmr_protocol::upgrade::DaemonHealth;
 use swarmr_state::objects::node::NodeState;
+use tokio::time::Instant;
 
 /// `/info` waits up to 5 s for a busy engine.
 const DEADLINE: Duration = Duration::from_secs(8);
+
+/// A failed check that the network or another manager may have caused.
+#[derive(Debug)]
+struct NoContact(&'static str);
+
+impl fmt::Display for NoContact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+/// The time for which a daemon has had no fault of its own. It begins with a check that passed.
+#[derive(Default)]
+pub(crate) struct Streak(Option<Instant>);
+
+impl Streak {
+    /// Returns its length so far.
+    pub(crate) fn pass(&mut self, now: Instant) -> Duration {
+        now - *self.0.get_or_insert(now)
+    }
+
+    pub(crate) fn fail(&mut self, reason: &anyhow::Error) {
+        if !reason.is::<NoContact>() {
+            self.0 = None;
+        }
+    }
+}
 
 /// What was true of the daemon before the switch.
 pub(crate) struct HealthCheck {
@@ -82,10 +111,10 @@ impl HealthCheck {
             let node = client
                 .get::<Node>(&format!("/nodes/{}", info.node_id))
                 .await;
-            let node = node.context("it cannot read the cluster's state")?;
+            let node = node.context(NoContact("it cannot read the cluster's state"))?;
             ensure!(
                 node.status.state == NodeState::Ready,
-                "the leader does not list it as ready"
+                NoContact("the leader does not list it as ready")
             );
         }
         Ok(())
@@ -107,5 +136,25 @@ async fn daemon_health(client: &Client) -> Result<Option<DaemonHealth>> {
         Ok(health) => Ok(Some(health)),
         Err(ClientError::Refused { status, .. }) if status.as_u16() == 404 => Ok(None),
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[test]
+    fn only_a_fault_of_the_daemon_restarts_its_trial() {
+        let start = Instant::now();
+        let length = Duration::from_secs(3);
+        let mut streak = Streak::default();
+        streak.pass(start);
+        streak.fail(&anyhow!("timed out").context(NoContact("no read")));
+        streak.fail(&anyhow!(NoContact("not ready")));
+        assert_eq!(streak.pass(start + length), length);
+        streak.fail(&anyhow!("it does not respond"));
+        assert_eq!(streak.pass(start + length), Duration::ZERO);
     }
 }

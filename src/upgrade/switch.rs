@@ -14,7 +14,7 @@ use swarmr_protocol::upgrade::{
 use swarmr_spec::Digest;
 use tokio::time::{Instant, sleep};
 
-use crate::health::HealthCheck;
+use crate::health::{HealthCheck, Streak};
 use crate::host::Host;
 use crate::package;
 use crate::process::{Launcher, Process};
@@ -206,15 +206,15 @@ impl<'a> Switch<'a> {
         self.wait_for_health(RETURN_TIMEOUT, Duration::ZERO).await
     }
 
-    /// Waits until the daemon has been healthy for `duration` without a break.
+    /// Waits until the daemon has been healthy for `duration`, apart from gaps in its contact with the leader.
     async fn wait_for_health(&mut self, timeout: Duration, duration: Duration) -> Result<()> {
         let deadline = Instant::now() + timeout;
-        let mut healthy_since = None;
+        let mut streak = Streak::default();
         loop {
             self.daemon.ensure_running()?;
             match self.health.check(self.daemon.pid).await {
                 Ok(()) => {
-                    if healthy_since.get_or_insert_with(Instant::now).elapsed() >= duration {
+                    if streak.pass(Instant::now()) >= duration {
                         return Ok(());
                     }
                 }
@@ -223,7 +223,7 @@ impl<'a> Switch<'a> {
                     bail!("the daemon was not healthy within {seconds} s: {reason:#}");
                 }
                 Err(reason) => {
-                    healthy_since = None;
+                    streak.fail(&reason);
                     self.journal
                         .note(format!("waiting for the daemon: {reason:#}"));
                 }
