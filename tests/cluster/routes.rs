@@ -185,6 +185,30 @@ fn a_pruned_service_keeps_its_route_until_a_successor_serves() -> Result<()> {
 }
 
 #[test]
+fn a_route_to_a_closed_port_fails_the_deployment_that_adds_it() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("compose.yml");
+    let deploy = |service: &Value, timeout: &str| {
+        std::fs::write(&file, json!({"services": {"a": service}}).to_string())?;
+        let path = file.display();
+        let line = format!("stack deploy --resolve-image never --timeout {timeout} -c {path} s");
+        node.swarmr(&Vec::from_iter(line.split(' ')))
+    };
+    let mut service =
+        json!({"image": "closed:1", "deploy": {"update_config": {"monitor": "100ms"}}});
+    deploy(&service, "60s")?.ok()?;
+    service["x-swarmr"] = json!({"routes": ["one.test=80"]});
+    let output = deploy(&service, "3s")?;
+    assert!(
+        !output.succeeded() && output.to_string().contains("gets new tasks"),
+        "{output}"
+    );
+    Ok(())
+}
+
+#[test]
 fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

@@ -1,5 +1,7 @@
 //! The routes of a service, from `Swarmr.Routes` and from its labels.
 
+use std::collections::BTreeSet;
+
 use super::HttpRoute;
 use crate::ServiceSpec;
 use crate::extension::StepUnit;
@@ -41,6 +43,18 @@ impl ServiceSpec {
             pairs.clear();
         }
         pairs
+    }
+
+    /// Returns whether a route forwards to a port to which none of `older` does.
+    pub fn adds_route_port(&self, older: &Self) -> bool {
+        let ports = |spec: &Self| -> BTreeSet<u16> {
+            let routes = spec.routes().into_iter();
+            routes
+                .filter(|it| it.redirect_to.is_none())
+                .map(|it| it.port)
+                .collect()
+        };
+        !ports(self).is_subset(&ports(older))
     }
 
     pub fn has_routes(&self) -> bool {

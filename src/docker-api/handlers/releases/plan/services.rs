@@ -117,9 +117,7 @@ impl Planner<'_> {
             &summarize_changes(&old, &new),
         );
         // Only a starting task is checked for listening on the ports of its routes.
-        if !service.is_redeployed_by(&admitted)
-            && !admitted.moved_route_ports(&service.spec).is_empty()
-        {
+        if !service.is_redeployed_by(&admitted) && admitted.adds_route_port(&service.spec) {
             let template = &mut admitted.task_template;
             template.force_update = template.force_update.wrapping_add(1);
             self.preview.notes.push(format!(
