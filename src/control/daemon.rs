@@ -406,6 +406,11 @@ pub trait ImageControl: Send + Sync {
         Err(std::io::ErrorKind::Unsupported.into())
     }
 
+    /// Returns whether a node answers within seconds. A frozen one counts as ready for longer.
+    async fn is_reachable(&self, _node: &Node) -> bool {
+        true
+    }
+
     /// Has a node make room for a build of the image `name`. The build is worth trying even if that fails.
     async fn prepare_build(&self, _node: &Node, _name: &str) {}
 

@@ -534,6 +534,13 @@ impl ImageControl for Daemon {
         archives.write(source, holders).await
     }
 
+    async fn is_reachable(&self, node: &swarmr_state::Node) -> bool {
+        match self.local_node() {
+            Ok(local_node) => local_node.is_reachable(node.id, &node.addr).await,
+            Err(_) => false,
+        }
+    }
+
     async fn prepare_build(&self, node: &swarmr_state::Node, name: &str) {
         if let Ok(local_node) = self.local_node() {
             nodes::prepare_build(&local_node, node, name).await;

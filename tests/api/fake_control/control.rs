@@ -22,13 +22,25 @@ use swarmr::message::volume::HeldVolume;
 use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr::state::cluster::Authority;
 use swarmr::state::{Op, Origin, Rejected, Reply, Service, State};
+use swarmr_control::daemon::ImageControl;
 use swarmr_state::objects::protection::FailoverPlan;
 use tokio::sync::watch;
 
 use super::{FakeControl, WORKER_TOKEN, lock};
 
 #[async_trait]
+impl ImageControl for FakeControl {
+    async fn is_reachable(&self, node: &swarmr_state::Node) -> bool {
+        !lock(&self.frozen).contains(&node.id)
+    }
+}
+
+#[async_trait]
 impl Control for FakeControl {
+    fn built_images(&self) -> &dyn ImageControl {
+        self
+    }
+
     async fn examine(
         &self,
         _node: NodeId,

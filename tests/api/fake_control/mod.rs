@@ -52,6 +52,8 @@ pub(crate) struct FakeControl {
     consensus: Mutex<Consensus>,
     /// The engine proxies of other nodes.
     proxies: Mutex<BTreeMap<NodeId, EngineProxy>>,
+    /// The nodes that answer no ping.
+    pub(crate) frozen: Mutex<Vec<NodeId>>,
     ids: AtomicU64,
     /// Each node's images. A node without an entry does not respond.
     pub(crate) images: Mutex<BTreeMap<NodeId, Vec<HeldImage>>>,
@@ -82,6 +84,7 @@ impl FakeControl {
             standing: Mutex::new(LocalNodeState::Inactive),
             consensus: Mutex::default(),
             proxies: Mutex::default(),
+            frozen: Mutex::default(),
             ids: AtomicU64::new(1),
             images: Mutex::default(),
             volumes: Mutex::default(),

@@ -167,6 +167,15 @@ async fn assert_refused(client: &Client, request: &BuildRequest, status: u16, ex
 }
 
 #[tokio::test]
+async fn a_build_passes_over_a_frozen_node() {
+    let cluster = Cluster::start().await;
+    for (frozen, other) in [(ONE, "two"), (TWO, "one")] {
+        *cluster.control().frozen.lock().unwrap() = vec![frozen];
+        assert_eq!(built(&cluster.admin, &request("", "app")).await.node, other);
+    }
+}
+
+#[tokio::test]
 async fn a_build_streams_its_output_and_is_recorded() {
     let cluster = Cluster::start().await;
     cluster.label(TWO, "true");

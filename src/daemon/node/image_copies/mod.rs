@@ -62,6 +62,8 @@ struct Copies<'a> {
     keepers: BTreeSet<NodeId>,
     /// Neither counts as a keeper nor gets a copy.
     departing: Option<NodeId>,
+    /// Whether a build waits for the copy, so that a frozen target must not use up `COPY_DEADLINE`.
+    is_urgent: bool,
 }
 
 impl<'a> Copies<'a> {
@@ -93,6 +95,7 @@ impl<'a> Copies<'a> {
                 .collect(),
             holders,
             departing: None,
+            is_urgent: false,
         }
     }
 
@@ -145,6 +148,7 @@ impl<'a> Copies<'a> {
     /// first message to `outcome` reports whether it has a second copy.
     async fn distribute(&self, outcome: &mpsc::Sender<Result<(), CopyError>>) {
         let mut required = self.clone();
+        required.is_urgent = true;
         let ensuring = async { drop(outcome.try_send(required.ensure(BUILD_COPIES).await)) };
         let mut others = self.targets().unwrap_or_default();
         if let Some(best) = others.first()
@@ -189,6 +193,9 @@ impl<'a> Copies<'a> {
         if target.id == self.node.id {
             let copying = self.node.agent.copy_image(&reference, from, is_required);
             return Ok(timeout(COPY_DEADLINE, copying).await??);
+        }
+        if self.is_urgent && !self.node.is_reachable(target.id, &target.addr).await {
+            anyhow::bail!("it does not respond");
         }
         let request = ControlRequest::CopyImage {
             reference,
@@ -238,7 +245,7 @@ impl Node {
         self.agent.shares_images() && members.nth(1).is_some()
     }
 
-    async fn is_reachable(&self, node: NodeId, addr: &str) -> bool {
+    pub(crate) async fn is_reachable(&self, node: NodeId, addr: &str) -> bool {
         let ping = ControlRequest::Ping;
         node == self.id
             || ask(&self.pool, node, addr, &ping, PING_DEADLINE)

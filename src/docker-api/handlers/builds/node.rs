@@ -1,5 +1,6 @@
 //! The choice of the node that runs a build.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ use crate::context::Api;
 
 /// Number of nodes that an error lists.
 const MAX_LISTED: usize = 5;
+/// Number of silent nodes that a build waits for in turn.
+const MAX_PROBED: usize = 5;
 
 /// A node's fitness for a build. Earlier fields count more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,11 +67,18 @@ pub(super) async fn choose(
         Vec::new()
     };
     let repository = image::repository(&request.name);
-    let chosen = candidates
-        .into_iter()
-        .max_by_key(|node| (built_at(&holders, node.id), weight(&repository, node.id)));
-    chosen
-        .cloned()
+    candidates.sort_by_cached_key(|node| {
+        Reverse((built_at(&holders, node.id), weight(&repository, node.id)))
+    });
+    for &node in candidates.iter().take(MAX_PROBED) {
+        if candidates.len() == 1 || api.control.built_images().is_reachable(node).await {
+            return Ok(Arc::clone(node));
+        }
+    }
+    // They may only be busy.
+    candidates
+        .first()
+        .map(|&node| Arc::clone(node))
         .ok_or_else(|| none_ready(&permitted, request))
 }
 
