@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::container::Mount;
 use crate::mount_options::MountOption;
 use crate::protection::{BACKUP_LABEL, REPLICATE_LABEL};
+use crate::service::PublishMode;
 use crate::template::ORDINAL;
 use crate::{ContainerSpec, ServiceSpec, TaskSpec};
 
@@ -146,6 +147,21 @@ impl Mount {
 impl ServiceSpec {
     pub fn named_volumes(&self) -> impl Iterator<Item = &Mount> + Clone {
         self.mounts().filter(|mount| mount.is_named_volume())
+    }
+
+    /// Returns whether the spec keeps its tasks apart, so that they could not all follow one volume.
+    pub fn must_spread(&self) -> bool {
+        let limits_tasks_per_node = self.task_template.placement().max_replicas > 0
+            || self.uses_host_network()
+            || self
+                .ports()
+                .iter()
+                .any(|port| port.publish_mode == PublishMode::Host)
+            || self
+                .swarmr
+                .as_ref()
+                .is_some_and(|it| !it.anti_affinities.is_empty());
+        self.is_global() || (limits_tasks_per_node && !self.is_single())
     }
 
     pub fn has_named_volumes(&self) -> bool {

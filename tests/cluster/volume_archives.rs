@@ -273,7 +273,7 @@ volumes: {data: }
 }
 
 #[test]
-fn replicas_that_would_miss_restored_data_get_a_warning() {
+fn replicas_follow_the_only_copy_that_a_restore_has_created() {
     let fixture = Fixture::new();
     let file = fixture.file("data.tar");
     fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
@@ -281,6 +281,35 @@ fn replicas_that_would_miss_restored_data_get_a_warning() {
         &fixture.local[0],
         &format!("volume restore site --node self -i {file}"),
     );
-    let create = "service create -d --replicas 2 --mount src=site,dst=/site,readonly web:1";
-    fixture.expect(create, 0, "swarmr volume bind site");
+    let manager = &fixture.local[0];
+    run(
+        manager,
+        "service create -d --name web --replicas 3 --mount src=site,dst=/site,readonly web:1",
+    );
+    for task in converged(manager, "web", 3).unwrap() {
+        assert_eq!(text(&task, "/NodeID"), id(manager).unwrap());
+    }
+}
+
+#[test]
+fn replicas_that_would_miss_restored_data_get_a_warning() {
+    let fixture = Fixture::new();
+    let manager = &fixture.local[0];
+    let file = fixture.file("data.tar");
+    fixture.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    let mount = "--mount src=site,dst=/site,readonly web:1";
+    // A binding would keep a global service from the other node.
+    run(
+        manager,
+        &format!(
+            "service create -d --name edge --mode global --constraint node.role==manager {mount}"
+        ),
+    );
+    converged(manager, "edge", 1).unwrap();
+    let restore = format!("volume restore site -d --stop --force --node self -i {file}");
+    run(manager, &restore);
+    let create = format!("service create -d --name web --replicas 2 {mount}");
+    fixture.expect(&create, 0, "swarmr volume bind site");
+    converged(manager, "web", 2).unwrap();
+    fixture.expect(&restore, 0, "do not get the restored data");
 }

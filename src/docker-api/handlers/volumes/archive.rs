@@ -25,7 +25,7 @@ use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId, TaskId};
 use swarmr_state::command::ServiceAction;
-use swarmr_state::objects::volume::{BindCause, Binding, CopyRecord, VolumeAction};
+use swarmr_state::objects::volume::{Affinity, BindCause, Binding, CopyRecord, VolumeAction};
 use swarmr_state::{Feature, Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
@@ -347,6 +347,22 @@ impl ArchiveTransfer {
             // After a timeout, binding an incomplete copy is refused with the reason.
             self.wait_until_listed().await;
             self.record(VolumeAction::Bind { node }).await?;
+        } else if can_bind_only_copy(&state, &self.name, node) {
+            self.bind_only_copy().await?;
+        }
+        Ok(())
+    }
+
+    /// Replicas and read-only mounts bind no volume themselves, and would start on empty ones elsewhere.
+    async fn bind_only_copy(&mut self) -> Result<(), ApiError> {
+        self.wait_until_listed().await;
+        let state = self.api.control.local_state();
+        let bind = change(&self.name, VolumeAction::Bind { node: self.node });
+        // A restore on a node that the services exclude is valid, and ends with a warning.
+        if can_bind_only_copy(&state, &self.name, self.node)
+            && self.api.try_out(&state, &bind).is_ok()
+        {
+            self.propose(bind).await?;
         }
         Ok(())
     }
@@ -401,6 +417,14 @@ impl ArchiveTransfer {
                 "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
                 state.volume_host(name, bound)
             )
+        });
+        let warning = warning.or_else(|| {
+            may_miss_copy(&state, name, self.node).then(|| {
+                format!(
+                    "volume {name} is not bound, so tasks on other nodes do not get the restored data; \
+                     restore it there too, or run `swarmr volume bind {name} {hostname}` to use only this copy"
+                )
+            })
         });
         let unlisted = (!is_listed).then(|| {
             format!(
@@ -538,6 +562,35 @@ impl ArchiveTransfer {
             sleep(START_RETRY).await;
         }
     }
+}
+
+/// Returns whether `node` has the only copy of an unbound volume, and all of its tasks can follow it.
+fn can_bind_only_copy(state: &State, name: &str, node: NodeId) -> bool {
+    state.supports(Feature::VolumeBindings)
+        && state.volume_node(name).is_none()
+        && !state.is_network_volume(name)
+        && state.volume_holders(name).iter().all(|it| *it == node)
+        && state
+            .volume_tasks(name)
+            .all(|(task, _)| task.node == Some(node) || task.has_ended())
+        && state.volume_users(name).iter().all(|(service, used)| {
+            let slots = state.slot_volumes(service.id, &service.spec);
+            let mut mounted_together = slots.iter().filter(|uses| uses.contains(used)).flatten();
+            used.is_local()
+                && !service.spec.must_spread()
+                && mounted_together.all(|it| it.is_reachable_from(node))
+        })
+}
+
+/// Returns whether tasks may use an unbound volume on another node than `node`.
+fn may_miss_copy(state: &State, name: &str, node: NodeId) -> bool {
+    state.volume_node(name).is_none()
+        && state.volume_users(name).iter().any(|(service, used)| {
+            used.affinity == Affinity::Preferred
+                && state.nodes().any(|other| {
+                    other.id != node && other.unmet_constraint(&service.spec).is_none()
+                })
+        })
 }
 
 /// Returns the running services that have a task on `node`'s copy of the volume, or whose next task
