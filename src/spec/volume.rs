@@ -164,6 +164,21 @@ impl ServiceSpec {
         self.is_global() || (limits_tasks_per_node && !self.is_single())
     }
 
+    /// Returns whether replicas write to this volume, and nothing in the spec suggests that each node
+    /// is meant to have its own files.
+    pub fn shares_volume(&self, name: &str) -> bool {
+        self.replicas().is_some_and(|replicas| replicas > 1)
+            && !self.is_workload()
+            && !self.must_spread()
+            && self.named_volumes().any(|mount| {
+                mount.source == name
+                    && mount.name_scope() == NameScope::Service
+                    && !mount.read_only
+                    && mount.pin().is_none()
+                    && mount.volume_host_path().is_none()
+            })
+    }
+
     pub fn has_named_volumes(&self) -> bool {
         self.named_volumes().next().is_some()
     }

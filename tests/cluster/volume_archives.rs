@@ -313,3 +313,27 @@ fn replicas_that_would_miss_restored_data_get_a_warning() {
     converged(manager, "web", 2).unwrap();
     fixture.expect(&restore, 0, "do not get the restored data");
 }
+
+#[test]
+fn a_volume_that_replicas_split_is_reported_until_that_is_confirmed() -> anyhow::Result<()> {
+    let local = cluster(1, 2)?;
+    let manager = &local[0];
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join("compose.yaml").display().to_string();
+    let file = "
+services: {web: {image: 'web:1', volumes: ['uploads:/data'], deploy: {replicas: 2}}}
+volumes: {uploads: }
+";
+    fs::write(&path, file)?;
+    let deployed = manager.swarmr(&["stack", "deploy", "-c", &path, "shop"])?;
+    assert!(deployed.stderr.contains("x-swarmr.pin"), "{deployed}");
+    converged(manager, "shop_web", 2)?;
+    let is_reported = || run(manager, "status").contains("separate copies of volume shop_uploads");
+    assert!(is_reported());
+    run(
+        manager,
+        "service update -d --volume-pin shop_uploads=false shop_web",
+    );
+    assert!(!is_reported());
+    Ok(())
+}

@@ -1,6 +1,6 @@
 //! Status findings about volumes: moves, bindings that need attention, and copies that were left behind.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::volume::progress;
@@ -69,6 +69,7 @@ pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
         report.warnings.push(warning);
     }
     for service in state.services().filter(|it| it.spec.has_named_volumes()) {
+        describe_split(state, service, report);
         describe_left_behind(state, service, report);
     }
 }
@@ -185,6 +186,29 @@ fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
             service.name(),
             mount.unwrap_or(name)
         ));
+    }
+}
+
+/// Warns about the volumes that a service's replicas write to on several nodes.
+fn describe_split(state: &State, service: &Service, report: &mut StatusReport) {
+    let mut writers: BTreeMap<String, BTreeSet<NodeId>> = BTreeMap::new();
+    for task in state.tasks_of(service.id).filter(|task| task.is_wanted()) {
+        for used in state.task_volumes(task) {
+            if used.affinity == Affinity::Preferred {
+                writers.entry(used.name).or_default().extend(task.node);
+            }
+        }
+    }
+    for (name, nodes) in writers {
+        if nodes.len() > 1 && service.spec.shares_volume(&name) {
+            report.warnings.push(format!(
+                "the replicas of {0} write to separate copies of volume {name} on {1} nodes: merge the \
+                 copies on one node and run swarmr volume bind {name} NODE, or keep them separate with \
+                 swarmr service update --volume-pin {name}=false {0}",
+                service.name(),
+                nodes.len()
+            ));
+        }
     }
 }
 

@@ -112,7 +112,9 @@ fn volume_warning(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option
                 )
             })
         }
-        Affinity::Preferred => single_copy_warning(state, spec, name),
+        Affinity::Preferred => {
+            single_copy_warning(state, spec, name).or_else(|| split_warning(state, spec, name))
+        }
         Affinity::Binds | Affinity::None => None,
     }
 }
@@ -132,6 +134,20 @@ fn single_copy_warning(state: &State, spec: &ServiceSpec, name: &str) -> Option<
         format!(
             "only node {host} has volume {name}, so tasks on other nodes start without its data; \
              keep them there with `swarmr volume bind {name} {host}`, or mount it with pin=false"
+        )
+    })
+}
+
+fn split_warning(state: &State, spec: &ServiceSpec, name: &str) -> Option<String> {
+    let eligible = state
+        .nodes()
+        .filter(|node| node.takes_tasks() && node.unmet_constraint(spec).is_none());
+    (spec.shares_volume(name) && eligible.count() > 1).then(|| {
+        let first_step = if state.volume_holders(name).len() > 1 { "merge the copies, then " } else { "" };
+        format!(
+            "while volume {name} is not bound, replicas on different nodes do not see each other's \
+             files; {first_step}mount it with pin=true to run them on one node, or with pin=false for \
+             separate data (x-swarmr.pin in a Compose file)"
         )
     })
 }
