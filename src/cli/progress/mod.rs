@@ -386,7 +386,11 @@ impl Watcher<'_> {
         let request = api::services::inspect(self.service).query(&[("settled", "true")]);
         let service = self.context.call(request).await?;
         let mut filter_pairs = vec![("service".to_owned(), service.id.to_string())];
-        if paused_before(&service, &self.operation).is_none() {
+        let keeps_old_pods = service
+            .spec
+            .workload()
+            .is_some_and(|it| it.update_on_delete);
+        if !keeps_old_pods && paused_before(&service, &self.operation).is_none() {
             filter_pairs.push(("_up-to-date".to_owned(), "true".to_owned()));
         }
         let filters = filters(&filter_pairs).unwrap_or_default();

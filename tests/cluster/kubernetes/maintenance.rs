@@ -133,7 +133,13 @@ fn a_claim_is_backed_up_and_restored_while_its_pod_is_stopped() {
         format!("volume restore pvc-data-db-0 --stop --force -i {archive}"),
     ] {
         let before = cluster.admin.get(&pod).expect_status(200)["metadata"]["uid"].take();
-        run(node, &command);
+        let output = node.swarmr(&Vec::from_iter(command.split(' '))).unwrap();
+        assert!(output.succeeded(), "{output}");
+        if command.starts_with("volume restore") {
+            assert!(output.stderr.contains("Waiting for"), "{output}");
+            let after = cluster.admin.get(&pod).expect_status(200);
+            assert_eq!(after["status"]["phase"], "Running");
+        }
         let running = cluster.wait_for(&pod, "/status/phase", &json!("Running"));
         assert_ne!(running["metadata"]["uid"], before, "{command}");
         assert_eq!(fs::read(&row).unwrap(), b"saved");

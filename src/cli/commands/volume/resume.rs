@@ -8,6 +8,7 @@ use swarmr_client::api;
 use swarmr_client::deploy::runs_once;
 use swarmr_compose::references::files_of;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::kubernetes::WorkloadKind;
 use swarmr_spec::{Nanos, NodeId, ServiceSpec, Timestamp, parse};
 
 use crate::commands::service::action;
@@ -37,11 +38,10 @@ pub(super) struct Restored {
 
 impl Restored {
     fn is_unused_copy_of(&self, volume: &Volume) -> bool {
-        volume.name == self.volume
-            && volume
-                .node_id
-                .zip(self.node)
-                .is_some_and(|(bound, own)| bound != own)
+        volume
+            .node_id
+            .zip(self.node)
+            .is_some_and(|(bound, own)| bound != own)
     }
 
     fn predates(&self, change: Timestamp) -> bool {
@@ -93,20 +93,29 @@ async fn resume(
     migrates: bool,
 ) -> Result<(), Failure> {
     let mut services = context.call(api::services::list()).await?;
-    services.retain(|service| !service.spec.is_workload() && !service.spec.is_one_off());
-    let users = Vec::from_iter(
+    // Nothing starts a bare pod or a one-off job again.
+    services.retain(|service| {
+        !service.spec.is_workload_of(WorkloadKind::Pod) && !service.spec.is_one_off()
+    });
+    let mut users = Vec::from_iter(
         services
             .iter()
-            .filter(|service| mounts(service, &restored.volume)),
+            .filter(|service| service.spec.may_mount_volume(&restored.volume)),
     );
     if users.is_empty() {
         return Ok(());
     }
     let VolumeList { volumes, .. } = context.call(api::volumes::list()).await?;
-    if volumes
+    let unlisted = Volume {
+        name: restored.volume.clone(),
+        ..Volume::default()
+    };
+    let volume = volumes
         .iter()
-        .any(|volume| restored.is_unused_copy_of(volume))
-    {
+        .find(|volume| volume.name == restored.volume)
+        .unwrap_or(&unlisted);
+    users.retain(|service| mounts(service, volume));
+    if users.is_empty() || restored.is_unused_copy_of(volume) {
         return Ok(());
     }
     let stacks = Vec::from_iter(users.iter().filter_map(|user| user.spec.stack()));
@@ -173,15 +182,17 @@ async fn resume(
     if !waits {
         return Ok(());
     }
-    add_services(&mut steps, &services, &restored.volume);
+    add_services(&mut steps, &services, volume);
     follow(context, restored, steps, flags).await
 }
 
-fn mounts(service: &Service, volume: &str) -> bool {
-    service
-        .spec
-        .named_volumes()
-        .any(|mount| mount.source == volume)
+fn mounts(service: &Service, volume: &Volume) -> bool {
+    // Only the daemon expands the names of each slot's volumes, such as a StatefulSet's claims.
+    volume.services.contains(&service.spec.name)
+        || service
+            .spec
+            .named_volumes()
+            .any(|mount| mount.source == volume.name)
 }
 
 fn is_off(service: &Service) -> bool {
@@ -238,7 +249,7 @@ fn lacks_another_volume(
     let lost = volumes.iter().find(|volume| {
         volume.is_lost()
             && volume.name != restored.volume
-            && services.iter().any(|service| mounts(service, &volume.name))
+            && services.iter().any(|service| mounts(service, volume))
     });
     if let Some(volume) = lost {
         let name = &volume.name;
@@ -261,7 +272,7 @@ fn was_skipped(service: &Service, last: Option<&Task>) -> bool {
 }
 
 /// Adds the services that use the volume, and all that depend on a step, also through others.
-fn add_services<'a>(steps: &mut Vec<Step<'a>>, services: &'a [Service], volume: &str) {
+fn add_services<'a>(steps: &mut Vec<Step<'a>>, services: &'a [Service], volume: &Volume) {
     while let Some(service) = services.iter().find(|service| {
         !is_off(service)
             && steps.iter().all(|(_, added)| added.id != service.id)
