@@ -51,6 +51,21 @@ pub(crate) struct Time {
 }
 
 impl Time {
+    /// Whether the time is outside 1901 to 2038, which is all that some file systems can store.
+    pub(crate) fn may_be_clamped(self) -> bool {
+        self.seconds <= i64::from(i32::MIN) || self.seconds >= i64::from(i32::MAX)
+    }
+
+    /// Whether this can be the limit that a file system has stored in place of `wanted`.
+    fn is_clamped_from(self, wanted: Self) -> bool {
+        let is_beyond = if self.seconds < 0 {
+            wanted.seconds <= self.seconds
+        } else {
+            wanted.seconds >= self.seconds
+        };
+        self.may_be_clamped() && self.nanos == 0 && is_beyond
+    }
+
     pub(crate) fn ago(duration: Duration) -> Self {
         let time = (SystemTime::now() - duration).duration_since(UNIX_EPOCH);
         let time = time.unwrap_or_default();
@@ -81,6 +96,14 @@ impl Entry {
 }
 
 impl Metadata {
+    /// Takes the time of `wanted` if the file system has stored the nearest one that it can, so that
+    /// the copy counts as equal to its source.
+    pub(crate) fn undo_clamping(&mut self, wanted: &Self) {
+        if self.modified.is_clamped_from(wanted.modified) {
+            self.modified = wanted.modified;
+        }
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
         let xattrs = self.xattrs.iter();
         xattrs

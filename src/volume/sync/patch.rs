@@ -128,13 +128,15 @@ impl<'a> Patch<'a> {
         }
         self.read_back()?;
         self.inode.set_metadata(path, metadata, accessed)?;
-        if self.inode.modified() != metadata.modified {
+        let mut entry = self.inode.entry(path)?;
+        entry.metadata.undo_clamping(metadata);
+        if entry.metadata.modified != metadata.modified {
             return Err(Error::Unsupported(format!(
                 "the file system cannot store the exact modification time of {path}"
             )));
         }
         let record = Record {
-            entry: self.inode.entry(path)?,
+            entry,
             blocks: self.blocks.into_iter().collect(),
             stamp: Some(self.inode.stamp()),
             is_reusable: true,

@@ -217,6 +217,9 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
                 None => {
                     let mut record = Record::without_blocks(&visit, true)?;
                     let known = self.index.records.get(visit.path);
+                    if let Some(known) = known {
+                        record.entry.metadata.undo_clamping(&known.entry.metadata);
+                    }
                     if known.is_none_or(|known| known.stamp != record.stamp) {
                         self.unflushed.add(visit.path);
                     }
@@ -274,6 +277,16 @@ impl<S: Read + Write> Receiver<'_, '_, S> {
                     // change the entry's stamp.
                     self.index.records.remove(&path);
                     writer.put(&path, &entry, accessed)?;
+                    if entry.metadata.modified.may_be_clamped() {
+                        // The next scan needs the time that was meant.
+                        let record = Record {
+                            entry,
+                            blocks: Vec::new(),
+                            stamp: None,
+                            is_reusable: false,
+                        };
+                        self.index.insert(path, Arc::new(record))?;
+                    }
                 }
                 Message::Open { path, is_new } => self.receive_file(&mut writer, path, is_new)?,
                 Message::End(digest) => return writer.finish().map(|()| digest),

@@ -371,3 +371,25 @@ fn removed_attributes_and_huge_sparse_files_carry_over() {
     resize(&file, 10);
     transfer.finish();
 }
+
+#[test]
+fn times_that_the_target_cannot_store_do_not_fail_a_copy() {
+    // tmpfs stores any time, unlike ext4 and XFS.
+    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let mut transfer = Transfer::new();
+    transfer.pair.from = memory.path().to_owned();
+    fs::create_dir(transfer.at("folder")).unwrap();
+    fs::write(transfer.at("folder/file"), "text").unwrap();
+    symlink("folder", transfer.at("link")).unwrap();
+    // The years 1601 and 9999.
+    for seconds in [-11_644_473_600, 253_402_300_799] {
+        for name in ["folder/file", "folder", "link"] {
+            set_modified(&transfer.at(name), seconds, 5);
+        }
+        transfer.live();
+        transfer.target = Target::default();
+        transfer.round(Some(&|| Ok(())), u64::MAX).unwrap();
+    }
+    let copy = transfer.pair.to.join("folder/file");
+    assert_eq!(fs::read(copy).unwrap(), b"text");
+}

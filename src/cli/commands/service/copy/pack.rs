@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write};
-use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use tar::{Builder, Header};
@@ -58,6 +58,10 @@ fn add(
     }
     let mut header = Header::new_gnu();
     header.set_metadata(&found);
+    if found.mtime() < 0 {
+        // The tar crate does not extend the sign, and the engine rejects the resulting huge number.
+        header.as_old_mut().mtime[..4].fill(0xff);
+    }
     if !preserve_owners {
         header.set_uid(0);
         header.set_gid(0);
@@ -72,4 +76,29 @@ fn add(
         tar.append_data(&mut header, name, io::empty())?;
     }
     Ok(kind.is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_time_before_1970_is_a_negative_number() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let time = UNIX_EPOCH - Duration::from_secs(1_000);
+        file.as_file().set_modified(time).unwrap();
+        let mut bytes = Vec::<u8>::new();
+        let writer: &mut dyn Write = &mut bytes;
+        add(
+            &mut Builder::new(writer),
+            file.path(),
+            Path::new("old"),
+            false,
+        )
+        .unwrap();
+        let header = Header::from_byte_slice(&bytes[..512]);
+        assert_eq!(header.as_old().mtime[..], (-1_000_i128).to_be_bytes()[4..]);
+    }
 }
