@@ -1,14 +1,17 @@
 //! Creates, lists and removes engine networks, and recreates those with outdated settings.
 
+use std::io;
+
 use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
-use swarmr_net::overlay::prepare_ipv6;
+use swarmr_net::overlay::{prepare_ipv6, remove_bridge, restore_bridge};
 use swarmr_runtime::{
     DesiredEngineNetwork, EngineNetwork, LABEL_CLUSTER, LABEL_NETWORK, RuntimeError,
 };
 use swarmr_spec::ClusterId;
-use swarmr_spec::engine_network::local_network_id;
+use swarmr_spec::engine_network::{bridge_name, local_network_id};
 use swarmr_spec::network::Subnet;
 use swarmr_state::LocalNetwork;
+use tokio::task::spawn_blocking;
 
 use crate::error::{Call, runtime_error};
 use crate::network_body::{NetworkMatch, compare_network, local_network_request, network_request};
@@ -30,7 +33,13 @@ impl Docker {
             Err(RuntimeError::NoSuchNetwork(_)) => {}
             Err(error) => return Err(error),
             Ok(found) => match compare_network(&found, desired, client.isolates_bridges) {
-                NetworkMatch::Same => return Ok(()),
+                NetworkMatch::Same => {
+                    let bridge = desired.bridge.clone();
+                    let gateway = desired.gateway;
+                    // After a failure, the data path keeps reporting the bridge as missing.
+                    change_bridge(&desired.name, move || restore_bridge(&bridge, gateway)).await;
+                    return Ok(());
+                }
                 NetworkMatch::Foreign => {
                     return Err(RuntimeError::NetworkConflict(format!(
                         "the engine has a network {} that does not belong to this cluster: remove it",
@@ -126,8 +135,16 @@ impl Docker {
 
     pub(crate) async fn delete_network(&self, name: &str) -> Result<(), RuntimeError> {
         let client = self.client().await?;
+        let options = None::<InspectNetworkOptions>;
+        let found = client.bollard.inspect_network(name, options).await.ok();
+        let overlay = found.and_then(|it| it.labels?.get(LABEL_NETWORK)?.parse().ok());
         match client.bollard.remove_network(name).await {
-            Ok(()) => Ok(()),
+            Ok(()) => {
+                if let Some(bridge) = overlay.map(bridge_name) {
+                    change_bridge(name, move || remove_bridge(&bridge)).await;
+                }
+                Ok(())
+            }
             Err(error) => match runtime_error(Call::Network, error) {
                 RuntimeError::NoSuchNetwork(_) => Ok(()),
                 error => Err(error),
@@ -161,5 +178,11 @@ impl Docker {
             })
         });
         Ok(ours.collect())
+    }
+}
+
+async fn change_bridge(network: &str, change: impl FnOnce() -> io::Result<()> + Send + 'static) {
+    if let Ok(Err(error)) = spawn_blocking(change).await {
+        tracing::warn!(network, %error, "cannot restore or remove the bridge of a network");
     }
 }

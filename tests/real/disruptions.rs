@@ -62,6 +62,20 @@ fn extended_frozen_and_disconnected_containers_get_no_traffic_and_are_repaired()
 }
 
 #[test]
+fn extended_a_deleted_bridge_is_restored_without_an_engine_restart() -> Result<()> {
+    let hosts = cluster(1)?;
+    let host = &hosts[0];
+    let steps = || {
+        create(host, 1)?;
+        let bridge = "$(ip -br link show type bridge | grep -o '^swr-[^ ]*')";
+        on_engine(host, &format!("ip link delete {bridge}"))?;
+        eventually("requests are answered", 2 * WAIT_LIMIT, || requests(&hosts))?;
+        wait_for_health(host)
+    };
+    hosts.explain(steps())
+}
+
+#[test]
 fn extended_a_flush_while_the_daemon_is_down_is_repaired_or_reported() -> Result<()> {
     let hosts = cluster(1)?;
     let host = &hosts[0];

@@ -149,14 +149,14 @@ fn ensure_port_is_up(host: &Socket, index: u32) -> io::Result<bool> {
     Ok(true)
 }
 
-fn connect() -> io::Result<Socket> {
+pub(super) fn connect() -> io::Result<Socket> {
     let socket = Socket::new(NETLINK_ROUTE)?;
     SockRef::from(&socket).set_read_timeout(Some(DEADLINE))?;
     Ok(socket)
 }
 
 /// Sends a request, and returns the messages up to the end of its dump or its acknowledgement.
-fn request(
+pub(super) fn request(
     socket: &Socket,
     message: RouteNetlinkMessage,
     flags: u16,

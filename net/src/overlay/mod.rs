@@ -11,6 +11,7 @@
 
 mod address;
 mod attachment;
+mod bridge;
 mod cache;
 mod desired;
 mod diff;
@@ -27,6 +28,7 @@ mod watch;
 
 pub use address::{Mac, Subnet, SubnetError, mac_of};
 pub use attachment::{LinkChanges, disconnected_addresses};
+pub use bridge::{remove_bridge, restore_bridge};
 pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, MIN_IPV6_MTU};
 pub(crate) use diff::TUNNEL_PREFIX;
 pub use diff::{Plan, Step, diff, tunnel_name};

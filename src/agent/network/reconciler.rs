@@ -104,6 +104,7 @@ impl NetworkReconciler {
             reconcile: false,
         };
         let mut epoch = 0;
+        let mut faults: Vec<String> = Vec::new();
         let mut path_mtus = PathMtus::default();
         let mut status_changes = self.statuses.changes();
         loop {
@@ -114,6 +115,11 @@ impl NetworkReconciler {
             let measured_paths = self.paths.borrow_and_update().clone();
             let reachability = self.reachability.borrow_and_update().clone();
             let node_description = self.node_description.borrow_and_update().clone();
+            if faults != node_description.condition.network_faults {
+                faults.clone_from(&node_description.condition.network_faults);
+                // Only an apply shows whether a network has lost its bridge.
+                data_path.reapply_at = Some(Instant::now());
+            }
             let scan = self.standalone.borrow_and_update().clone();
             let assignment = assignment.as_ref();
             let assignment =
@@ -347,7 +353,7 @@ impl NetworkReconciler {
             data_path.reapply_at = is_incomplete.then(|| Instant::now() + RETRY.1);
             data_path.backoff.reset();
         } else {
-            // The bridge existed and has disappeared, so have the engine recreate it.
+            // The bridge existed and has disappeared, so have the runtime restore it.
             data_path.reapply_at = Some(Instant::now() + data_path.backoff.pause());
             self.signals.missing.notify_one();
         }
