@@ -121,7 +121,7 @@ fn health_of(view: &View) -> GossipHealth {
         Absence::Silent | Absence::Unresponsive => PeerFailure::Gone,
     };
     // If only a node's daemon is unresponsive but its host is alive, its containers keep receiving
-    // traffic until the leader declares the node down.
+    // traffic for as long as the leader lists them.
     let absent = view
         .absent
         .iter()

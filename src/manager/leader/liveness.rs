@@ -200,7 +200,7 @@ impl Liveness {
     ) -> Vec<(NodeId, Nanos)> {
         let down = updates
             .iter()
-            .filter(|it| matches!(it.state, Some((NodeState::Down, _))));
+            .filter(|it| matches!(&it.state, Some((NodeState::Down, why)) if why != HOST_LOST));
         down.map(|it| {
             let silence = self.known(it.node).heard.elapsed().as_nanos();
             (it.node, Nanos(i64::try_from(silence).unwrap_or(i64::MAX)))
@@ -308,12 +308,18 @@ impl Liveness {
             silence,
             grace,
         );
+        // A host is probed only while gossip misses its daemon, and needs time to answer.
+        let is_host_lost = grace.is_none() && missed_for.is_some_and(|it| it >= DOWN_AFTER);
         let current_state = node.status.state;
         observation.state = match verdict {
             _ if is_admitting && !known.has_contact && absence.is_none() => None,
             Verdict::Down(why) if current_state != NodeState::Down && silence >= tolerated => {
                 known.is_down_proposed = true;
+                let why = grace.map_or(why, |_| NodeStatus::DAEMON_DOWN);
                 Some((NodeState::Down, why.to_owned()))
+            }
+            Verdict::Down(_) if is_host_lost && node.status.is_only_daemon_down() => {
+                Some((NodeState::Down, HOST_LOST.to_owned()))
             }
             Verdict::Unreachable if current_state == NodeState::Ready && silence >= tolerated => {
                 known.is_down_proposed = true;
@@ -430,6 +436,8 @@ fn evaluate(silence: Duration, has_contact: bool, absence: Option<(Absence, Dura
 }
 
 const HEARTBEAT_FAILURE: &str = "heartbeat failure";
+/// The message of a node that was already down when its host failed.
+const HOST_LOST: &str = "heartbeat failure; its host no longer responds";
 
 #[cfg(test)]
 mod tests {
@@ -585,5 +593,34 @@ mod tests {
     fn node_unreachable_only_from_the_leader_gets_a_longer_timeout() {
         assert_eq!(verdict(19_000, true, None), Verdict::Unsure);
         assert!(matches!(verdict(20_000, true, None), Verdict::Down(_)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_is_down_shows_whether_its_host_responds() {
+        let node = NodeId::from_bits(1);
+        let id = gossip::NodeId(node.bits());
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let (gossip, view) = watch::channel(Arc::default());
+        let mut liveness = Liveness::new(view, None);
+        liveness.heard(node);
+        for (index, is_live) in [(2, true), (3, false)] {
+            let mut view = View::default();
+            view.absent.insert(id, Absence::Unresponsive);
+            view.live_hosts.extend(is_live.then_some(id));
+            gossip.send_replace(Arc::new(view));
+            tokio::time::advance(ClusterSpec::DAEMON_TIMEOUT.to_std()).await;
+            let observations = liveness.check(&state, |_| String::new());
+            let silences = liveness.unresponsive_times(&observations);
+            assert_eq!(silences.len(), usize::from(is_live));
+            state.apply(
+                index,
+                Command::new(Timestamp(2), Op::ObserveNodes(observations)),
+            );
+            let status = &state.node(node).unwrap().status;
+            assert_eq!(status.state, NodeState::Down);
+            assert_eq!(status.is_only_daemon_down(), is_live);
+        }
     }
 }

@@ -170,6 +170,7 @@ fn is_redefined(&(old, new): &Difference<'_, Network>) -> bool {
 fn affects_tasks(&(old, new): &Difference<'_, Node>) -> bool {
     old.zip(new).is_none_or(|(old, new)| {
         old.is_down() != new.is_down()
+            || old.status.is_only_daemon_down() != new.status.is_only_daemon_down()
             || old.spec.labels != new.spec.labels
             || !old.description.eq_apart_from_volumes(&new.description)
             || old.data_path_addr != new.data_path_addr

@@ -158,7 +158,7 @@ impl State {
                 }
                 None => self
                     .tasks_of(self.service_named(name)?.id)
-                    .any(|task| task.is_serving() && self.is_on_live_node(task)),
+                    .any(|task| self.is_backend(task)),
             };
             (!has_task).then(|| format!("its authentication service {name} has no ready task"))
         })

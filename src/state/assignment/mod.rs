@@ -407,6 +407,33 @@ impl State {
         node.is_some_and(|node| !node.has_lost(task.id))
     }
 
+    /// Returns whether new connections are sent to a task.
+    fn is_backend(&self, task: &Task) -> bool {
+        task.is_serving() && self.is_reachable(task)
+    }
+
+    fn is_reachable(&self, task: &Task) -> bool {
+        self.is_on_live_node(task) || self.outlives_daemon(task)
+    }
+
+    /// Returns whether a task keeps its traffic although its node is down, because only the daemon is
+    /// missing and nothing has replaced the task.
+    fn outlives_daemon(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|node| self.node(node));
+        let Some(node) = node.filter(|it| it.status.is_only_daemon_down()) else {
+            return false;
+        };
+        let outage = node.description.condition.engine_outage.as_ref();
+        // A global task is never replaced, but unless it has data, the others do its work.
+        let is_needed = task.slot.node().is_none()
+            || self.spec_of(task).is_some_and(|it| it.has_named_volumes());
+        is_needed
+            && task.is_serving()
+            && !task.is_paused()
+            && !self.is_strict(task)
+            && outage.is_none_or(|it| it.running_tasks.contains(&task.id))
+    }
+
     fn assigned_local_networks(&self, node: NodeId, specs: &SpecCounts) -> Vec<Arc<LocalNetwork>> {
         if self.local_networks.is_empty() {
             return Vec::new();

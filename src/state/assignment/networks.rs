@@ -47,7 +47,7 @@ pub struct AssignedNetwork {
     pub encrypted: bool,
     pub peers: Vec<Peer>,
     pub services: Vec<NetworkService>,
-    /// The addresses of tasks that have not ended and whose node is not down. Established
+    /// The addresses of tasks that have not ended and are still reachable. Established
     /// connections to these tasks are kept, even if the tasks accept no new ones.
     pub held: Vec<Ipv4Addr>,
     /// Running standalone containers on nodes that are not down.
@@ -157,7 +157,7 @@ pub struct NetworkEndpoint {
     pub slot: Slot,
     pub address: Ipv4Addr,
     pub node: NodeId,
-    /// Whether it accepts new connections: it is running as desired and ready, on a live node.
+    /// Whether it accepts new connections: it is running as desired and ready, on a live host.
     pub serving: bool,
     /// Its relative share of new connections.
     #[serde(default = "one")]
@@ -280,7 +280,7 @@ impl State {
 
     /// Returns whether established connections to a task are kept.
     pub(super) fn keeps_connections(&self, task: &Task) -> bool {
-        !task.has_ended() && self.is_on_live_node(task)
+        !task.has_ended() && self.is_reachable(task)
     }
 
     pub(super) fn live_task_addresses_on(&self, network: &Network) -> Vec<Ipv4Addr> {
@@ -327,7 +327,7 @@ impl State {
         // Relayed published ports are reached through the virtual IP. If no task of a service
         // listens on all of its ports yet, use the tasks that listen on some of them as its
         // backends.
-        let is_served = tasks.iter().any(|(task, _)| self.is_serving(task));
+        let is_served = tasks.iter().any(|(task, _)| self.is_backend(task));
         let endpoints = tasks.iter().filter_map(|&(task, address)| {
             let node = task.node?;
             let starting = task.desired == DesiredState::Running
@@ -342,7 +342,7 @@ impl State {
                 address,
                 node,
                 serving: if is_served {
-                    self.is_serving(task)
+                    self.is_backend(task)
                 } else {
                     starting && !task.open_ports().is_empty()
                 },

@@ -58,7 +58,7 @@ impl State {
         let serving = self
             .tasks_of(service.id)
             .filter(|task| task.is_serving() || !task.open_ports().is_empty())
-            .filter(|task| self.is_on_live_node(task))
+            .filter(|task| self.is_reachable(task))
             .flat_map(|task| task.attachments.iter().map(move |it| (task, it)))
             .filter(|(_, attachment)| attachment.network == network);
         let serving: Vec<(&Arc<Task>, Ipv4Addr)> =

@@ -256,7 +256,7 @@ impl State {
     }
 
     fn route_backends(&self, service: &Service, network: NetworkId) -> Vec<RouteBackend> {
-        let serving = self.tasks_of(service.id).filter(|it| self.is_serving(it));
+        let serving = self.tasks_of(service.id).filter(|it| self.is_backend(it));
         let backends = serving.filter_map(|task| {
             let attachment = task.attachments.iter().find(|it| it.network == network)?;
             let node = task.node?;

@@ -181,7 +181,7 @@ impl State {
             address,
             on_host,
             hostname: hostname.unwrap_or_default(),
-            serving: (is_published || task.is_serving()) && self.is_on_live_node(task),
+            serving: (is_published || task.is_serving()) && self.is_reachable(task),
             takes_ipv6: container.is_some_and(|it| it.takes_ipv6),
             targets: targets.to_vec(),
         })

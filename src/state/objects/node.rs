@@ -362,6 +362,12 @@ impl NodeStatus {
     /// The message of a node in the state `Unknown` whose host responds although its daemon does not.
     pub const UNREACHABLE: &'static str =
         "its daemon does not respond; its containers keep running";
+    /// The message of a node in the state `Down` whose host has never stopped responding.
+    pub const DAEMON_DOWN: &'static str = "heartbeat failure; its host still responds";
+
+    pub fn is_only_daemon_down(&self) -> bool {
+        self.state == NodeState::Down && self.message == Self::DAEMON_DOWN
+    }
 
     pub fn has_left(&self) -> bool {
         self.state == NodeState::Down && self.message == Self::LEFT

@@ -1,10 +1,14 @@
 //! Fencing of unresponsive nodes that may still run a strict task.
 
-use swarmr_spec::Timestamp;
+use std::collections::BTreeSet;
 
-use super::{Log, named, node, service, task};
-use crate::command::{Op, Reply};
-use crate::objects::node::NodeState;
+use swarmr_spec::Timestamp;
+use swarmr_spec::service::PublishMode;
+
+use super::{Log, named, node, publishing, service, task};
+use crate::assignment::{AssignmentCache, Stamp};
+use crate::command::{NodeObservation, Op, Reply};
+use crate::objects::node::{NodeState, NodeStatus};
 use crate::objects::rejected::Rejected;
 
 /// A strict service with its task on node 2.
@@ -63,4 +67,31 @@ fn node_with_strict_task_cannot_be_removed_until_fenced() {
     let since = since(&log);
     assert!(fence(&mut log, since));
     assert_eq!(log.apply(remove()), Reply::Done);
+}
+
+#[test]
+fn a_task_keeps_its_traffic_without_its_daemon_unless_it_is_strict() {
+    for is_strict in [false, true] {
+        let mut log = Log::started();
+        log.worker(2);
+        let mut spec = publishing(named("db"), 5432, PublishMode::Ingress);
+        spec.swarmr.get_or_insert_default().strict_single = is_strict;
+        log.create(1, spec);
+        log.running(1, 1, 1);
+        let mut cache = AssignmentCache::default();
+        for (message, serves) in [(NodeStatus::DAEMON_DOWN, !is_strict), ("", false)] {
+            log.apply(Op::ObserveNodes(vec![NodeObservation {
+                node: node(1),
+                state: Some((NodeState::Down, message.to_owned())),
+                description: None,
+                addr: None,
+            }]));
+            cache.update(&log.state, &BTreeSet::new());
+            let parts = cache.assignment(&log.state, node(2), Stamp::default());
+            let assignment = parts.unwrap().into_assignment();
+            let network = &assignment.networks[0];
+            assert_eq!(network.services[0].endpoints[0].serving, serves);
+            assert_eq!(network.held.len(), usize::from(serves));
+        }
+    }
 }
