@@ -35,6 +35,7 @@ fn entry_point_format_is_compatible_with_releases() {
     };
     assert_eq!(update.needs(), ClusterVersion::FIFTH);
     let entry_point = AssignedEntryPoint {
+        are_all_cut_off: false,
         ready_port: Some(8099),
         floating_ips: vec![AssignedFloatingIp {
             address: ADDRESS.into(),

@@ -540,7 +540,7 @@ impl Components {
             node_description: self.watcher.node_description.clone(),
         };
         group.tasks.spawn_critical(health.run(group.stop.clone()));
-        group.spawn_until_stopped(self.readiness.run());
+        group.spawn_until_stopped(self.readiness.run(self.watcher.node_description.clone()));
         group.spawn_until_stopped(self.cut_off.run());
         // Its tables cover the tasks of the whole cluster.
         let reconciler = self.reconciler.run(group.stop.clone());

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::NodeId;
+use swarmr_spec::nullable::is_default;
 use swarmr_spec::secret::SecretPayload;
 
 use crate::State;
@@ -17,6 +18,9 @@ pub struct AssignedEntryPoint {
     pub floating_ips: Vec<AssignedFloatingIp>,
     /// Only candidates get it.
     pub command: Option<AssignedCommand>,
+    /// Whether every responding node reports that it is cut off, so that none is a better target.
+    #[serde(skip_serializing_if = "is_default")]
+    pub are_all_cut_off: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,7 @@ impl AssignedEntryPoint {
         let is_candidate = self.floating_ips.iter().any(|it| it.has_candidate(node));
         Self {
             ready_port: self.ready_port,
+            are_all_cut_off: self.are_all_cut_off,
             floating_ips: own.collect(),
             command: self.command.as_ref().filter(|_| is_candidate).cloned(),
         }
@@ -96,9 +101,13 @@ impl State {
                 .map(candidate)
                 .collect(),
         });
+        let mut responding = self.nodes().filter(|it| it.responds()).peekable();
+        let are_all_cut_off =
+            responding.peek().is_some() && responding.all(|it| it.description.condition.is_cut_off);
         let secret = settings.secret.as_ref();
         AssignedEntryPoint {
             ready_port: settings.ready_port,
+            are_all_cut_off,
             floating_ips: floating_ips.collect(),
             command: settings.command.clone().map(|path| AssignedCommand {
                 path,

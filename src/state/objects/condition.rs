@@ -39,6 +39,9 @@ pub struct Condition {
     pub failing_routes: Vec<FailingRoute>,
     #[serde(skip_serializing_if = "is_default")]
     pub floating_ips: FloatingIpReport,
+    /// Whether the node lacks so many backends that it leaves requests to other nodes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_cut_off: bool,
 }
 
 /// A condition that keeps new tasks off a node while another node can take them.

@@ -192,3 +192,13 @@ fn no_node_joins_with_a_floating_ip() {
     let reply = log.apply(Op::AddNode(Box::new(add)));
     assert!(matches!(reply, Reply::Rejected(_)), "{reply:?}");
 }
+
+#[test]
+fn nodes_learn_when_all_of_them_are_cut_off() {
+    let mut log = cluster(2);
+    set(&mut log, json!({"ReadyPort": 8099})).unwrap();
+    for id in [1, 2] {
+        describe(&mut log, id, |it| it.condition.is_cut_off = true);
+        assert_eq!(assigned(&log, 1).are_all_cut_off, id == 2);
+    }
+}

@@ -69,7 +69,7 @@ pub(super) struct Dependencies {
     groups: BTreeSet<BackendGroup>,
     /// Whether there is any route or published port, and whether one needs no other node.
     has_exposed: bool,
-    serves_locally: bool,
+    pub(super) serves_locally: bool,
     silent: BTreeSet<NodeId>,
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use swarmr_proxy::process::Status;
 use swarmr_spec::NetworkId;
 use swarmr_state::assignment::{Assignment, Stamp};
+use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 
 use super::configurator::Configurator;
@@ -52,6 +53,7 @@ pub(super) struct Findings {
     has_networks: bool,
     /// What follows from those of them that are broken on this host.
     isolation: Isolation,
+    are_all_cut_off: bool,
     pub(super) dependencies: Dependencies,
 }
 
@@ -78,6 +80,7 @@ impl Findings {
         };
         Some(Self {
             isolation,
+            are_all_cut_off: entry_point.are_all_cut_off,
             has_networks: networks.all(|id| in_force.contains(&id) || !needed.contains(&id)),
             dependencies: Dependencies::of(assignment, exclusions),
         })
@@ -124,7 +127,7 @@ impl ReadinessMonitor {
         monitor
     }
 
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, description: watch::Sender<NodeDescription>) {
         let mut is_shutting_down = self.is_shutting_down.subscribe();
         loop {
             let findings = self.findings.borrow_and_update().clone();
@@ -137,6 +140,12 @@ impl ReadinessMonitor {
                 };
                 self.publish(verdict);
             }
+            let is_cut_off = findings
+                .as_ref()
+                .is_some_and(|it| self.isolation(it) == Isolation::CutOff);
+            description.send_if_modified(|description| {
+                std::mem::replace(&mut description.condition.is_cut_off, is_cut_off) != is_cut_off
+            });
             let is_used = findings.is_some();
             tokio::select! {
                 Ok(()) = self.findings.changed() => {}
@@ -158,12 +167,19 @@ impl ReadinessMonitor {
         } else if self.proxy.borrow().is_unbound {
             Verdict::Unbound
         } else {
-            match findings.isolation.max(*self.isolation.borrow()) {
+            let can_serve =
+                findings.dependencies.serves_locally && findings.isolation != Isolation::CutOff;
+            match self.isolation(findings) {
                 Isolation::None => Verdict::Ready,
                 Isolation::Partial => Verdict::Degraded,
+                Isolation::CutOff if findings.are_all_cut_off && can_serve => Verdict::Degraded,
                 Isolation::CutOff => Verdict::CutOff,
             }
         }
+    }
+
+    fn isolation(&self, findings: &Findings) -> Isolation {
+        findings.isolation.max(*self.isolation.borrow())
     }
 
     fn set_started(&mut self, has_started: bool) {
@@ -268,5 +284,26 @@ mod tests {
         assert_eq!(*start().0.verdict.borrow(), Verdict::Ready);
         monitor.set_started(false);
         assert_eq!(*start().0.verdict.borrow(), Verdict::Starting);
+    }
+
+    #[test]
+    fn a_node_with_local_backends_stays_ready_if_all_are_cut_off() {
+        let (submitter, tracker) =
+            super::super::connect(None, watch::channel(Default::default()).1);
+        let isolation = watch::channel(Isolation::CutOff).1;
+        let mut monitor = ReadinessMonitor::new(&submitter, &tracker, isolation, None);
+        monitor.set_started(true);
+        let mut assignment = routed(&["shop.test=80"]);
+        assignment.routing.entry_point.ready_port = Some(8099);
+        for (are_all_cut_off, expected) in [(false, Verdict::CutOff), (true, Verdict::Degraded)] {
+            assignment.routing.entry_point.are_all_cut_off = are_all_cut_off;
+            let findings = Findings::of(
+                &assignment,
+                &Exclusions::default(),
+                &BTreeSet::new(),
+                &BTreeMap::new(),
+            );
+            assert_eq!(monitor.evaluate(&findings.unwrap()), expected);
+        }
     }
 }
