@@ -13,6 +13,7 @@ mod overlap;
 mod protection;
 mod release;
 mod run;
+mod sharing;
 mod shrink;
 mod step;
 mod upgrades;
@@ -74,6 +75,24 @@ fn a_routed_service_answers_throughout_good_and_bad_releases() {
 #[test]
 fn extended_a_worker_that_crashes_late_fails_its_release() {
     let steps = parse_script("ShipCrashingWorker").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
+fn extended_a_route_answers_while_its_service_is_renamed() {
+    let steps = parse_script("ShipRenamed; ShipGood").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
+fn extended_a_clean_exit_or_an_indirect_migration_fails_a_release() {
+    let steps = parse_script("ShipCleanExit; ShipFailingChain").unwrap();
+    assert!(Harness::new(Engine::Fake).passes("the script", &steps));
+}
+
+#[test]
+fn extended_replicas_and_renamed_services_see_the_same_files() {
+    let steps = parse_script("DeployShared; RenameWriter; RestoreShared h2").unwrap();
     assert!(Harness::new(Engine::Fake).passes("the script", &steps));
 }
 
@@ -197,6 +216,24 @@ mod real {
         assert!(harness.passes("the script", &parse_script(script).unwrap()));
         let successes = harness.successes.into_inner().unwrap();
         assert!(successes.contains_key(&Action::Freeze));
+    }
+
+    #[test]
+    fn extended_every_node_serves_after_its_bridge_is_damaged() {
+        let harness = Harness::new(Engine::Docker);
+        // Two of the three hosts have a task on the bridge.
+        let script = "Serve; FlushAddresses h2; ExpectService; DeleteBridge h1; ExpectService; \
+                      DeleteBridge h2; DeleteBridge h3; ExpectService";
+        assert!(harness.passes("the script", &parse_script(script).unwrap()));
+        let successes = harness.successes.into_inner().unwrap();
+        assert_eq!(successes.get(&Action::FlushAddresses), Some(&1));
+        assert_eq!(successes.get(&Action::DeleteBridge), Some(&3));
+    }
+
+    #[test]
+    fn extended_a_route_answers_while_its_service_is_renamed() {
+        let steps = parse_script("ShipRenamed").unwrap();
+        assert!(Harness::new(Engine::Docker).passes("the script", &steps));
     }
 
     #[test]

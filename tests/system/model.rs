@@ -39,6 +39,10 @@ pub(super) enum Violation {
     /// A stack whose releases have finished does not run exactly the last one that succeeded.
     MixedReleases,
     KilledMigration,
+    /// A release has served although its migration did not complete.
+    SkippedMigration,
+    /// A renamed service runs beside its predecessor, on the same volume.
+    TwoWriters,
     /// A stack runs an image that was built for another.
     ForeignBuild,
     Panicked,

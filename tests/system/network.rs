@@ -1,4 +1,4 @@
-//! Faults of the links and of single containers, and the promise that every node serves afterwards.
+//! Faults of links, bridges and single containers, and the promise that every node serves afterwards.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -82,6 +82,22 @@ impl Run {
             self.is_undisturbed = false;
         }
         Ok(())
+    }
+
+    /// Runs a subcommand of `ip` on a host's bridge of the routing mesh. The test never undoes it.
+    pub(super) fn damage_bridge(&mut self, host: usize, words: &str) -> Result<()> {
+        if self.cluster.engine == Engine::Fake || !self.has_front || !self.has_engine(host) {
+            return Ok(());
+        }
+        let name = r#"{{index .Options "com.docker.network.bridge.name"}}"#;
+        let script = format!(
+            "export DOCKER_HOST=unix:///run/docker.sock; \
+             bridge=$(docker network ls -q -f name=swarmr-ingress | xargs -r docker network inspect -f '{name}') && \
+             [ -n \"$bridge\" ] && ip {words} dev \"$bridge\""
+        );
+        self.is_undisturbed = false;
+        // This fails if the bridge is still missing after an earlier step.
+        self.command_within(host, &script, WAIT_LIMIT).map(drop)
     }
 
     /// Waits until every node serves the route and the port. Meanwhile, the status must not be healthy.

@@ -34,14 +34,39 @@ pub(super) enum ReleaseKind {
     Moved,
     /// A new worker keeps crashing after its monitor time, while a slow migration runs.
     CrashingWorker,
+    /// The routed service has another name, and starts slowly.
+    Renamed,
+    /// It exits with 0 before it listens, and is restarted only after failures.
+    CleanExit,
+    /// It awaits the migration only through another one, which never changes.
+    Chain,
+    /// The same, and the first migration fails.
+    FailingChain,
 }
 
 impl ReleaseKind {
     const fn works(self) -> bool {
         matches!(
             self,
-            Self::Good | Self::SlowPull | Self::SlowStart | Self::Moved
+            Self::Good
+                | Self::SlowPull
+                | Self::SlowStart
+                | Self::Moved
+                | Self::Renamed
+                | Self::Chain
         )
+    }
+
+    const fn fails_to_migrate(self) -> bool {
+        matches!(self, Self::FailingMigration | Self::FailingChain)
+    }
+
+    /// Returns the good release that this one replaces.
+    const fn predecessor(self) -> Self {
+        match self {
+            Self::FailingChain => Self::Chain,
+            _ => Self::Good,
+        }
     }
 
     fn services(self, engine: Engine, number: u32) -> Value {
@@ -49,21 +74,28 @@ impl ReleaseKind {
             format!("mkdir -p /www; echo {number} >/www/index.html; httpd -f -p {port} -h /www")
         };
         let (image, script) = match self {
-            Self::Good | Self::FailingMigration | Self::CrashingWorker => ("site", serve(80)),
+            Self::Good
+            | Self::FailingMigration
+            | Self::CrashingWorker
+            | Self::Chain
+            | Self::FailingChain => ("site", serve(80)),
+            Self::CleanExit => ("once", "true".to_owned()),
             Self::Moved => ("site", serve(81)),
             Self::MissingImage => ("missing", serve(80)),
             Self::SlowPull => ("pulls-for-2", serve(80)),
-            Self::SlowStart => ("listens-after-2", format!("sleep 2; {}", serve(80))),
+            Self::SlowStart | Self::Renamed => {
+                ("listens-after-2", format!("sleep 2; {}", serve(80)))
+            }
             Self::WrongPort => ("closed", serve(81)),
             Self::Crash => ("fleeting", format!("{} & sleep 5; exit 1", serve(80))),
         };
         let (migration, migrate) = match self {
-            Self::FailingMigration => ("fleeting", "sleep 3; exit 1"),
+            Self::FailingMigration | Self::FailingChain => ("fleeting", "sleep 3; exit 1"),
             Self::Moved => ("completes-after-3", "sleep 3"),
             Self::CrashingWorker => ("completes-after-20", "sleep 20"),
             _ => ("once", "true"),
         };
-        let service = |image: &str, script: &str| {
+        let service = |image: &str, script: &str, number: u32| {
             let image = match engine {
                 Engine::Docker if image != "missing" => IMAGE_POSTGRES.to_owned(),
                 // A closed port, so that an engine contacts no registry.
@@ -72,7 +104,7 @@ impl ReleaseKind {
             json!({"image": image, "command": ["sh", "-c", script], "stop_grace_period": "0s",
                 "environment": {"RELEASE": number}})
         };
-        let mut web = service(image, &script);
+        let mut web = service(image, &script, number);
         let deadline = if self == Self::WrongPort { "4s" } else { "1m" };
         let (network, port) = if self == Self::Moved {
             ("other", 81)
@@ -81,13 +113,24 @@ impl ReleaseKind {
         };
         web["networks"] = json!([network]);
         web["x-swarmr"] = json!({"routes": [format!("{HOST}={port},tls=off")], "update": {"progress_deadline": deadline}});
-        web["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
-        let mut migration = service(migration, migrate);
+        let after = |name: &str| json!({name: {"condition": "service_completed_successfully"}});
+        web["depends_on"] = after("migrate");
+        if self == Self::CleanExit {
+            web["restart"] = json!("on-failure");
+        }
+        let mut migration = service(migration, migrate, number);
         migration["deploy"] = json!({"update_config": {"monitor": "100ms"}});
+        let name = if self == Self::Renamed { "www" } else { "web" };
         let mut file =
-            json!({"services": {"web": web, "migrate": migration}, "networks": {network: {}}});
+            json!({"services": {name: web, "migrate": migration}, "networks": {network: {}}});
+        if matches!(self, Self::Chain | Self::FailingChain) {
+            let mut grants = service("once", "true", 0);
+            grants["depends_on"] = after("migrate");
+            file["services"]["grants"] = grants;
+            file["services"][name]["depends_on"] = after("grants");
+        }
         if self == Self::CrashingWorker {
-            let mut worker = service("fleeting", "sleep 3; exit 1");
+            let mut worker = service("fleeting", "sleep 3; exit 1", number);
             worker["deploy"] = json!({"restart_policy": {"delay": "100ms"}, "update_config": {"monitor": "2s", "failure_action": "rollback"}});
             file["services"]["worker"] = worker;
         }
@@ -116,22 +159,27 @@ impl Run {
             }
             return Ok(());
         }
+        let (last, earlier) = releases.split_last().context("no release")?;
         let serving = self.last_release + 1;
-        let script = self.deploy_script(ReleaseKind::Good, "");
+        let script = self.deploy_script(last.predecessor(), "");
         self.cluster
             .run(&script, 2 * WAIT_LIMIT)?
             .ok()
             .context(Violation::Refused)?;
         self.wait_for_release(serving)?;
 
-        let (last, earlier) = releases.split_last().context("no release")?;
         let mut scripts: Vec<String> = earlier
             .iter()
             .map(|it| self.deploy_script(*it, "--detach") + "; sleep 2")
             .collect();
         scripts.push(self.deploy_script(*last, "--supersede"));
+        let newest = self.last_release.to_string();
+        let has_served = AtomicBool::new(false);
         let (output, failures) = while_probing(
-            || probe(&self.cluster).map(drop),
+            || {
+                has_served.fetch_or(probe(&self.cluster)? == newest, Ordering::Relaxed);
+                Ok(())
+            },
             || self.cluster.run(&scripts.join("; "), 3 * WAIT_LIMIT),
         );
         let output: Output = output?;
@@ -140,6 +188,10 @@ impl Run {
             output.code,
             output.stderr.replace('\n', " ")
         ));
+        if last.fails_to_migrate() && has_served.into_inner() {
+            return Err(Violation::SkippedMigration)
+                .context(format!("release {newest} has served"));
+        }
         if let Some(first) = failures.first().filter(|_| *last != ReleaseKind::Crash) {
             return Err(anyhow!("{} probes failed: {first:#}", failures.len()))
                 .context(Violation::Outage);

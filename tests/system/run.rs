@@ -36,6 +36,7 @@ pub(super) struct Run {
     pub(super) last_row: u32,
     pub(super) last_release: u32,
     pub(super) last_ledger: u32,
+    pub(super) last_album: u32,
     pub(super) builds: BuildModel,
     pub(super) overlap: OverlapModel,
     /// The workload whose task is paused when it is idle.
@@ -85,6 +86,7 @@ impl Run {
             last_row: 0,
             last_release: 0,
             last_ledger: 0,
+            last_album: 0,
             builds: BuildModel::default(),
             overlap: OverlapModel::default(),
             idle: None,
@@ -234,6 +236,10 @@ impl Run {
             Restore => self.restore(workload, None),
             RestoreCopy => self.restore(workload, Some(&node)),
 
+            DeployShared => self.deploy_shared(),
+            RestoreShared => self.restore_shared(&node),
+            RenameWriter => self.rename_writer(),
+
             Replicate => self.replicate(workload, 2),
             StopReplicating => self.update_volume(workload, "--replicate off"),
             SyncReplica => self.sync(workload),
@@ -259,6 +265,9 @@ impl Run {
             ShipWrongPort => self.deploy_releases(&[ReleaseKind::WrongPort]),
             ShipCrash => self.deploy_releases(&[ReleaseKind::Crash]),
             ShipFailingMigration => self.deploy_releases(&[ReleaseKind::FailingMigration]),
+            ShipRenamed => self.deploy_releases(&[ReleaseKind::Renamed]),
+            ShipCleanExit => self.deploy_releases(&[ReleaseKind::CleanExit]),
+            ShipFailingChain => self.deploy_releases(&[ReleaseKind::FailingChain]),
             ShipTwoBad => {
                 self.deploy_releases(&[ReleaseKind::WrongPort, ReleaseKind::MissingImage])
             }
@@ -304,6 +313,9 @@ impl Run {
                 host,
                 "docker network disconnect $(docker network ls -q -f name=swarmr-ingress) $id",
             ),
+            DeleteBridge => self.damage_bridge(host, "link delete"),
+            FlushAddresses => self.damage_bridge(host, "address flush"),
+            FlushRoutes => self.damage_bridge(host, "route flush"),
             ExpectService => self.check_serving(),
             Throttle => (0..HOSTS).try_for_each(|host| self.inject(Fault::Throttled, host)),
             LowStateDisk => self.lower_state_disk(),

@@ -59,6 +59,11 @@ actions! {
     Restore: Workload, 4;
     RestoreCopy: Copy, 2;
 
+    /// These have a stack of their own; see [`sharing`](super::sharing).
+    DeployShared: Cluster, 2;
+    RestoreShared: Host, 3;
+    RenameWriter: Cluster, 2;
+
     /// Keeps two replicas, which are updated beside the following steps.
     Replicate: Workload, 3;
     StopReplicating: Workload, 2;
@@ -90,6 +95,9 @@ actions! {
     ShipFailingMigration: Cluster, 1;
     ShipMoved: Cluster, 1;
     ShipCrashingWorker: Cluster, 1;
+    ShipRenamed: Cluster, 3;
+    ShipCleanExit: Cluster, 2;
+    ShipFailingChain: Cluster, 2;
     /// A release on the wrong port, and one with a missing image before the first has failed.
     ShipTwoBad: Cluster, 1;
     /// These deploy two stacks from one file; see [`Rival`](super::overlap::Rival).
@@ -148,6 +156,11 @@ actions! {
     /// Pauses the host's container of that service. Only the cluster ends that. Needs a real engine.
     Freeze: Host, 4;
     Disconnect: Host, 2;
+    /// These damage the bridge of the routing mesh. Only the cluster repairs it. They need a real engine.
+    DeleteBridge: Host, 3;
+    FlushAddresses: Host, 3;
+    /// Only scripts have this, because the repair can take longer than the status may stay healthy.
+    FlushRoutes: Host, 0;
     Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
     LowStateDisk: Cluster, 5;
@@ -229,7 +242,8 @@ impl Action {
     /// Returns whether a seed's sequence may have this action. Half of the seeds have replicas. Every
     /// fifth has scheduled backups, which take restic several seconds each. Every third has builds.
     /// Every fourth has faults of the network, and on real engines, which have a data path, all do.
-    /// Every sixth has overlapping deployments.
+    /// Every sixth has overlapping deployments. Every seventh has renames, shared volumes, rarer bad
+    /// releases and damaged bridges.
     const fn is_allowed(self, seed: u64, engine: Engine) -> bool {
         use Action::*;
         match self {
@@ -242,7 +256,12 @@ impl Action {
                 seed.is_multiple_of(3)
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
-            Idle | ExpectService => false,
+            Idle | ExpectService | FlushRoutes => false,
+            ShipRenamed | ShipCleanExit | ShipFailingChain | DeployShared | RestoreShared
+            | RenameWriter => seed.is_multiple_of(7),
+            DeleteBridge | FlushAddresses => {
+                matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
+            }
             ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks | ShipAndRotate
             | ShipInterrupted | ShipWithoutBuild => seed % 6 == 5,
             Serve | Cut | CutOneWay | CutBack | CutAll | Narrow => {
@@ -434,6 +453,8 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
                     | Narrow
                     | Freeze
                     | Disconnect
+                    | DeleteBridge
+                    | FlushAddresses
             )
         }),
         Settle => since_settle.count() > 2,
@@ -443,7 +464,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
 
 #[test]
 fn a_script_reproduces_its_steps() {
-    for seed in 0..6 {
+    for seed in 0..8 {
         let steps = generate(seed, 30, Engine::Docker);
         assert_eq!(steps.len(), 30);
         assert_eq!(parse_script(&script(&steps)).unwrap(), steps);
