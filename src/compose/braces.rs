@@ -29,7 +29,7 @@ fn is_placeholder(rest: &str) -> bool {
     let mut words = action.split(|it: char| !it.is_alphanumeric() && !matches!(it, '.' | '_'));
     let reads_task = words.any(|word| {
         let object = word.strip_prefix('.').and_then(|it| it.split('.').next());
-        matches!(object, Some("Service" | "Node" | "Task"))
+        word == "." || matches!(object, Some("Service" | "Node" | "Task"))
     });
     let start = action.trim_start_matches('-').trim_start();
     reads_task || start.starts_with(['"', '`']) || start.starts_with("print")

@@ -348,15 +348,10 @@ fn braces_in_a_variable_reach_the_container_unless_they_are_placeholders() {
         let entry = services.pointer(&format!("{CONTAINER}/Env/0"))?.as_str()?;
         Some(expand(entry, &fields).unwrap())
     };
-    for value in [
-        "{{x}}",
-        "a{{b",
-        "{{{x}}}",
-        "{{json .}}",
-        "{{ .ServiceName }}",
-    ] {
+    for value in ["{{x}}", "a{{b", "{{{x}}}", "{{ .ServiceName }}"] {
         assert_eq!(in_container(value), Some(format!("V={value}")));
     }
+    assert!(in_container("{{json .}}").unwrap().contains("Slot"));
     assert_eq!(in_container("{{.Task.Slot}}").unwrap(), "V=3");
     assert_eq!(in_container(r#"{{"{{"}}x}}"#).unwrap(), "V={{x}}");
     assert_eq!(in_container("{{.Task.Nope}}"), None);
