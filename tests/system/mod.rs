@@ -223,7 +223,7 @@ mod real {
         let harness = Harness::new(Engine::Docker);
         // Two of the three hosts have a task on the bridge.
         let script = "Serve; FlushAddresses h2; ExpectService; DeleteBridge h1; ExpectService; \
-                      DeleteBridge h2; DeleteBridge h3; ExpectService";
+                      DeleteBridge h2; DeleteBridge h3; ExpectService; FlushRoutes h1; ExpectService";
         assert!(harness.passes("the script", &parse_script(script).unwrap()));
         let successes = harness.successes.into_inner().unwrap();
         assert_eq!(successes.get(&Action::FlushAddresses), Some(&1));

@@ -159,8 +159,7 @@ actions! {
     /// These damage the bridge of the routing mesh. Only the cluster repairs it. They need a real engine.
     DeleteBridge: Host, 3;
     FlushAddresses: Host, 3;
-    /// Only scripts have this, because the repair can take longer than the status may stay healthy.
-    FlushRoutes: Host, 0;
+    FlushRoutes: Host, 3;
     Throttle: Cluster, 4;
     /// Leaves the manager's state little space.
     LowStateDisk: Cluster, 5;
@@ -256,10 +255,10 @@ impl Action {
                 seed.is_multiple_of(3)
             }
             InstallPrograms | Upgrade | RollBackUpgrade => false,
-            Idle | ExpectService | FlushRoutes => false,
+            Idle | ExpectService => false,
             ShipRenamed | ShipCleanExit | ShipFailingChain | DeployShared | RestoreShared
             | RenameWriter => seed.is_multiple_of(7),
-            DeleteBridge | FlushAddresses => {
+            DeleteBridge | FlushAddresses | FlushRoutes => {
                 matches!(engine, Engine::Docker) && seed.is_multiple_of(7)
             }
             ShipTogether | ShipAndSupersede | ShipAndRollBack | ShipBothStacks | ShipAndRotate
@@ -455,6 +454,7 @@ fn is_promising(step: Step, earlier: &[Step]) -> bool {
                     | Disconnect
                     | DeleteBridge
                     | FlushAddresses
+                    | FlushRoutes
             )
         }),
         Settle => since_settle.count() > 2,

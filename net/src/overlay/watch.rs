@@ -1,4 +1,4 @@
-//! Watches link and address events, so that a new bridge or container port is configured
+//! Watches link, address and route events, so that a new bridge or container port is configured
 //! immediately instead of at the next periodic check.
 
 use std::net::IpAddr;
@@ -7,6 +7,7 @@ use futures::StreamExt as _;
 use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::address::AddressMessage;
 use rtnetlink::packet_route::link::{InfoKind, LinkInfo, LinkMessage};
+use rtnetlink::packet_route::route::RouteProtocol;
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{MulticastGroup, new_multicast_connection};
 use tokio::sync::watch;
@@ -61,6 +62,7 @@ impl LinkEvents {
             MulticastGroup::Link,
             MulticastGroup::Ipv4Ifaddr,
             MulticastGroup::Ipv6Ifaddr,
+            MulticastGroup::Ipv4Route,
         ];
         let opened = new_multicast_connection(&groups);
         let (connection, _, mut messages) = opened.map_err(NetlinkError::Socket)?;
@@ -117,6 +119,10 @@ fn classify(payload: &NetlinkPayload<RouteNetlinkMessage>) -> Option<LinkEvent> 
         }),
         RouteNetlinkMessage::NewAddress(message) => changed_address(message, true),
         RouteNetlinkMessage::DelAddress(message) => changed_address(message, false),
+        // Overlays have only the routes that the kernel derives from their addresses.
+        RouteNetlinkMessage::DelRoute(route) => {
+            (route.header.protocol == RouteProtocol::Kernel).then_some(LinkEvent::Other)
+        }
         _ => None,
     }
 }

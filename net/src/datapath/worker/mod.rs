@@ -259,13 +259,17 @@ impl Worker {
         }
         tokio::time::sleep(EVENT_DEBOUNCE).await;
         let later = self.events.take();
-        if !(are_expected && self.overlay.follow(later).await) {
+        let are_expected = are_expected && self.overlay.follow(later).await;
+        if !are_expected {
             self.tunnel_backend.doubt(&mut self.services);
             self.record_overlay_drift().await;
         }
         let in_use = self.overlay.bridges_in_use();
         self.on_devices_changed().await;
         self.engine_rules.checked_with_containers(&in_use);
+        if !are_expected {
+            self.restore_routes().await;
+        }
     }
 
     /// Checks everything for drift and repairs it.
@@ -288,15 +292,19 @@ impl Worker {
         failed_repairs.extend(restored.err().map(Problem::from));
         self.repair_errors = failed_repairs.iter().map(Problem::explain).collect();
         let mut problems = self.reapply().await;
+        self.restore_routes().await;
+        problems.extend(failed_repairs);
+        problems.extend(plane_result.err().map(Problem::from));
+        problems
+    }
+
+    async fn restore_routes(&mut self) {
         if let Some(desired) = &self.desired {
             let tunnel = desired.tunnel.as_ref();
             let routes = self.overlay.restore_routes(&desired.overlay, tunnel).await;
             self.repair_history
                 .add(drifts(Part::Overlay, routes).collect());
         }
-        problems.extend(failed_repairs);
-        problems.extend(plane_result.err().map(Problem::from));
-        problems
     }
 
     /// Applies `desired` and cleans up stale connections.
