@@ -209,6 +209,58 @@ fn a_route_to_a_closed_port_fails_the_deployment_that_adds_it() -> Result<()> {
 }
 
 #[test]
+fn a_route_stays_as_it_was_until_its_replacement_serves() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("compose.yml");
+    let routed = |image: &str, routes: &[&str]| {
+        json!({
+            "image": image,
+            "deploy": {"update_config": {"monitor": "100ms"}},
+            "x-swarmr": {"routes": routes},
+        })
+    };
+    let deploy = |flags: &str, services: Value| -> Result<()> {
+        std::fs::write(&file, json!({"services": services}).to_string())?;
+        let path = file.display();
+        run(
+            node,
+            &format!("stack deploy --resolve-image never {flags} -c {path} s"),
+        );
+        Ok(())
+    };
+    let before = json!({
+        "a": routed("web:1", &["moved.test=80", "moved.test/admin=80,allow=10.0.0.0/8"]),
+        "b": routed("web:1", &["old.test=80"]),
+        "c": routed("web:1", &["split.test=80", "guarded.test=80,forward-auth=a:80"]),
+        "d": routed("web:1", &["merged.test=80"]),
+    });
+    deploy("--timeout 60s", before)?;
+    let after = json!({
+        "a": routed("web:1", &[]),
+        "b": routed("closed:1", &["new.test=80", "merged.test=80"]),
+        "c": routed("web:1", &["split.test=80,weight=0", "guarded.test=80,forward-auth=e:80"]),
+        "e": routed("closed:1", &["moved.test=80", "split.test=80,weight=1"]),
+    });
+    deploy("--prune --detach", after)?;
+    let expected = [
+        "http://guarded.test=s_c",
+        "http://merged.test=s_d",
+        "http://moved.test=s_a",
+        "http://moved.test/admin=s_a",
+        "http://new.test=s_b",
+        "http://old.test=s_b",
+        "http://split.test=s_c",
+    ];
+    assert_eq!(routes(node)?, expected);
+    for route in list(&node.api(), "/swarmr/v1/routes")? {
+        assert_eq!(route["Problems"], json!([]), "{route}");
+    }
+    Ok(())
+}
+
+#[test]
 fn stack_deploy_follows_and_keeps_the_secrets_of_routes() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

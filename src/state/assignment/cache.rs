@@ -104,7 +104,14 @@ impl AssignmentCache {
             &changes.services,
         );
         let mut rerouted = &take(&mut self.routes_in_transition) | &changes.services;
+        let mut stacks = BTreeSet::new();
         for service in changes.services.iter().filter_map(|id| state.service(*id)) {
+            if let Some(stack) = service.spec.stack()
+                && state.active_release(stack).is_some()
+                && stacks.insert(stack)
+            {
+                rerouted.extend(state.stack_services(stack).map(|member| member.id));
+            }
             rerouted.extend(
                 state
                     .route_rivals(service)
@@ -113,7 +120,7 @@ impl AssignmentCache {
             );
         }
         for service in rerouted {
-            self.update_routes(state, service, &mut changes.secrets);
+            self.update_routes(state, service, &mut changes);
         }
         for service in changes.services {
             self.update_service(&old, state, service);
@@ -227,8 +234,8 @@ impl AssignmentCache {
         }
     }
 
-    /// Adds the secrets that the service's routes used, or use now, to `secrets`.
-    fn update_routes(&mut self, state: &State, id: ServiceId, secrets: &mut BTreeSet<String>) {
+    /// Adds the hosts and secrets that the service's routes used, or use now, to `changes`.
+    fn update_routes(&mut self, state: &State, id: ServiceId, changes: &mut Changes) {
         let service = state.service(id);
         if service.is_some_and(|service| state.has_routes_in_transition(service)) {
             self.routes_in_transition.insert(id);
@@ -237,7 +244,12 @@ impl AssignmentCache {
             .and_then(|service| state.routed_service(service))
             .map(Arc::new);
         for entry in routed.iter().chain(self.routing.services.get(&id)) {
-            secrets.extend(entry.option_secrets().map(str::to_owned));
+            changes
+                .hosts
+                .extend(entry.routes.iter().map(|route| route.host.clone()));
+            changes
+                .secrets
+                .extend(entry.option_secrets().map(str::to_owned));
         }
         set(&mut self.routing.services, id, routed);
     }

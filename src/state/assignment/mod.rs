@@ -25,6 +25,7 @@ mod policy_tables;
 mod published;
 mod pull_secrets;
 mod request_share;
+mod route_handover;
 mod route_transition;
 mod routing;
 mod routing_tables;

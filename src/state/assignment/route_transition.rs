@@ -26,10 +26,15 @@ impl State {
     /// Returns whether the service's routes can differ from those of its spec. They then also depend
     /// on other services and on its release.
     pub(super) fn has_routes_in_transition(&self, service: &Service) -> bool {
-        !self.route_index.routes_of(service.id).is_empty()
-            && (service.rollout.as_ref().is_some_and(Rollout::is_unfinished)
-                || self.creating_release(service.id).is_some()
-                || !self.route_rivals(service).is_empty())
+        if self.route_index.routes_of(service.id).is_empty() {
+            return self
+                .before_release(service)
+                .is_some_and(|before| before.spec.has_routes());
+        }
+        let release = service.spec.stack().and_then(|it| self.active_release(it));
+        release.is_some()
+            || service.rollout.as_ref().is_some_and(Rollout::is_unfinished)
+            || !self.route_rivals(service).is_empty()
     }
 
     /// Returns the other services of the stack that have one of this service's routes, as during a
@@ -61,14 +66,15 @@ impl State {
         rivals
     }
 
-    fn route_precedence(&self, service: &Service) -> Precedence {
+    fn route_precedence(&self, service: &Service, route: &HttpRoute) -> Precedence {
         let tasks = self.tasks_of(service.id);
         let serving = tasks.filter(|task| self.is_serving(task)).count() as u64;
         let release = service.spec.stack().and_then(|it| self.active_release(it));
         let object = StackObject::Service(service.id);
         Precedence {
             can_serve: serving > 0 || service.wakes(),
-            has_all_replicas: serving >= service.spec.replicas().unwrap_or(1),
+            has_all_replicas: serving >= service.spec.replicas().unwrap_or(1)
+                && self.can_take_route(service, route),
             outlasts_release: release.is_none_or(|it| !it.progress.removals.contains(&object)),
             created_at: service.meta.created_at,
             id: service.id,
@@ -77,10 +83,12 @@ impl State {
 
     pub(super) fn adapt_routes_to_tasks(&self, service: &Service, routed: &mut RoutedService) {
         for (rival, route) in self.route_rivals(service) {
-            if self.route_precedence(rival) > self.route_precedence(service) {
+            if self.route_precedence(rival, route) > self.route_precedence(service, route) {
                 routed.routes.retain(|it| it.address() != route.address());
             }
         }
+        self.apply_held_routes(service, routed);
+        self.keep_auth_service(service, &mut routed.routes);
         if let Some(release) = self.creating_release(service.id)
             && routed.backends.is_empty()
             && !routed.wakes
@@ -119,6 +127,7 @@ impl State {
     /// Returns whether a route in transition uses a secret, which its spec may no longer name.
     pub(super) fn transition_uses_secret(&self, name: &str) -> bool {
         self.routed_services()
+            .chain(self.services_in_releases())
             .filter(|service| self.has_routes_in_transition(service))
             .filter_map(|service| self.routed_service(service))
             .any(|routed| routed.option_secrets().any(|secret| secret == name))
@@ -176,7 +185,7 @@ impl State {
     }
 }
 
-fn is_protected(route: &HttpRoute) -> bool {
+pub(super) fn is_protected(route: &HttpRoute) -> bool {
     !route.allow.is_empty() || route.basic_auth.is_some() || route.forward_auth.is_some()
 }
 

@@ -130,8 +130,12 @@ impl State {
 
     /// Returns the routes of all services and selector services, ordered by their IDs.
     pub fn assigned_routes(&self) -> Vec<AssignedRoute> {
+        let unrouted = self
+            .services_in_releases()
+            .filter(|service| self.route_index.routes_of(service.id).is_empty());
         let services = self
             .routed_services()
+            .chain(unrouted)
             .filter_map(|it| self.routed_service(it));
         let selectors = self.routed_selectors();
         let selectors =
@@ -201,8 +205,14 @@ impl State {
     }
 
     pub(super) fn routed_service(&self, service: &Service) -> Option<RoutedService> {
-        let routes = self.route_index.routes.get(&service.id)?;
-        let network = self.backend_network(service, self.route_network(&service.spec)?);
+        let routes = self.route_index.routes_of(service.id);
+        let network = if !routes.is_empty() {
+            self.backend_network(service, self.route_network(&service.spec)?)
+        } else if self.held_routes(service).is_empty() {
+            return None;
+        } else {
+            self.route_network(&self.before_release(service)?.spec)?
+        };
         let mut routed = RoutedService {
             service: service.id,
             name: service.name().to_owned(),
@@ -291,8 +301,15 @@ impl State {
 
     /// Returns the certificate that a host's first route asks for, if it exists.
     pub(super) fn assigned_certificate(&self, host: &str) -> Option<AssignedCertificate> {
-        let (_, first) = *self.routes_for_host(host).first()?;
-        let pem = match first.certificate_source()? {
+        let source = match self.routes_for_host(host).first() {
+            Some((_, first)) => first.certificate_source(),
+            None => self
+                .services_in_releases()
+                .flat_map(|service| self.held_routes(service))
+                .find(|route| route.host == host)?
+                .certificate_source(),
+        };
+        let pem = match source? {
             source if !source.is_issued() => self.supplied_certificate(&source)?.clone(),
             source => {
                 let stored = self
