@@ -336,7 +336,9 @@ impl State {
     pub(super) fn secret_written(&mut self, index: u64, id: SecretId) {
         let name = self.secret(id).map(|secret| secret.spec.name.clone());
         let is_assigned = name.is_some_and(|name| {
-            self.index_route_secret(&name) || self.floating_ip_secret() == Some(&name)
+            self.index_route_secret(&name)
+                || self.is_interim_certificate(&name)
+                || self.floating_ip_secret() == Some(&name)
         });
         if is_assigned {
             self.touched.mark_all_assignments(index);
@@ -415,7 +417,7 @@ impl State {
             files.remove_version(id);
         }
         // Tasks of older specs may still have it in their assignments.
-        if !self.file_followers.is_empty() {
+        if !self.file_followers.is_empty() || self.is_interim_certificate(&name) {
             self.touched.mark_all_assignments(self.index);
         }
         Ok(Reply::Done)

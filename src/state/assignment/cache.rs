@@ -39,6 +39,8 @@ pub struct AssignmentCache {
     routing: RoutingTables,
     /// The services whose routes depend on more than [`Changes`] compares.
     routes_in_transition: BTreeSet<ServiceId>,
+    /// The hosts whose certificate is in a secret that no route names any more.
+    interim_hosts: BTreeSet<String>,
     selectors: SelectorCache,
     policies: PolicyCache,
     pods: PodContext,
@@ -125,7 +127,11 @@ impl AssignmentCache {
         for service in changes.services {
             self.update_service(&old, state, service);
         }
+        changes.hosts.append(&mut self.interim_hosts);
         for host in changes.hosts {
+            if state.interim_certificate(&host).is_some() {
+                self.interim_hosts.insert(host.clone());
+            }
             let certificate = state.assigned_certificate(&host).map(Arc::new);
             let challenge = state.assigned_challenge(&host);
             set(&mut self.routing.certificates, host.clone(), certificate);

@@ -314,8 +314,11 @@ impl State {
             source => {
                 let stored = self
                     .route_certificate(host)
-                    .filter(|it| it.source == source)?;
-                stored.issued.as_ref()?.pem()
+                    .filter(|it| it.source == source);
+                match stored.and_then(|it| it.issued.as_ref()) {
+                    Some(issued) => issued.pem(),
+                    None => self.route_secret(&self.interim_certificate(host)?)?.clone(),
+                }
             }
         };
         let host = host.to_owned();

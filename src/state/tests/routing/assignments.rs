@@ -143,6 +143,22 @@ fn an_issued_certificate_is_sent_while_a_route_needs_its_source() {
 }
 
 #[test]
+fn a_supplied_certificate_is_sent_until_acme_has_replaced_it() {
+    let mut cluster = CheckedCluster::new();
+    let waiting = cluster.after(|log| {
+        create_secret(log, 1, "pem", "old");
+        log.create(1, routed("web", &["a.test=80,tls=secret:pem"]));
+        accepted(update_spec(log, 1, routed("web", &["a.test=80,tls=acme"])));
+        change(log, failed("a.test", CertificateSource::Acme));
+    });
+    assert_eq!(certificates(&waiting), ["a.test old"]);
+    let renewed = cluster.after(|log| renew(log, 1, 2, "pem"));
+    assert_eq!(certificates(&renewed), ["a.test new"]);
+    let replaced = cluster.after(|log| change(log, issued("a.test", CertificateSource::Acme)));
+    assert_eq!(certificates(&replaced), ["a.test chain\nkey"]);
+}
+
+#[test]
 fn the_newest_secrets_reach_only_nodes_at_level_3() {
     let mut cluster = CheckedCluster::new();
     let route = "a.test=80,tls=secret:pem,basic-auth=staff";
