@@ -209,6 +209,32 @@ fn a_route_to_a_closed_port_fails_the_deployment_that_adds_it() -> Result<()> {
 }
 
 #[test]
+fn a_successor_gets_no_requests_before_its_release_succeeds() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let node = &local[0];
+    let folder = tempfile::tempdir()?;
+    deploy(node, folder.path(), &[("a", "one.test=80")], "");
+    let services = json!({
+        "b": {"image": "web:1", "x-swarmr": {"routes": ["one.test=80", "two.test=80"]}},
+        "c": {"image": "closed:1", "x-swarmr": {"routes": ["waiting.test=80"]}},
+    });
+    let file = folder.path().join("compose.yml");
+    std::fs::write(&file, json!({"services": services}).to_string())?;
+    let path = file.display();
+    run(
+        node,
+        &format!("stack deploy --prune --detach --resolve-image never -c {path} s"),
+    );
+    eventually("the successor serves its other route", WAIT_LIMIT, || {
+        let listed = list(&node.api(), "/swarmr/v1/routes")?;
+        ensure!(listed[1]["Problems"] == json!([]), "{listed:?}");
+        Ok(())
+    })?;
+    assert_eq!(routes(node)?[0], "http://one.test=s_a");
+    Ok(())
+}
+
+#[test]
 fn a_route_stays_as_it_was_until_its_replacement_serves() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];

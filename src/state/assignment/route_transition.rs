@@ -17,7 +17,8 @@ use crate::objects::service::{Rollout, Service};
 struct Precedence {
     can_serve: bool,
     has_all_replicas: bool,
-    outlasts_release: bool,
+    /// A successor may listen and then crash, so it waits for the success of its release.
+    awaits_pruning: bool,
     created_at: Timestamp,
     id: ServiceId,
 }
@@ -75,7 +76,7 @@ impl State {
             can_serve: serving > 0 || service.wakes(),
             has_all_replicas: serving >= service.spec.replicas().unwrap_or(1)
                 && self.can_take_route(service, route),
-            outlasts_release: release.is_none_or(|it| !it.progress.removals.contains(&object)),
+            awaits_pruning: release.is_some_and(|it| it.progress.removals.contains(&object)),
             created_at: service.meta.created_at,
             id: service.id,
         }
