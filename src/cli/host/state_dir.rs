@@ -75,3 +75,17 @@ pub(crate) fn remove(directory: &Path) -> io::Result<bool> {
 fn names() -> impl Iterator<Item = &'static str> {
     DIRECTORIES.into_iter().chain([RAFT]).chain(FILES)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn purging_the_package_removes_the_same_entries() {
+        let script = include_str!("../../../scripts/debian/postrm");
+        let (_, rest) = script.split_once("for name in").unwrap();
+        let (list, _) = rest.split_once(';').unwrap();
+        let purged = list.split_whitespace().filter(|word| *word != "\\");
+        assert_eq!(Vec::from_iter(purged), Vec::from_iter(names()));
+    }
+}
