@@ -126,6 +126,7 @@ fn set_up_bare_hosts(hosts: &Hosts) -> Result<()> {
     ensure_fails(&client.sh(&init)?, 5, "cannot become root with sudo")?;
     let allow = format!("echo '{guest} ALL=NOPASSWD: ALL' >/etc/sudoers.d/guest");
     hosts[1].sh(&allow)?.ok()?;
+    hosts[3].sh("mount -o remount,bind,noexec /var/lib")?.ok()?;
 
     packages::enable_ufw(&hosts[2])?;
     hosts[2].sh("ufw allow 22/tcp")?.ok()?;

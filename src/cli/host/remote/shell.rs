@@ -36,6 +36,8 @@ const INTERPRETER: &str = r#"sh -c 'IFS= read -r script && eval "$(printf %b "$s
 const SUDO_WITH_PASSWORD: &str = "sudo -S -k -p ''";
 /// Holds an uploaded artifact. Only root can create it, and `/tmp` is often mounted `noexec`.
 const STAGING: &str = "/var/lib/swarmr-setup";
+/// [`STAGING`] is a link to this directory if `/var` is mounted `noexec` too.
+const EXECUTABLE_STAGING: &str = "/usr/local/.swarmr-setup";
 
 /// A login to one host, which ends when this is dropped.
 pub(crate) struct Shell {
@@ -211,7 +213,11 @@ impl Shell {
             Kind::Rpm => format!("rpm2cpio {file} | cpio -id --quiet"),
         };
         let script = format!(
-            "rm -rf {STAGING} && mkdir -m 700 {STAGING} && cd {STAGING} && cat >{file} && \
+            "rm -rf {STAGING} {EXECUTABLE_STAGING} && mkdir -m 700 {STAGING} && \
+             echo '#!/bin/sh' >{STAGING}/probe && chmod 700 {STAGING}/probe && \
+             if ! {STAGING}/probe 2>/dev/null; then rm -rf {STAGING} && \
+             mkdir -m 700 {EXECUTABLE_STAGING} && ln -s {EXECUTABLE_STAGING} {STAGING}; fi && \
+             cd {STAGING} && cat >{file} && \
              echo '{}  {file}' | sha256sum -c >&2 && {unpack}",
             artifact.sha256
         );
@@ -268,7 +274,10 @@ impl Shell {
 
     /// Removes what [`Self::upload`] left on the host. If that fails, the next upload does it.
     pub(crate) async fn close(&self) {
-        drop(self.run(&["rm", "-rf", STAGING], "").await);
+        drop(
+            self.run(&["rm", "-rf", STAGING, EXECUTABLE_STAGING], "")
+                .await,
+        );
     }
 
     /// Describes a failed script, with the end of its error output.
