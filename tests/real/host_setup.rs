@@ -113,7 +113,14 @@ fn form_and_extend(hosts: &Hosts) -> Result<()> {
     let limit = &swarm["Spec"]["Orchestration"]["TaskHistoryRetentionLimit"];
     ensure!(limit == 2, "{swarm}");
     let reversed = client.sh("swarmr init --engine fake ssh://h3 ssh://h2")?;
-    ensure_fails(&reversed, 4, "ssh://h3: it is already in a cluster")
+    ensure_fails(&reversed, 4, "ssh://h3: it is already in a cluster")?;
+
+    client
+        .sh("swarmr -H ssh://h2 node add --engine fake --role manager ssh://h3")?
+        .ok()?;
+    let nodes = client.sh(LIST_NODES)?.ok()?;
+    ensure!(nodes == "h2 Ready manager\nh3 Ready manager", "{nodes}");
+    Ok(())
 }
 
 fn set_up_bare_hosts(hosts: &Hosts) -> Result<()> {

@@ -29,6 +29,8 @@ pub(crate) struct Goal {
     pub(crate) node_addresses: Vec<Ipv4Addr>,
     /// How many hosts, from the first on, join as managers.
     pub(crate) managers: usize,
+    /// How many of those hosts are promoted if they are workers already.
+    pub(crate) promotions: usize,
     /// Whether the user is to use the first host's socket without sudo, as a context does.
     pub(crate) grants_access: bool,
     pub(crate) artifacts: Vec<Artifact>,
@@ -63,6 +65,8 @@ pub(crate) struct HostPlan {
     pub(crate) changes: Vec<Change>,
     /// `None` if the host is in the cluster already.
     pub(crate) entry: Option<Entry>,
+    /// Whether it is a worker that becomes a manager.
+    pub(crate) is_promoted: bool,
     /// The value of `--advertise-addr`.
     pub(crate) advertise_addr: String,
     /// The beginnings of the names of checks whose failure does not matter, because of this plan.
@@ -161,7 +165,27 @@ pub(crate) fn plan(
             }
         }
     }
-    Failure::join(failures).map(|()| plans)
+    Failure::join(failures)?;
+    let is_worker = |host: &Facts| host.as_member().is_some_and(|it| !it.control_available);
+    let managers = plans.iter_mut().zip(facts).take(goal.managers);
+    for (index, (plan, _)) in managers.filter(|it| is_worker(it.1)).enumerate() {
+        plan.is_promoted = index < goal.promotions;
+        if !plan.is_promoted {
+            let warning = "it stays a worker; \"swarmr node promote\" makes it a manager";
+            plan.warnings.push(warning.to_owned());
+        }
+    }
+    Ok(plans)
+}
+
+/// Returns how many workers `init` must promote to reach the goal's number of managers. A run in
+/// which no manager joins keeps the roles, because the user may have chosen them.
+pub(crate) fn missing_managers(goal: &Goal, facts: &[Facts]) -> usize {
+    let listed = facts.iter().take(goal.managers);
+    let joining = listed.filter(|it| it.as_member().is_none()).count();
+    let cluster = goal.cluster.as_ref().filter(|_| joining > 0);
+    let present = cluster.and_then(|it| usize::try_from(it.managers).ok());
+    present.map_or(0, |present| goal.managers.saturating_sub(present + joining))
 }
 
 fn plan_host(

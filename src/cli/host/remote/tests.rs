@@ -8,7 +8,7 @@ use swarmr_client::SshAddress;
 use swarmr_spec::Role;
 
 use super::facts::Facts;
-use super::plan::{EngineChoice, Entry, Goal, HostPlan, after_apt_update, plan};
+use super::plan::{EngineChoice, Entry, Goal, HostPlan, after_apt_update, missing_managers, plan};
 use crate::host::artifact::{Architecture, Artifact, Kind};
 
 const DEBIAN: &str = "machine x86_64\ndistribution debian\nprogram apt-get\nprogram ip\nprogram modprobe\nhas systemd\n";
@@ -22,6 +22,7 @@ fn goal() -> Goal {
         cluster: None,
         node_addresses: Vec::new(),
         managers: 1,
+        promotions: 0,
         grants_access: true,
         artifacts: vec![artifact(Kind::Program, Architecture::Amd64)],
         has_chosen_artifacts: false,
@@ -116,6 +117,33 @@ fn a_second_run_does_only_what_is_left() {
     hosts[0].membership = Some(cluster("a"));
     hosts[1].membership = Some(cluster("a"));
     assert_eq!(entries(&goal, &hosts), [None, None, manager, worker]);
+}
+
+#[test]
+fn a_third_host_makes_three_managers() {
+    let manager = SwarmInfo {
+        control_available: true,
+        managers: 1,
+        ..cluster("a")
+    };
+    let mut goal = goal();
+    goal.managers = 3;
+    goal.cluster = Some(manager.clone());
+    let mut hosts = [1, 2, 3].map(|number| host(number, &[DEBIAN, EQUIPPED]));
+    hosts[0].membership = Some(manager);
+    hosts[1].membership = Some(cluster("a"));
+    goal.promotions = missing_managers(&goal, &hosts);
+    let grown = plans(&goal, &hosts).unwrap();
+    assert_eq!(
+        Vec::from_iter(grown.iter().map(|it| it.is_promoted)),
+        [false, true, false]
+    );
+
+    hosts[2].membership = Some(cluster("a"));
+    goal.promotions = missing_managers(&goal, &hosts);
+    let repeated = plans(&goal, &hosts).unwrap();
+    assert!(repeated.iter().all(|it| !it.is_promoted));
+    assert!(repeated[1].warnings[0].contains("stays a worker"));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::connect::context::Context;
 use crate::connect::options::{DEFAULT_ENGINE, Global, MachineFlags};
 use crate::connect::{docker_context, endpoint};
 use crate::host::artifact::Artifact;
-use crate::host::remote::plan::{DEFAULT_VXLAN_PORT, EngineChoice, Entry, Goal};
+use crate::host::remote::plan::{DEFAULT_VXLAN_PORT, EngineChoice, Entry, Goal, missing_managers};
 use crate::output::failure::{Exit, Failure};
 
 /// Set on each option, because a heading for the struct would also capture the options after it.
@@ -99,6 +99,7 @@ pub(super) async fn init(
         && spec.autopilot().is_none()
         && !goal.cluster.as_ref().is_some_and(has_enough);
     goal.managers = if needs_managers { MANAGERS } else { 1 };
+    goal.promotions = missing_managers(&goal, &hosts.facts);
     if goal.cluster.is_none() && creation.data_path_port != 0 {
         goal.vxlan_port = creation.data_path_port;
     }
@@ -158,6 +159,10 @@ pub(crate) async fn add(context: &Context, global: &Global, args: &AddArgs) -> R
     goal.node_addresses = Vec::from_iter(nodes.iter().filter_map(|it| it.status.addr.parse().ok()));
     if args.role == Role::Manager {
         goal.managers = args.hosts.len();
+        // With that option, nodes are listed so that their firewalls admit the new ones.
+        if !args.ssh.open_firewall {
+            goal.promotions = goal.managers;
+        }
     }
     let vxlan_port = goal.vxlan_port;
     let hosts = Hosts::inspect(context, &request).await?;
@@ -211,6 +216,7 @@ fn goal(
         cluster,
         node_addresses: Vec::new(),
         managers: 0,
+        promotions: 0,
         grants_access: false,
         artifacts,
         has_chosen_artifacts: !request.ssh.artifact.is_empty(),

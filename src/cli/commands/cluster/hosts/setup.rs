@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::Request;
 use crate::commands::cluster::{get_swarm, token};
+use crate::commands::node;
 use crate::connect::context::Context;
 use crate::connect::options::Global;
 use crate::host::artifact::Artifact;
@@ -27,6 +28,7 @@ use crate::output::{SafeText, safe_writeln, word};
 const CONCURRENT_HOSTS: usize = 8;
 const READY_DEADLINE: Duration = Duration::from_secs(180);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
+const PROMOTION: &str = "promote to a manager";
 
 /// The user's options, as quoted arguments for the commands on the hosts.
 #[derive(Debug)]
@@ -41,7 +43,7 @@ pub(super) struct Hosts<'a> {
     context: &'a Context,
     request: &'a Request<'a>,
     shells: Vec<Shell>,
-    facts: Vec<Facts>,
+    pub(super) facts: Vec<Facts>,
 }
 
 /// Hosts that have everything installed.
@@ -229,7 +231,16 @@ impl Prepared<'_> {
         let plan = &self.plans[index];
         let Some(entry) = plan.entry else {
             let member = self.hosts.facts[index].as_member();
-            return Ok(member.map(|it| it.node_id.clone()).unwrap_or_default());
+            let id = member.map(|it| it.node_id.clone()).unwrap_or_default();
+            if plan.is_promoted {
+                self.report(shell, PROMOTION);
+                node::edit(manager, &id, &[], |spec| {
+                    spec.role = Role::Manager;
+                    Ok(())
+                })
+                .await?;
+            }
+            return Ok(id);
         };
         let description = describe_entry(entry);
         self.report(shell, &description);
@@ -274,6 +285,7 @@ impl Prepared<'_> {
                     let description = describe_entry(entry);
                     safe_writeln!(text, "  {}\n    $ {}{}", description, script, manager);
                 }
+                None if plan.is_promoted => safe_writeln!(text, "  {}", PROMOTION),
                 None if plan.changes.is_empty() => safe_writeln!(text, "  nothing to do"),
                 None => {}
             }
