@@ -254,9 +254,11 @@ fn parse_incomplete(mut inspected: Map<String, Value>) -> Result<ImageInspect, R
 
 pub(crate) fn config(image: ImageInspect) -> ImageConfig {
     let reference = image.repo_digests.into_iter().flatten().next();
+    let volumes = image.config.as_ref().and_then(|it| it.volumes.clone());
     ImageConfig {
         id: reference.or(image.id).unwrap_or_default(),
         user: image.config.map(|config| config.user.unwrap_or_default()),
+        volumes: volumes.unwrap_or_default(),
     }
 }
 

@@ -136,6 +136,8 @@ pub struct ImageConfig {
     pub id: String,
     /// `USER[:GROUP]`, which is empty for root. `None` if the engine does not report it.
     pub user: Option<String>,
+    /// The paths of its `VOLUME` instructions.
+    pub volumes: Vec<String>,
 }
 
 /// Deadline for inspecting, listing, tagging or removing images.

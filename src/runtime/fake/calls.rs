@@ -116,6 +116,7 @@ impl Runtime for FakeRuntime {
         Ok(found.then(|| ImageConfig {
             id: format!("fake://{image}"),
             user: Some(user.to_owned()),
+            volumes: Vec::new(),
         }))
     }
 

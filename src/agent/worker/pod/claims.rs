@@ -7,7 +7,7 @@ use super::PodWorker;
 use super::launch::LaunchError;
 
 impl PodWorker {
-    fn claim_sources(&self) -> impl Iterator<Item = (&String, &Option<VolumeSource>)> {
+    pub(super) fn claim_sources(&self) -> impl Iterator<Item = (&String, &Option<VolumeSource>)> {
         self.config.pod.iter().flat_map(|it| &it.assigned.volumes)
     }
 

@@ -176,6 +176,7 @@ impl PodWorker {
         };
         values.set_variables(&member.options.env_from, &mut desired)?;
         let mut environment = None;
+        let mut image_volumes = Vec::new();
         if config.spec.semantics().expands_variables {
             let assignment = self.base.shared.assignment.borrow().clone();
             let links = assignment
@@ -183,7 +184,7 @@ impl PodWorker {
                 .unwrap_or_default();
             let variables = Environment::of(&values, links, &member.options.variables)?;
             environment.insert(variables).apply(&mut desired)?;
-            self.set_user(position, &mut desired).await?;
+            image_volumes = self.apply_image(position, &mut desired).await?;
             self.create_host_paths(&mut desired.spec.mounts).await?;
         }
         let volumes = self.base.shared.volumes.clone();
@@ -194,8 +195,13 @@ impl PodWorker {
         self.mount_message_file(position, &mut desired).await?;
         // The engine mounts the subpaths of a plain task.
         if !self.is_plain {
+            let added = self
+                .image_volume_mounts(position, &desired.spec.mounts, &image_volumes)
+                .await?;
+            desired.spec.mounts.extend_from_slice(&added);
             self.mount_volumes(position, &mut desired, environment)
                 .await?;
+            self.open_image_volumes(&desired.spec, &added).await?;
         }
         if !files.is_empty() {
             let confinement = self.confinement().await?;
@@ -214,12 +220,13 @@ impl PodWorker {
         Ok(desired)
     }
 
-    /// Completes and checks the user of a Kubernetes container, which depends on its image.
-    async fn set_user(
+    /// Completes and checks the user of a Kubernetes container, which depends on its image. Returns
+    /// the volumes that the image declares.
+    async fn apply_image(
         &mut self,
         position: usize,
         desired: &mut DesiredContainer,
-    ) -> Result<(), LaunchError> {
+    ) -> Result<Vec<String>, LaunchError> {
         let spec = &mut desired.spec;
         let image = self.base.shared.runtime.inspect_image(&spec.image).await?;
         let absent = || LaunchError::NoImage(format!("No such image: {}", spec.image));
@@ -228,7 +235,7 @@ impl PodWorker {
         let user = effective_user(&spec.user, image.user.as_deref(), must_not_be_root);
         spec.user = user.map_err(|error| LaunchError::Fatal(error.to_string()))?;
         self.pod.members[position].image_id = image.id;
-        Ok(())
+        Ok(image.volumes)
     }
 
     fn handle_missing_image(&mut self, position: usize, error: String) {

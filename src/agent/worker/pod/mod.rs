@@ -9,6 +9,7 @@ mod claims;
 mod desired;
 mod ephemeral;
 mod idle;
+mod image_volumes;
 mod launch;
 mod mount_points;
 mod observe;

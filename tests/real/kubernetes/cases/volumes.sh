@@ -16,12 +16,12 @@ volume() {
         spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, $2}}"
 }
 
-# workload NAME SECURITY-CONTEXT [MOUNT]: a Deployment that mounts the claim NAME at /data.
+# workload NAME SECURITY-CONTEXT [MOUNT [IMAGE]]: a Deployment that mounts the claim NAME at /data.
 workload() {
     apply_flow "{apiVersion: apps/v1, kind: Deployment, metadata: {name: $1}, spec: {
         strategy: {type: Recreate}, selector: {matchLabels: {app: $1}}, template: {metadata: {labels: {app: $1}}, spec: {
         securityContext: {$2}, volumes: [{name: data, persistentVolumeClaim: {claimName: $1}}],
-        containers: [{name: app, image: 'curl:1', command: [sh, -c, 'trap exit TERM; sleep 3600 & wait'],
+        containers: [{name: app, image: '${4:-curl:1}', command: [sh, -c, 'trap exit TERM; sleep 3600 & wait'],
             volumeMounts: [{name: data, mountPath: /data}, ${3:-}]}]}}}}"
 }
 
@@ -52,6 +52,16 @@ inside deploy/open 'touch /data/later'
 swarmr volume restore "${CASE}_pvc-open" --stop --force -i open.tar >/dev/null
 soon '^777$' inside deploy/open 'test ! -e /data/later && stat -c %a /data'
 kubectl delete deploy open group closed >/dev/null
+
+# An image's VOLUME does not hide a part of the claim.
+docker import -c 'VOLUME /data/rows' "$CURL_ROOTFS" declared:1 >/dev/null
+claim declared
+workload declared 'runAsUser: 1000' '' declared:1
+rolled_out deploy/declared
+inside deploy/declared 'touch /data/rows/file'
+restart declared
+says '^1000$' inside deploy/declared 'test -e /data/rows/file && stat -c %u /data/rows'
+kubectl delete deploy declared >/dev/null
 
 # A hostPath volume that comes last is used, stays on its node, and ignores fsGroup.
 workload host 'fsGroup: 2000' "$part"
