@@ -110,7 +110,10 @@ impl Upload {
         let repository = repository.cancelled_by(cancel.clone());
         let remedy = match access.spec.location {
             Location::Path(_) => "mount the same shared file system at that path on every node",
-            _ => "if it was deleted, `swarmr backup destination update` creates it again",
+            _ => {
+                "if it was deleted, `swarmr backup destination update NAME --password-file FILE` \
+                 creates it again"
+            }
         };
         let earlier = repository
             .list()

@@ -14,7 +14,7 @@ pub enum BackupError {
     Restic(#[from] swarmr_restic::Error),
     #[error(
         "{0}; check the location, and that a path is mounted on every manager. If the repository was \
-         deleted, `swarmr backup destination update` creates it again"
+         deleted, `swarmr backup destination update NAME --password-file FILE` creates it again"
     )]
     NoRepository(swarmr_restic::Error),
     #[error("the backup was stored, but swarmr {0}")]
