@@ -99,7 +99,9 @@ fn fail_over(
 ) -> Option<String> {
     state.replication_policy(name)?.auto_failover?;
     let source = state.volume_node(name).and_then(|id| state.node(id));
-    if source.is_some_and(|node| !node.responds() && node.is_expected_back(now)) {
+    if source.is_some_and(|node| {
+        node.is_engine_down() || (!node.responds() && node.is_expected_back(now))
+    }) {
         plan.wake(now + RECHECK_INTERVAL);
     }
     let reason = match replicas::failover_target(state, name, now)? {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{Mode, Nanos, Timestamp};
+use swarmr_state::objects::fence::ENGINE_RESTARTS_WITHIN;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{Displaced, Replacement, Slot, TaskState, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
@@ -15,9 +16,6 @@ use super::reconciler::ServiceReconciler;
 use super::{ordered, volumes};
 use crate::nodes::filters::Requirements;
 use crate::reconcile::scheduler::place;
-
-/// How long after a node has reported an outage its engine may still be restarting.
-const ENGINE_RESTARTS_WITHIN: Nanos = Nanos::from_secs(20);
 
 fn has_failed(node: &Node) -> bool {
     !node.responds() || node.is_engine_down()

@@ -117,6 +117,8 @@ features! {
         BackupRunDetails;
         /// The planner chooses the target of an automatic failover.
         PlannedFailoverTargets;
+        /// A volume fails over automatically if its tasks have died with their engine.
+        EngineOutageFailover;
         /// The state tracks the failures of a replica's rounds.
         ReplicaFailureTracking;
         /// The holder of a replica knows the services that would follow a failover.

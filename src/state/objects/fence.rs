@@ -24,6 +24,8 @@ pub const ENDED_AFTER: Nanos = Nanos(PATIENCE.0 + STOP_GRACE.0);
 const MARGIN: Nanos = Nanos::from_secs(2);
 /// How long a node must be down before it counts as fenced.
 pub const FENCED_AFTER: Nanos = Nanos(ENDED_AFTER.0 + MARGIN.0);
+/// How long after a node has reported an outage its engine may still be restarting.
+pub const ENGINE_RESTARTS_WITHIN: Nanos = Nanos::from_secs(20);
 
 impl State {
     /// Returns whether a task is strict, according to the spec that it was created from.

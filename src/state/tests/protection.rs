@@ -11,6 +11,8 @@ use swarmr_spec::secret::SecretPayload;
 use super::*;
 use crate::assignment::Stamp;
 use crate::command::NodeObservation;
+use crate::objects::condition::EngineOutage;
+use crate::objects::fence::ENGINE_RESTARTS_WITHIN;
 use crate::objects::node::NodeState;
 use crate::objects::protection::{
     AssignedProtection, BackupOutcome, BackupStatus, PlannedProtection, ProtectionChange,
@@ -520,6 +522,39 @@ fn a_stopped_service_does_not_fail_over_automatically() {
         });
         let failover = log.state.automatic_failover("rows", since);
         assert_eq!(failover.is_some(), replicas > 0, "{failover:?}");
+    }
+}
+
+#[test]
+fn a_volume_fails_over_once_its_task_has_died_with_the_engine() {
+    for running_tasks in [BTreeSet::new(), BTreeSet::from([task(1)])] {
+        let has_died = running_tasks.is_empty();
+        let mut log = Log::protected();
+        let mut spec = isolation::with_volume(named("db"), "rows");
+        spec.swarmr.get_or_insert_default().strict_single = true;
+        log.create(1, spec);
+        log.running(1, 1, 1);
+        log.protect(ProtectionChange::UpdateVolume {
+            name: "rows".to_owned(),
+            replicate: SettingChange::Set("every=1m,auto-failover=1h".parse().unwrap()),
+            backup: SettingChange::Set("to=offsite".parse().unwrap()),
+        });
+        let mut description = log.state.node(node(1)).unwrap().description.clone();
+        description.condition.engine_outage = Some(EngineOutage {
+            reason: "it does not answer".to_owned(),
+            running_tasks,
+        });
+        log.apply(Op::ObserveNodes(vec![NodeObservation {
+            node: node(1),
+            state: None,
+            description: Some(description),
+            addr: None,
+        }]));
+        let since = log.state.node(node(1)).unwrap().engine_down_since.unwrap();
+        assert!(log.state.automatic_failover("rows", since).is_none());
+        let later = since + ENGINE_RESTARTS_WITHIN;
+        let failover = log.state.automatic_failover("rows", later).unwrap();
+        assert_eq!(failover.is_ok(), has_died, "{failover:?}");
     }
 }
 

@@ -6,6 +6,7 @@ use swarmr_spec::{NodeId, Timestamp};
 
 use super::volume_error;
 use crate::apply::not_found;
+use crate::objects::fence::ENGINE_RESTARTS_WITHIN;
 use crate::objects::node::Node;
 use crate::objects::protection::{Failover, FailoverPlan, VolumeProtection};
 use crate::objects::rejected::{Kind, Rejected};
@@ -171,7 +172,8 @@ impl State {
     }
 
     /// Returns the failover that a volume's policy calls for, or why there can be none although its
-    /// node is gone. Returns `None` without such a policy, and until that node has been fenced.
+    /// node is gone. Returns `None` without such a policy, and until that node has been fenced
+    /// or its engine has stayed down.
     pub fn automatic_failover(
         &self,
         volume: &str,
@@ -190,10 +192,10 @@ impl State {
         let max_age = self.replication_policy(volume)?.auto_failover?;
         let from = self.volume_node(volume)?;
         // A node can be removed only after it has stopped its strict tasks.
-        let is_fenced = self
+        if self
             .node(from)
-            .is_none_or(|it| !it.responds() && it.status.fenced && !it.is_expected_back(now));
-        if !is_fenced {
+            .is_some_and(|it| !self.has_source_failed(it, now))
+        {
             return None;
         }
         let group = self.protection_group(volume);
@@ -215,6 +217,19 @@ impl State {
             );
             return Some(Err(volume_error(volume, problem)));
         }
+        // Containers can outlive their engine, and a node that responds does not fence them.
+        let may_run = group.iter().any(|name| {
+            self.volume_tasks(name)
+                .any(|(task, _)| task.node == Some(from) && self.may_run_unseen(task))
+        });
+        if may_run {
+            let hostname = self.volume_host(volume, from);
+            let problem = format!(
+                "its tasks may still be running on node {hostname}, whose engine is down. Restart \
+                 that engine, or turn the host off"
+            );
+            return Some(Err(volume_error(volume, problem)));
+        }
         let plan = self.failover_plan(volume, node, false).and_then(|plan| {
             let hostname = self.volume_host(volume, plan.to);
             let has_capacity = |target: &Node| self.has_capacity(&group, target);
@@ -230,6 +245,19 @@ impl State {
             Err(volume_error(volume, problem))
         });
         Some(plan)
+    }
+
+    /// Returns whether a volume's node is fenced, or its engine is down for longer than a restart takes.
+    fn has_source_failed(&self, node: &Node, now: Timestamp) -> bool {
+        let has_failed = if node.responds() {
+            self.supports(Feature::EngineOutageFailover)
+                && node
+                    .engine_down_since
+                    .is_some_and(|since| since + ENGINE_RESTARTS_WITHIN <= now)
+        } else {
+            node.status.fenced
+        };
+        has_failed && !node.is_expected_back(now)
     }
 
     /// Binds the plan's volumes to its target, which then promotes its replica.
