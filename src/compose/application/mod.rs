@@ -78,6 +78,7 @@ impl Application {
             let written = project.tree.clone();
             self.keep_deployed_secrets(&mut project.tree, request, findings);
             self.replace_local_mounts(&mut project.tree, &sources, request, findings);
+            self.check_replaced_volumes(&project.tree, request, findings);
             if let Some(environment) = &self.environment {
                 // Production's variables and files may be missing here.
                 let ignored = Findings::default();

@@ -136,6 +136,64 @@ impl Application {
         }
     }
 
+    /// Reports mounts that would leave their deployed volume, and so its data, for another.
+    pub(super) fn check_replaced_volumes(
+        &self,
+        tree: &Node,
+        request: &Request,
+        findings: &Findings,
+    ) {
+        for service in entries(tree, "services") {
+            for mount in items(&service.node, "volumes") {
+                let Some(old) = self.replaced_volume(tree, &service.key, mount, request) else {
+                    continue;
+                };
+                let at = format!("services.{}.volumes", service.key);
+                let target = text(mount, "target").unwrap_or_default();
+                let message = format!(
+                    "{target} gets another volume, without the data in {}_{old}; list {old} in the \
+                     top-level \"volumes\" to confirm that, and also mount {old}:{target} to keep the data",
+                    request.name
+                );
+                // The files never named a generated volume, so their author cannot see that it changes.
+                if is_generated(old) {
+                    findings.error(&mount.place, &at, message);
+                } else {
+                    findings.warn(&mount.place, &at, message);
+                }
+            }
+        }
+    }
+
+    /// Returns the key of the volume that is deployed at a mount's target, if the files no longer have it.
+    fn replaced_volume(
+        &self,
+        tree: &Node,
+        service: &str,
+        mount: &Node,
+        request: &Request,
+    ) -> Option<&str> {
+        let volumes = tree.get("volumes")?;
+        let new = volumes.get(text(mount, "source")?)?;
+        let target = Path::new(text(mount, "target")?);
+        let container = container_of(&self.deployed, &request.name, service)?;
+        let deployed = container
+            .mounts
+            .iter()
+            .find(|deployed| Path::new(&deployed.target) == target)?;
+        let old = deployed
+            .source
+            .strip_prefix(request.name.as_str())?
+            .strip_prefix('_')?;
+        let names_its_data = ["name", "external", "driver_opts"]
+            .iter()
+            .any(|key| new.get(key).is_some());
+        let is_listed = entries(tree, "volumes")
+            .iter()
+            .any(|volume| volume.key == old);
+        (!names_its_data && !is_listed).then_some(old)
+    }
+
     /// Returns whether the deployed service has files from the mount's source.
     fn has_shipped(&self, mount: &LocalMount, request: &Request) -> bool {
         let Some(container) = container_of(&self.deployed, &request.name, &mount.service) else {
@@ -430,6 +488,13 @@ fn key(path: &str, request: &Request) -> String {
         .take(AVAILABLE.saturating_sub(request.name.len()))
         .collect();
     format!("{name}-{fnv1a:08x}")
+}
+
+/// Returns whether a name ends in a hash, as those from `key` do.
+fn is_generated(name: &str) -> bool {
+    name.rsplit_once('-').is_some_and(|(_, hash)| {
+        hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
 }
 
 /// Returns `path` as it is written in a file in `directory`.

@@ -167,6 +167,31 @@ fn deployed_data_stays_where_it_is() {
     assert_eq!(paths(&stack), "volume /other");
 }
 
+#[test]
+fn the_volume_of_a_local_directory_is_not_left_by_accident() {
+    let deployed = mounting("./rows:/data", Vec::new()).unwrap().0.services;
+    let application = Application {
+        inspect,
+        deployed,
+        environment: None,
+    };
+    for (source, volumes, is_refused) in [
+        ("rows", "rows: {}", true),
+        ("./moved", "other: {}", true),
+        ("./rows", "other: {}", false),
+        ("rows-363ac22f", "rows-363ac22f: {}", false),
+        ("rows", "rows: {}, rows-363ac22f: {}", false),
+        ("rows", "rows: {name: s_rows-363ac22f}", false),
+    ] {
+        let file = format!(
+            "services: {{web: {{build: ., volumes: ['{source}:/data']}}}}\nvolumes: {{{volumes}}}"
+        );
+        let error = load(&application, request(&["c.yml"], &[]), &[("c.yml", &file)]).err();
+        let advises = error.map(|error| error.contains("mount rows-363ac22f:/data"));
+        assert_eq!(advises, is_refused.then_some(true), "{file}");
+    }
+}
+
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let application = Application {
         inspect,
