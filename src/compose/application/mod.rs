@@ -8,7 +8,7 @@ mod defaults;
 mod environment;
 mod mounts;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_spec::ServiceSpec;
 use swarmr_spec::release::{ReleaseFile, ReleaseSource};
@@ -22,6 +22,7 @@ use crate::file_set::Files;
 use crate::finding::Findings;
 use crate::load::{self, Request};
 use crate::node::{Entry, Node, Place, Value};
+use crate::redeploy::container_of;
 use crate::references::files_of;
 use crate::{Outcome, StackFile, finish, release, variables, yaml};
 
@@ -42,22 +43,15 @@ impl Application {
     /// The files of secrets are rarely in Git, so another checkout deploys with the values in the cluster.
     fn keep_deployed_secrets(&self, tree: &mut Node, request: &Request, findings: &Findings) {
         let deployed = Vec::from_iter(self.deployed.iter().flat_map(files_of));
-        let is_missing =
-            |file: &str| (self.inspect)(file, &request.folder.path) == LocalPath::Missing;
         for secret in entries_mut(tree, "secrets") {
             let base = format!("{}_{}", request.name, secret.key);
             let newest = deployed
                 .iter()
                 .filter_map(|name| Some((StackFile::generation(name, &base)?, name)))
                 .max();
-            let mut suffixes = self
-                .environment
-                .iter()
-                .flat_map(|environment| &environment.suffixes);
             if let Some((_, name)) = newest
                 && let Some(file) = text(&secret.node, "file")
-                && is_missing(file)
-                && suffixes.all(|suffix| is_missing(&format!("{file}.{suffix}")))
+                && self.lacks(file, request)
             {
                 let place = secret.node.place.clone();
                 let message = format!("{file} does not exist, so it keeps its deployed value");
@@ -65,6 +59,54 @@ impl Application {
                 secret.node = map(&place, &[("external", "true"), ("name", name)]);
             }
         }
+    }
+
+    /// Returns each optional env file that `previous` seems to have had and this checkout lacks, with the
+    /// variables that `stack` loses with it. A release does not record its env files.
+    pub fn lost_env_files(
+        &self,
+        request: &Request,
+        files: &Files,
+        stack: &Stack,
+        previous: &ReleaseSource,
+    ) -> Outcome<BTreeMap<String, BTreeSet<String>>> {
+        finish(files, |file_set, _| {
+            let mut lost: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+            let ignored = Findings::default();
+            let project = load::load(request, file_set, &ignored);
+            for service in entries(&project.tree, "services") {
+                let paths = items(&service.node, "env_file")
+                    .iter()
+                    .filter_map(|file| text(file, "path"));
+                let (missing, present): (Vec<&str>, Vec<&str>) =
+                    paths.partition(|path| self.lacks(path, request));
+                // In the same checkout, the variable was more likely deleted from another file.
+                if !present.is_empty() && previous.directory == request.folder.path {
+                    continue;
+                }
+                let Some(path) = missing.first() else {
+                    continue;
+                };
+                let old = variable_names(&self.deployed, &request.name, &service.key);
+                let new = variable_names(&stack.services, &request.name, &service.key);
+                for name in old.difference(&new).filter(|name| !may_set(previous, name)) {
+                    let shown = mounts::relative(path, &request.folder.path);
+                    lost.entry(shown).or_default().insert(name.clone());
+                }
+            }
+            lost
+        })
+    }
+
+    /// Returns whether the client has neither a file nor the environment's counterpart of it.
+    fn lacks(&self, file: &str, request: &Request) -> bool {
+        let is_missing =
+            |file: &str| (self.inspect)(file, &request.folder.path) == LocalPath::Missing;
+        let mut suffixes = self
+            .environment
+            .iter()
+            .flat_map(|environment| &environment.suffixes);
+        is_missing(file) && suffixes.all(|suffix| is_missing(&format!("{file}.{suffix}")))
     }
 
     /// Returns the stack, and what its release keeps of the files.
@@ -112,6 +154,25 @@ impl Application {
             )
         })
     }
+}
+
+fn variable_names(services: &[ServiceSpec], stack: &str, service: &str) -> BTreeSet<String> {
+    container_of(services, stack, service)
+        .into_iter()
+        .flat_map(|container| &container.env)
+        .filter_map(|pair| Some(pair.split_once('=')?.0.to_owned()))
+        .collect()
+}
+
+/// Returns whether a release's Compose files are unknown, or name a variable outside an interpolation.
+fn may_set(source: &ReleaseSource, name: &str) -> bool {
+    source.files.is_empty()
+        || source.files.iter().any(|file| {
+            file.content
+                .replace("${", "$")
+                .split(|char: char| !char.is_alphanumeric() && !"$_.-".contains(char))
+                .any(|word| word == name)
+        })
 }
 
 /// The names in a project's files.

@@ -192,6 +192,36 @@ fn the_volume_of_a_local_directory_is_not_left_by_accident() {
     }
 }
 
+#[test]
+fn variables_of_a_missing_optional_env_file_are_missed() {
+    let old = "services: {web: {image: web, env_file: [{path: web.env, required: false}], environment: {OLD: a}}}";
+    let new = old.replace("OLD", "NEW");
+    let request = request(&["c.yml"], &[]);
+    for (env_file, expected) in [("/app/web.env", vec!["SMTP"]), ("/app/unused", Vec::new())] {
+        let mut application = Application {
+            inspect,
+            deployed: Vec::new(),
+            environment: None,
+        };
+        let ((first, previous), _) = run_with_files(
+            &request,
+            |path| read(&[("c.yml", old), (env_file, "SMTP=a")], path),
+            |request, files| application.convert(request, files),
+        )
+        .unwrap();
+        application.deployed = first.services;
+        let checkout = [("c.yml", new.as_str())];
+        let (next, _) = load(&application, request.clone(), &checkout).unwrap();
+        let (lost, _) = run_with_files(
+            &request,
+            |path| read(&checkout, path),
+            |request, files| application.lost_env_files(request, files, &next, &previous),
+        )
+        .unwrap();
+        assert_eq!(Vec::from_iter(lost.into_values().flatten()), expected);
+    }
+}
+
 fn deploying(services: &str, volume: &str, deployed: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let application = Application {
         inspect,

@@ -1,6 +1,6 @@
 //! Refuses deployments that are valid, but most likely mistakes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmr_compose::application::{outline, route_addresses};
 use swarmr_compose::lost_variables;
@@ -37,6 +37,21 @@ pub(super) fn check_variables(
     let message = format!("the last release had variables that are not set here: {lost}");
     Err(Failure::new(Exit::Denied, message).next(
         "Nothing was changed. Set them in .env or in the environment; an empty value counts.",
+    ))
+}
+
+/// Refuses to drop the variables of an `env_file` that is not required, and not in this checkout.
+pub(super) fn check_env_files(lost: BTreeMap<String, BTreeSet<String>>) -> Result<(), Failure> {
+    let Some((file, names)) = lost.into_iter().next() else {
+        return Ok(());
+    };
+    let names = Vec::from_iter(names).join(", ");
+    let message = format!(
+        "the env file {file} does not exist here, and services would lose these variables: {names}"
+    );
+    Err(Failure::new(Exit::Denied, message).next(
+        "Nothing was changed. Create that file, or leave it empty to drop them. To take them from the \
+         shell, list their names under \"environment\".",
     ))
 }
 

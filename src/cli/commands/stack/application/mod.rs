@@ -73,6 +73,10 @@ pub(crate) async fn run(context: &Context, args: ApplicationArgs) -> Result<(), 
     if !application.deployed.is_empty() {
         let previous = guards::last_source(context, &name).await?;
         guards::check_variables(&previous, &kept)?;
+        let lost = source.load_with(&IgnoreWarnings, |request, files| {
+            application.lost_env_files(request, files, &stack, &previous)
+        })?;
+        guards::check_env_files(lost)?;
     } else if application.environment.is_none() {
         guards::check_production(context, &outline.name, &name).await?;
     }
