@@ -334,6 +334,17 @@ async fn a_name_returns_to_the_node_with_its_cache() {
 }
 
 #[tokio::test]
+async fn only_an_admin_builds_elsewhere_while_the_builders_of_a_namespace_are_down() {
+    let cluster = Cluster::start().await;
+    let member = cluster.member().await;
+    let web = request("team", "web");
+    cluster.label(TWO, "team");
+    cluster.control().node_state(TWO, NodeState::Down);
+    assert_eq!(built(&cluster.admin, &web).await.node, "one");
+    assert_refused(&member, &web, 503, "io.swarmr.builder=team NODE").await;
+}
+
+#[tokio::test]
 async fn a_build_runs_on_a_node_of_its_platform() {
     let cluster = Cluster::start().await;
     cluster.control().describe(TWO, |description| {

@@ -10,7 +10,7 @@ use swarmr_api_types::build::BuildRequest;
 use swarmr_control::status::name;
 use swarmr_http_server::error::ApiError;
 use swarmr_protocol::image::ImageHolder;
-use swarmr_spec::build::BuilderScope;
+use swarmr_spec::build::{BUILDER_LABEL, BuilderScope};
 use swarmr_spec::constraint::canonical_architecture;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::service::Platform;
@@ -89,15 +89,24 @@ fn permitted<'a>(state: &'a State, namespace: &str, is_admin: bool) -> Vec<&'a A
     let builders: Vec<_> = nodes()
         .filter(|node| BuilderScope::of(&node.spec.labels).is_some_and(|it| it.includes(namespace)))
         .collect();
-    if !builders.is_empty() || !is_admin {
+    if !is_admin || builders.iter().any(|node| confines_admins(node)) {
         return builders;
     }
-    let unreserved: Vec<_> = nodes().filter(|node| !is_builder(node)).collect();
-    if unreserved.is_empty() {
+    let mut allowed = builders;
+    allowed.extend(nodes().filter(|node| !is_builder(node)));
+    if allowed.is_empty() {
         nodes().collect()
     } else {
-        unreserved
+        allowed
     }
+}
+
+/// `client create --stack` labels a node for a namespace, and its failure must not stop an admin's
+/// deployments. The value `true` is always an admin's own choice to keep builds off other nodes.
+fn confines_admins(builder: &Node) -> bool {
+    let label = builder.spec.labels.get(BUILDER_LABEL);
+    label.is_some_and(|value| value == "true")
+        || (builder.status.state == NodeState::Ready && !builder.is_engine_down())
 }
 
 fn is_builder(node: &Node) -> bool {
@@ -141,10 +150,22 @@ fn none_ready(permitted: &[&Arc<Node>], request: &BuildRequest) -> ApiError {
     let reasons: Vec<String> = listed
         .filter_map(|node| Some(format!("{} {}", name(node), obstacle(node, request)?)))
         .collect();
+    let advice = if permitted.iter().any(|node| is_builder(node)) {
+        let scope = if request.namespace.is_empty() {
+            "default"
+        } else {
+            request.namespace.as_str()
+        };
+        format!(
+            ", and an admin can add a builder with \"swarmr node update --label-add {BUILDER_LABEL}={scope} NODE\""
+        )
+    } else {
+        String::new()
+    };
     ApiError::new(
         StatusCode::SERVICE_UNAVAILABLE,
         format!(
-            "no node can build now: {}; \"swarmr node ls\" shows their state",
+            "no node can build now: {}; \"swarmr node ls\" shows their state{advice}",
             reasons.join(", ")
         ),
     )
