@@ -132,6 +132,12 @@ impl Host {
         let store = self.store();
         let _lock = store.lock()?;
         let mut record = store.record()?;
+        // The client withdraws an upgrade that another node has refused.
+        if record.superseded == Some(artifact) {
+            record.previous = record.superseded.take();
+            let (store, record) = (store.clone(), record.clone());
+            blocking(move || store.save(&record)).await?;
+        }
         let prepared = self.try_program(artifact, &record).await;
         let is_pending = prepared.as_ref().is_ok_and(|it| !it.is_current);
         blocking(move || {
@@ -141,7 +147,7 @@ impl Host {
                 && record.previous.is_some_and(|it| it != artifact)
                 && !is_resumed(&record, artifact)
             {
-                record.previous = None;
+                record.superseded = record.previous.take();
                 store.save(&record)?;
             }
             store.prune(&record, is_pending.then_some(artifact));
@@ -206,6 +212,7 @@ impl Host {
                 phase: UpgradePhase::Running,
                 message: "unpacking the new program".to_owned(),
             }),
+            superseded: None,
             ..store.record()?
         };
         store.save(&record)?;

@@ -38,6 +38,9 @@ pub(crate) struct Record {
     pub(crate) package: Option<InstalledPackage>,
     /// What a rollback installs.
     pub(crate) previous: Option<UpgradeArtifact>,
+    /// What `previous` was before a later upgrade was prepared, until that one's switch starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) superseded: Option<UpgradeArtifact>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,6 +200,7 @@ impl Store {
     pub(crate) fn prune(&self, record: &Record, pending: Option<UpgradeArtifact>) {
         let kept = [
             record.previous,
+            record.superseded,
             record.package.map(|it| it.artifact),
             pending,
         ];

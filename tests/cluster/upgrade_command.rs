@@ -280,6 +280,14 @@ fn extended_a_locked_cluster_is_upgraded_and_rolled_back_without_a_new_container
     fixture.assert_all_run(&next);
     assert_ends(&fixture.upgrade(&[&artifact]), 0, "No node needs");
 
+    // The node that is checked last refuses a later upgrade, which must cost no node its rollback.
+    let script = format!(
+        "case $0 in '{}'/*) echo no libc >&2; exit 1;; esac; [ $1 = --version ] && echo swarmr 9.0 || echo 99",
+        local[0].programs().display()
+    );
+    let refused = fixture.release(&script).unwrap();
+    assert_ends(&fixture.upgrade(&[&refused]), 4, "no libc");
+
     assert_ends(&fixture.upgrade(&["--rollback"]), 0, "Rolled back 3 nodes.");
     fixture.assert_all_run(current_binary());
     assert_ends(

@@ -28,6 +28,8 @@ pub(super) struct Target<'a> {
     pub(super) program: PreparedProgram,
     /// The format level of the node's data.
     pub(super) level: u32,
+    /// What a rollback would have installed before this run.
+    previous: Option<UpgradeArtifact>,
 }
 
 /// A node that has been reached, with its artifact.
@@ -38,6 +40,7 @@ struct Candidate<'a> {
     /// `None` in a rollback, whose artifact the node has kept.
     file: Option<&'a Artifact>,
     level: u32,
+    previous: Option<UpgradeArtifact>,
 }
 
 struct Survey<'a> {
@@ -100,10 +103,33 @@ pub(super) async fn all<'a>(
     let mut targets = Vec::new();
     for candidate in candidates {
         let name = candidate.node.name().to_owned();
-        let target = candidate.prepare(context).await;
-        targets.push(target.map_err(|failure| failure.about(&name).next(UNCHANGED))?);
+        match candidate.prepare(context).await {
+            Ok(target) => targets.push(target),
+            Err(failure) => {
+                withdraw(context, &targets).await;
+                return Err(failure.about(&name).next(UNCHANGED));
+            }
+        }
     }
     Ok(targets)
+}
+
+/// Lets prepared nodes roll their last upgrade back again, as the other nodes still can.
+async fn withdraw(context: &Context, targets: &[Target<'_>]) {
+    for target in targets.iter().filter(|it| !it.program.is_current) {
+        let Some(previous) = target.previous.filter(|it| *it != target.artifact) else {
+            continue;
+        };
+        // A node of an earlier release may accept this without effect, so only the outcome counts.
+        drop(target.access.prepare(context, previous, None).await);
+        let installation = target.access.inspect(context).await;
+        if !installation.is_ok_and(|it| it.previous == Some(previous)) {
+            let name = target.node.name();
+            context.say(&format!(
+                "Warning: {name} may no longer be able to roll back its last upgrade"
+            ));
+        }
+    }
 }
 
 async fn by_node<'a>(
@@ -200,6 +226,7 @@ impl<'a> Survey<'a> {
             artifact,
             file,
             level: installation.level,
+            previous: installation.previous,
         }))
     }
 
@@ -267,6 +294,7 @@ impl<'a> Candidate<'a> {
             artifact: self.artifact,
             program,
             level: self.level,
+            previous: self.previous,
         })
     }
 }
