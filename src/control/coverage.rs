@@ -58,9 +58,9 @@ pub fn of_mounts(state: &State) -> Vec<Coverage> {
     }
     for node in state.nodes() {
         for (id, target) in &node.description.anonymous_volumes {
-            // The spec's own mounts are listed already, and a pod's scratch volumes are disposable.
+            // The spec's own mounts are listed already, and a pod expects to keep only what is in them.
             let service = state.service(*id).filter(|it| {
-                !it.spec.is_workload()
+                (!it.spec.is_workload() || it.spec.mounts().any(|mount| should_keep(mount, target)))
                     && !it.spec.is_temporary()
                     && it.spec.mounts().all(|mount| mount.target != *target)
             });
@@ -256,4 +256,30 @@ fn is_disposable(mount: &Mount) -> bool {
             .option_map(MountOption::DriverOptions)
             .get("type")
             .is_some_and(|it| it == "tmpfs")
+}
+
+/// Returns whether a container's author would expect the data at `path` to be stored in `mount`.
+fn should_keep(mount: &Mount, path: &str) -> bool {
+    let holds_data = mount.is_named_volume() || path_kind(mount).is_some();
+    holds_data && !mount.read_only && Path::new(path).starts_with(&mount.target)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_writable_mount_of_data_should_keep_the_paths_below_it() {
+        let bind = |source: &str, read_only| Mount {
+            kind: Some("bind".to_owned()),
+            source: source.to_owned(),
+            target: "/data".to_owned(),
+            read_only,
+            ..Mount::default()
+        };
+        assert!(should_keep(&bind("/srv", false), "/data/rows"));
+        assert!(!should_keep(&bind("/srv", false), "/database"));
+        assert!(!should_keep(&bind("/srv", true), "/data/rows"));
+        assert!(!should_keep(&bind("/run", false), "/data/rows"));
+    }
 }
