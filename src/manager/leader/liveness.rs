@@ -315,7 +315,13 @@ impl Liveness {
             _ if is_admitting && !known.has_contact && absence.is_none() => None,
             Verdict::Down(why) if current_state != NodeState::Down && silence >= tolerated => {
                 known.is_down_proposed = true;
-                let why = grace.map_or(why, |_| NodeStatus::DAEMON_DOWN);
+                // Other nodes can still use the tasks of a node that only the leader misses.
+                let host_responds = grace.is_some() || (absence.is_none() && !node.goes_down());
+                let why = if host_responds {
+                    NodeStatus::DAEMON_DOWN
+                } else {
+                    why
+                };
                 Some((NodeState::Down, why.to_owned()))
             }
             Verdict::Down(_) if is_host_lost && node.status.is_only_daemon_down() => {
@@ -593,6 +599,32 @@ mod tests {
     fn node_unreachable_only_from_the_leader_gets_a_longer_timeout() {
         assert_eq!(verdict(19_000, true, None), Verdict::Unsure);
         assert!(matches!(verdict(20_000, true, None), Verdict::Down(_)));
+    }
+
+    /// Returns, after each of these views in turn, whether the tasks of a node without a session
+    /// keep their traffic.
+    async fn keeps_traffic(views: Vec<View>) -> Vec<bool> {
+        let node = NodeId::from_bits(1);
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let (gossip, view) = watch::channel(Arc::default());
+        let mut liveness = Liveness::new(view, None);
+        liveness.heard(node);
+        let mut results = Vec::new();
+        for (index, view) in (2..).zip(views) {
+            gossip.send_replace(Arc::new(view));
+            tokio::time::advance(NO_SESSION_TIMEOUT).await;
+            let op = Op::ObserveNodes(liveness.check(&state, |_| String::new()));
+            state.apply(index, Command::new(Timestamp(2), op));
+            results.push(state.node(node).unwrap().status.is_only_daemon_down());
+        }
+        results
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_only_the_leader_misses_keeps_its_traffic() {
+        assert_eq!(keeps_traffic(vec![View::default()]).await, [true]);
     }
 
     #[tokio::test(start_paused = true)]
